@@ -166,7 +166,7 @@ function findPort(
  * Waits until the peer lacks only the data to install the class. The upgrade may have been injected only a moment ago.
  * @throws Refusal if the peer is not ready in time, or if another peer unexpectedly has data for the class.
  */
-async function untilReady(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
+async function waitUntilInstallable(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
     const { ready, reason, others, server } = await look()
     // Servers are exempt from this check, because every member of a cluster has its own data.
@@ -237,7 +237,7 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
   try {
     const known = readJournal(data, name)
     const journal = known?.journal
-    const view = await untilKnown(data, name, await lookAt(data, name, journal), options)
+    const view = await waitForUpgrade(data, name, await readView(data, name, journal), options)
     const isServer = view.server !== undefined
     if (isServer && options.trial === 'network')
       throw new Refusal(
@@ -254,8 +254,8 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
     const run = { name, options, view, begin, say }
     const isUnderWay = journal !== undefined && journal.step !== 'copying'
     if (options.empty === true) return await beginEmpty(run, isUnderWay)
-    if (isUnderWay) return await goOn(run, await settled(run, known!))
-    if (view.version > 0 && view.step !== 'awaited') return await goOnWithout(run)
+    if (isUnderWay) return await resume(run, await readResumedJournal(run, known!))
+    if (view.version > 0 && view.step !== 'awaited') return await resumeWithoutJournal(run)
     return await beginAdoption(run, known?.isForeign === true ? undefined : journal)
   } finally {
     await hold?.clients.release()
@@ -264,11 +264,11 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
 }
 
 /** Waits until the peer has received the upgrade that defines the class. Only the upgrade says whether the class is a server. */
-async function untilKnown(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
+async function waitForUpgrade(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
   if (first.isKnown !== false || options.empty === true || options.undo === true || options.dryRun === true)
     return first
   const look = () => askPeer(data, name, { order: 'look' })
-  await untilReady(name, look, true)
+  await waitUntilInstallable(name, look, true)
   return await look()
 }
 
@@ -305,7 +305,7 @@ async function prepareHold(
  * have, so such responses are retried. They show no version and the step `returned` or `given`, whereas an object that has
  * really released its data shows `awaited`.
  */
-async function lookAt(data: string, name: string, journal: Journal | undefined): Promise<View> {
+async function readView(data: string, name: string, journal: Journal | undefined): Promise<View> {
   const mayHaveData = journal?.step === 'adopted' || journal?.step === 'returning'
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
     const view = await askPeer(data, name, { order: 'look' })
@@ -321,7 +321,7 @@ async function lookAt(data: string, name: string, journal: Journal | undefined):
   }
 }
 
-const answerOf = ({ name, view }: Run, state: string, text: string, more: object = {}): Answer => ({
+const buildAnswer = ({ name, view }: Run, state: string, text: string, more: object = {}): Answer => ({
   json: { class: name, peer: view.peer, state, ...more },
   text
 })
@@ -335,7 +335,7 @@ async function beginEmpty(run: Run, isUnderWay: boolean): Promise<Answer> {
   await askPeer(options.data, name, { order: 'begin-empty' })
   // The peer no longer handles adoption requests for this class, so the directory can be removed.
   asPeer(options.data, (at) => removeTreeSync(directoryOf(at, name)))
-  return answerOf(run, 'empty', `${name} starts without data on this peer`)
+  return buildAnswer(run, 'empty', `${name} starts without data on this peer`)
 }
 
 /** Starts a new adoption. @param last The journal of an earlier attempt that ended before it stopped the service. */
@@ -352,14 +352,14 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (options.dryRun === true) {
     await checkPort(plan)
     await askPeer(options.data, name, { order: 'check' })
-    return answerOf(run, 'planned', planText(name, plan, notes, options, view.server !== undefined), {
+    return buildAnswer(run, 'planned', planText(name, plan, notes, options, view.server !== undefined), {
       sources,
       port,
       commands,
       notes
     })
   }
-  await untilReady(name, () => askPeer(options.data, name, { order: 'look' }), options.eachHost === true)
+  await waitUntilInstallable(name, () => askPeer(options.data, name, { order: 'look' }), options.eachHost === true)
   for (const note of notes) say(`note: ${note}`)
   const outcome = await begin(plan).adopt(false)
   const answer = adoptedAnswer(run, outcome)
@@ -373,7 +373,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
  * Returns the journal of the adoption in progress, updated from the options. The options may correct a wrong command, but the
  * location of the data is fixed.
  */
-async function settled({ name, options, view }: Run, { journal, isForeign }: KnownJournal): Promise<Journal> {
+async function readResumedJournal({ name, options, view }: Run, { journal, isForeign }: KnownJournal): Promise<Journal> {
   if (!isForeign) {
     const sources = options.undo === true ? sourcesToReturn(journal, options) : journal.sources
     return { ...journal, sources, ...(await readCommands(options, journal, true)) }
@@ -415,7 +415,7 @@ const fromFlag = ({ path, name }: Source): string => `--from ${quoted(name === '
  * Handles a peer that has adopted the data but whose journal is missing. For `--undo`, the options have to describe the
  * original service.
  */
-async function goOnWithout(run: Run): Promise<Answer> {
+async function resumeWithoutJournal(run: Run): Promise<Answer> {
   const { name, options, view } = run
   if (options.undo !== true) return keptAnswer(run)
   if (options.from === undefined)
@@ -423,22 +423,22 @@ async function goOnWithout(run: Run): Promise<Answer> {
       fix: 'describe the original service with --from, and with either --unit or --stop, --disable, --enable and --start'
     })
   const since = new Date().toISOString()
-  return await goOn(run, { format: 1, step: 'adopted', since, ...(await readPlan(name, options, view)) })
+  return await resume(run, { format: 1, step: 'adopted', since, ...(await readPlan(name, options, view)) })
 }
 
 /** Resumes an adoption after a crash, or returns the data to the service. */
-async function goOn(run: Run, journal: Journal): Promise<Answer> {
+async function resume(run: Run, journal: Journal): Promise<Answer> {
   const { name, options, view, begin, say } = run
   const { step, since } = journal
   if (options.dryRun === true)
-    return answerOf(run, 'planned', `${step} since ${since}; without --dry-run the command continues there`)
+    return buildAnswer(run, 'planned', `${step} since ${since}; without --dry-run the command continues there`)
   const adoption = begin(journal)
   if (step !== 'adopted') say(`resuming the run that started at ${since}`)
   const returned = `the service has its data again, and ${name} waits for it`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {
     const outcome = await adoption.undo(view, options.discardFuture === true)
-    return answerOf(run, 'returned', outcomeText(returned, outcome), outcome)
+    return buildAnswer(run, 'returned', outcomeText(returned, outcome), outcome)
   }
   if (step === 'restarting') await adoption.restartService(view.isHeld)
   else if (hasData) {
@@ -447,7 +447,7 @@ async function goOn(run: Run, journal: Journal): Promise<Answer> {
   } else if (options.undo === true || step === 'returning') await adoption.cancel()
   // If the data was already handed over, the peer may be installing it right now, so the files must not be copied again.
   else return adoptedAnswer(run, view.step === 'given' ? await adoption.complete() : await adoption.adopt(true))
-  return answerOf(run, 'returned', returned)
+  return buildAnswer(run, 'returned', returned)
 }
 
 function adoptedAnswer(run: Run, outcome: Outcome): Answer {
@@ -456,7 +456,7 @@ function adoptedAnswer(run: Run, outcome: Outcome): Answer {
     `${run.name} ${server === undefined ? 'serves' : 'was started'} with the data of the service`,
     outcome
   )
-  return answerOf(run, 'adopted', [...probeLines(outcome), text, ...readinessLines(run, server)].join('\n'), outcome)
+  return buildAnswer(run, 'adopted', [...probeLines(outcome), text, ...readinessLines(run, server)].join('\n'), outcome)
 }
 
 function probeLines({ addresses = [], server }: Outcome): string[] {
@@ -476,7 +476,7 @@ function keptAnswer(run: Run): Answer {
   const { isReady, reason = '' } = run.view.server ?? {}
   const server = isReady === undefined ? undefined : { ready: isReady, reason: isReady ? '' : reason }
   const lines = [`${run.name} has the data of the service`, ...readinessLines(run, server)]
-  return answerOf(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
+  return buildAnswer(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
 }
 
 function readinessLines({ name, options }: Run, server: Outcome['server']): string[] {

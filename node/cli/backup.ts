@@ -108,14 +108,14 @@ export async function restoreCommand(
 ): Promise<Answer> {
   const about = readAbout(backup)
   const notes = [
-    ...(await runsElsewhere(connect, about, options)),
+    ...(await checkNotRunning(connect, about, options)),
     ...serversIn(about).map((name) => describeAmnesia(name, 'the backup'))
   ]
   const { objects, merged, owner, configuration } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),
     replace: options.replace === true,
-    owner: options.owner === undefined ? undefined : await userOf(options.owner),
+    owner: options.owner === undefined ? undefined : await lookUpUser(options.owner),
     configuration: options.configuration && resolve(options.configuration),
     members: (options.wholeGroup ?? []).map((path) => resolve(path)),
     say: (text) => terminal.progress?.(text)
@@ -124,7 +124,7 @@ export async function restoreCommand(
   const { peer, at } = about
   const lines = [
     `${options.data}: peer ${shortPeer(peer)} as it was ${sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')}`,
-    `it belongs to ${await nameOf(owner)}, who has to run the peer`,
+    `it belongs to ${await describeUser(owner)}, who has to run the peer`,
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values are from the backups of other members`]),
@@ -162,7 +162,7 @@ function adviseOnConfiguration(
 const run = promisify(execFile)
 
 /** Looks up a user with `id`, because the user may exist only in a directory service such as LDAP. */
-async function userOf(name: string): Promise<Owner> {
+async function lookUpUser(name: string): Promise<Owner> {
   const ask = (flag: string): Promise<number> => run('id', [flag, '--', name]).then(({ stdout }) => Number(stdout))
   try {
     return { uid: await ask('-u'), gid: await ask('-g') }
@@ -174,7 +174,7 @@ async function userOf(name: string): Promise<Owner> {
   }
 }
 
-async function nameOf(uid: number): Promise<string> {
+async function describeUser(uid: number): Promise<string> {
   try {
     const { stdout } = await run('id', ['-un', '--', String(uid)])
     return `user ${stdout.trim()}`
@@ -193,7 +193,7 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  * Refuses the restore if the peer is still running elsewhere, and returns a warning if that cannot be checked. When two
  * processes share an identity, one of them stops serving (SPEC I).
  */
-async function runsElsewhere(connect: Connect, { peer: id }: About, { root, peer }: RestoreOptions): Promise<string[]> {
+async function checkNotRunning(connect: Connect, { peer: id }: About, { root, peer }: RestoreOptions): Promise<string[]> {
   const warning =
     'if the peer still runs elsewhere, stop it before you start this one: when two peers share an identity, only one of them serves'
   if (root === undefined || peer === undefined || peer.every((address) => address === '')) return [warning]

@@ -51,19 +51,19 @@ export function argumentOf(text: string): Value {
 }
 
 /** Converts a value to JSON. Bytes become `{ base64 }`, and bigints become strings. */
-function jsonOf(value: Value): unknown {
+function toJson(value: Value): unknown {
   if (value === undefined) return null
   return JSON.parse(readableJson(value, String))
 }
 
 /** Formats a result for a file or a pipe. Strings and bytes are written unchanged, and everything else is written as JSON. */
-function contentOf(value: Value): string | Uint8Array {
+function toRawOutput(value: Value): string | Uint8Array {
   if (value === undefined) return ''
   if (typeof value === 'string' || value instanceof Uint8Array) return value
   return `${readableJson(value, withAllDigits, 2)}\n`
 }
 
-function targetOf({ to, group, key, roster }: CallOptions): CallTarget['to'] {
+function chooseTarget({ to, group, key, roster }: CallOptions): CallTarget['to'] {
   if (to !== undefined && roster !== undefined)
     throw new Refusal('Usage', '--to and --roster both select the peer to call', { fix: 'pass only one of them' })
   if (roster !== undefined && (group === undefined || key === undefined))
@@ -94,7 +94,7 @@ async function call(
   terminal: Terminal
 ): Promise<Answer> {
   for (const note of args.map(changedNumeral)) if (note !== undefined) terminal.error(`upstart: ${note}\n`)
-  const to = targetOf(options)
+  const to = chooseTarget(options)
   const request: CallRequest = {
     class: className!,
     version: options.at,
@@ -111,9 +111,9 @@ async function call(
       throw missingVersion(error, request, status.head.version) ?? error
     })
   })
-  const json = jsonOf(result)
+  const json = toJson(result)
   const text = typeof json === 'string' ? json : JSON.stringify(json, null, 2)
-  return { json: { result: json }, text: result === undefined ? 'done' : text, content: contentOf(result) }
+  return { json: { result: json }, text: result === undefined ? 'done' : text, content: toRawOutput(result) }
 }
 
 function version(text: string): number {

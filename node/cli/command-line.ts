@@ -66,7 +66,7 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
     selection.attach()
     program.hook('preAction', (_, command) => checkKeys(command.optsWithGlobals<KeyOptions>(), terminal))
   } else imposeFleet(program, imposed)
-  const connect: Connect = (root, peers) => reach(root, peers, credentialsOf(program.opts()))
+  const connect: Connect = (root, peers) => reach(root, peers, readCredentials(program.opts()))
   fleetCommands(program, {
     terminal,
     connect: reach,
@@ -128,7 +128,7 @@ export function programOf(): Command {
 }
 
 /** Returns the credentials for a private fleet (SPEC C20), or undefined if none were given. */
-function credentialsOf({ ticket, identity }: { ticket?: string; identity?: string }): Credentials | undefined {
+function readCredentials({ ticket, identity }: { ticket?: string; identity?: string }): Credentials | undefined {
   if (ticket === undefined && identity === undefined) return undefined
   if (ticket !== undefined && identity !== undefined) return { ticket, key: identity }
   throw new Refusal('Usage', '--ticket FILE and --identity KEYFILE must be used together')

@@ -12,12 +12,12 @@ interface Words {
   global: readonly Option[]
 }
 
-const flagsOf = (options: readonly Option[]): string[] =>
+const listFlags = (options: readonly Option[]): string[] =>
   options.flatMap(({ long, short }) => [long, short].filter((flag): flag is string => typeof flag === 'string'))
-const valuedIn = (options: readonly Option[]): string[] =>
-  flagsOf(options.filter((one) => one.required || one.optional))
+const listFlagsWithValues = (options: readonly Option[]): string[] =>
+  listFlags(options.filter((one) => one.required || one.optional))
 
-function wordsOf(program: Command): Words {
+function collectWords(program: Command): Words {
   const leaves = [...commandsOf(program)]
   const subcommands = Map.groupBy(
     leaves.filter(([name]) => name.includes(' ')).map(([name]) => name.split(' ')),
@@ -36,16 +36,16 @@ const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`
 
 /** Generates the code shared by bash and zsh, which finds the command before the cursor and the words that may follow it. */
 function cases({ commands, subcommands, options, global }: Words): string {
-  const always = [...flagsOf(global), '--help'].join(' ')
+  const always = [...listFlags(global), '--help'].join(' ')
   const all = [...options.values(), global].flat()
   const branches = [...options].map(
-    ([name, own]) => `    ${quoted(name)}) options=${quoted([...flagsOf(own), always].join(' '))} ;;`
+    ([name, own]) => `    ${quoted(name)}) options=${quoted([...listFlags(own), always].join(' '))} ;;`
   )
   const groups = [...subcommands].map(([first, seconds]) => `    ${first}) names=${quoted(seconds.join(' '))} ;;`)
   return `  local command='' names='' options=${quoted(always)} word before=''
   for word in "\${words_before[@]}"; do
     case "$before" in
-      ${[...new Set(valuedIn(all))].join('|')}) before=''; continue ;;
+      ${[...new Set(listFlagsWithValues(all))].join('|')}) before=''; continue ;;
     esac
     before=$word
     case "$word" in
@@ -57,7 +57,7 @@ function cases({ commands, subcommands, options, global }: Words): string {
     esac
   done
   case "$before" in
-    ${[...new Set(valuedIn(all))].join('|')}) options=''; current_is_value=1 ;;
+    ${[...new Set(listFlagsWithValues(all))].join('|')}) options=''; current_is_value=1 ;;
   esac
   case "$command" in
     '') names=${quoted([...commands.keys(), 'help'].join(' '))} ;;
@@ -129,7 +129,7 @@ export function completionCommands(program: Command, terminal: Terminal): void {
       .argument('<shell>', Object.keys(SHELLS).join(', '), checkShell),
     terminal,
     async (_, [shell]) => {
-      const script = SHELLS[shell!]!(wordsOf(program))
+      const script = SHELLS[shell!]!(collectWords(program))
       return { json: { shell, script }, text: script.trimEnd() }
     }
   )

@@ -72,7 +72,7 @@ async function findingsOfPeer(
   return { findings: await peerFindings(asked), peer: asked.own.status.peer }
 }
 
-function textOf(findings: readonly Finding[], columns: number): string {
+function formatFindings(findings: readonly Finding[], columns: number): string {
   const width = Math.max(...findings.map(({ about }) => about.length))
   const indent = MARKS.good.length + width + 3
   const inColumn = (text: string): string => wrapped(text, columns - indent).replaceAll('\n', `\n${' '.repeat(indent)}`)
@@ -112,7 +112,7 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
       const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
       return {
         json: { findings },
-        text: textOf(findings, columns),
+        text: formatFindings(findings, columns),
         failed: findings.some(({ grade }) => grade === 'bad')
       }
     }

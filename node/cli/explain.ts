@@ -104,7 +104,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
       reason,
       kind: why?.kind ?? null,
       since: since === undefined ? null : new Date(since * 1000).toISOString(),
-      waitsFor: (why?.peers ?? []).map((one) => ({ peer: one, doing: activityOf(status, one, object) })),
+      waitsFor: (why?.peers ?? []).map((one) => ({ peer: one, doing: describeActivity(status, one, object) })),
       statement,
       failed,
       unwell,
@@ -118,7 +118,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
 }
 
 /** Describes the current activity of a peer that another peer is waiting for. */
-function activityOf({ peers }: Status, peer: string, object: string): string {
+function describeActivity({ peers }: Status, peer: string, object: string): string {
   const known = peers.find((one) => one.peer === peer)
   if (known === undefined) return 'not known here'
   if (known.left) return 'has left'

@@ -77,7 +77,7 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
     )
   for (const name of servers) notes.push(`${name} is left out, because clients connect to a server directly`)
   for (const name of names.filter((one) => !servers.includes(one))) {
-    const { plan, lack } = await planOf(classes.get(name)!, files, work)
+    const { plan, lack } = await planClient(classes.get(name)!, files, work)
     plans.push(plan)
     if (plan.types === undefined) notes.push(`${name}: ${lack}`)
     notes.push(...addModules(plan, texts, directory))
@@ -149,7 +149,7 @@ async function checkReplaceable(path: string): Promise<void> {
 }
 
 /** Collects the methods and types for the client of a class. If the types are unavailable, `lack` explains why. */
-async function planOf(
+async function planClient(
   { upgrade, entry }: ClassInForce,
   files: readonly UpgradeFile[],
   work: string
@@ -169,7 +169,7 @@ async function planOf(
   const original = content.classes.find(({ to }) => to === upgrade.to)
   // The earlier version may itself be a rollback.
   if (packed !== version && original !== undefined) {
-    const { plan, lack } = await planOf({ upgrade: original, entry: file.envelope }, files, work)
+    const { plan, lack } = await planClient({ upgrade: original, entry: file.envelope }, files, work)
     return { plan: { ...plan, version, methods }, lack }
   }
   const directory = join(work, hash)

@@ -48,12 +48,12 @@ export function replacementFor(status: Known): Replacement {
   if (first >= 0) return { ...NONE, hashes: new Set(log.slice(first).map((one) => one.hash)) }
   const newest = log.at(-1)
   if (newest === undefined) return NONE
-  const { isAdopted, hasFailed, works } = fateOf(status, newest.version)
+  const { isAdopted, hasFailed, works } = summarizeHealth(status, newest.version)
   return hasFailed && !works ? { hashes: new Set([newest.hash]), cause: 'failed', isAdopted } : NONE
 }
 
 /** Summarizes how a version is doing on all known peers. */
-function fateOf({ health = [], peers }: Known, version: number) {
+function summarizeHealth({ health = [], peers }: Known, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))
   const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
@@ -73,7 +73,7 @@ function fateOf({ health = [], peers }: Known, version: number) {
 /** Warns if the newest version works on some peers but blocks others. Only its author can tell whether the version is at fault. */
 function failureNotes(status: Known): string[] {
   const { version = 0, aborted = true } = status.log.at(-1) ?? {}
-  const { works, isBarred } = fateOf(status, version)
+  const { works, isBarred } = summarizeHealth(status, version)
   if (aborted || !works || !isBarred) return []
   return [
     `version ${version} could not be installed on every peer, and the peers on which it failed cannot skip it: if the version is at fault, run "upstart abort ${version}" and then this command again, so that the next version replaces it`

@@ -208,7 +208,7 @@ export async function readService(options: ServiceOptions, files: string, termin
     ...{ name, directory, hasFiles: own !== undefined, needsNetwork, ...answers },
     command: await withoutNpm(directory, command),
     runsIn: own === undefined ? facts.directory : undefined,
-    environment: { ...(await dotenvOf(directory, options)), ...facts.environment, ...givenValues(options) },
+    environment: { ...(await readDotenv(directory, options)), ...facts.environment, ...givenValues(options) },
     variablesFile: facts.variablesFile,
     unit: facts.unit,
     published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
@@ -238,7 +238,7 @@ export const givenValues = ({ env = [] }: ServiceOptions): Record<string, string
  * Reads the `.env` file next to the service's code. The file is not included in the bundle by default, so its variables have to
  * reach the hosts in another way.
  */
-async function dotenvOf(directory: string, { include = [] }: ServiceOptions): Promise<Record<string, string>> {
+async function readDotenv(directory: string, { include = [] }: ServiceOptions): Promise<Record<string, string>> {
   const file = join(directory, '.env')
   if (include.includes('.env') || !existsSync(file)) return {}
   return parseEnv(await readFile(file, 'utf8')) as Record<string, string>

@@ -45,8 +45,8 @@ export async function undoSources(
       converts: upgrade.transform !== null,
       newer: existsSync(join(service, `v${version}`, 'models.ts')) ? `../v${version}/models.ts` : null,
       simulations: {
-        future: await simulationOf(undone, upgrade, old.upgrade, 'future', shipped),
-        past: await simulationOf(undone, upgrade, old.upgrade, 'past', shipped)
+        future: await provideSimulation(undone, upgrade, old.upgrade, 'future', shipped),
+        past: await provideSimulation(undone, upgrade, old.upgrade, 'past', shipped)
       }
     }
     if (isProgram(old)) programs.push({ ...(await programOf(old, service, shipped)), ...former })
@@ -59,7 +59,7 @@ export async function undoSources(
  * Returns the module path of one of the version's simulation objects. If the version has none, this generates a stub that
  * forwards every call, for the author to adapt.
  */
-async function simulationOf(
+async function provideSimulation(
   { service, version, path }: Undone,
   upgrade: ClassUpgrade,
   old: ClassUpgrade,

@@ -103,7 +103,7 @@ async function classesAfter(
     for (const { from } of upgrades) if (from !== null) classes.delete(from)
     for (const upgrade of upgrades)
       classes.set(upgrade.to, {
-        ...(broughtBack(upgrade, envelope.content, files) ?? { upgrade, version, path }),
+        ...(findRestoredClass(upgrade, envelope.content, files) ?? { upgrade, version, path }),
         steps: steps?.get(upgrade.to) ?? []
       })
   }
@@ -114,7 +114,7 @@ async function classesAfter(
  * If a rollback has restored this class, returns the earlier version that it came from, because the author's sources belong to
  * that version.
  */
-function broughtBack(
+function findRestoredClass(
   upgrade: ClassUpgrade,
   { replaces }: Manifest,
   files: readonly LocatedUpgrade[]
@@ -124,7 +124,7 @@ function broughtBack(
   const found = file?.envelope.content.classes.find(({ to }) => to === upgrade.to)
   if (file === undefined || found === undefined) return undefined
   // The earlier version may itself be the rollback of a server.
-  const original = findDowngrade(found) === undefined ? undefined : broughtBack(found, file.envelope.content, files)
+  const original = findDowngrade(found) === undefined ? undefined : findRestoredClass(found, file.envelope.content, files)
   const { object } = original?.upgrade ?? found
   return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
 }
@@ -198,7 +198,7 @@ async function writeNext(service: string, history: History, options: InitOptions
   const since = (name: string): number => classes.get(name)!.version
   const hasForms = programs.length === 0 && canHaveForms(running)
   const next = { version, running, programs, replaces }
-  const sources = await sourcesOf(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
+  const sources = await generateSources(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
   const written = await writeSources(directory, { ...sources, ...shipped })
   for (const one of [...running, ...programs])
     written.push(...(await copyFiles(one, join(service, `v${since(one.name)}`), directory)))
@@ -217,7 +217,7 @@ async function writeNext(service: string, history: History, options: InitOptions
     notes.push(
       `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, first deploy a version that only repacks the class, by adding --repack`
     )
-  return answerOf({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
+  return buildAnswer({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
 }
 
 async function writeNextServers(
@@ -235,7 +235,7 @@ async function writeNextServers(
   const next = [`upstart pack ${directory}${parents} --sign KEYFILE -o v${version}.upgrade`]
   const replacing = replaces.length === 0 ? [] : [replacementNote(version, replaces, history.replacement)]
   const notes = [...history.notes, ...replacing, ...begun.notes]
-  return answerOf({
+  return buildAnswer({
     directory,
     version,
     classes: servers.map(({ upgrade }) => upgrade.to),
@@ -258,7 +258,7 @@ interface NextClasses {
  * @param how `repacked` packs the same classes again, `formed` describes their changes with forms, and `simulated` uses
  * hand-written simulation objects.
  */
-async function sourcesOf(
+async function generateSources(
   { version, running, programs, replaces }: NextClasses,
   how: 'repacked' | 'formed' | 'simulated'
 ): Promise<Sources> {
@@ -310,7 +310,7 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
     written.push(...(await copyFiles(one, join(service, `v${before.get(one.name)!.version}`), directory)))
   await ensurePackage(service)
   const parents = history.paths.map((file) => ` --parent ${relative('.', file)}`).join('')
-  return answerOf({
+  return buildAnswer({
     directory,
     version: version + 1,
     classes: found.classes.map(({ name }) => name),
@@ -341,7 +341,7 @@ async function writeAgain(service: string, { paths, notes }: History, { again }:
   )
   const parents = paths.map((path) => ` --parent ${relative('.', path)}`).join('')
   const commands = [`upstart pack ${begun.directory}${parents} --sign KEYFILE -o v${begun.version}.upgrade`]
-  return answerOf({ ...begun, next: commands, replaces: [], notes: [...notes, ...begun.notes] })
+  return buildAnswer({ ...begun, next: commands, replaces: [], notes: [...notes, ...begun.notes] })
 }
 
 /** The phrase that explains each reason for replacing a version. */
@@ -375,7 +375,7 @@ interface Written {
   data?: readonly ServiceData[]
 }
 
-function answerOf(written: Written): Answer {
+function buildAnswer(written: Written): Answer {
   const { directory, version, classes, files, next: commands, notes } = written
   const lines = [
     `${directory}: version ${version}, ${classes.join(', ')}`,
@@ -403,7 +403,7 @@ async function writeFirst(
   for (const name of names) checkName(name)
   const files = await writeSources(directory, await firstSources(names, options))
   await ensurePackage(service)
-  return answerOf({
+  return buildAnswer({
     directory,
     version: 1,
     classes: names,
@@ -524,7 +524,7 @@ async function writeService(
       `${host.names.join(', ')}: each host keeps these values in ${host.file}, which the user of the peer must be able to read; to put a value that is not secret into the bundle, use --env NAME`
     )
   const { peer, adopt } = fleet.listHostCommands(setup, installed)
-  return answerOf({
+  return buildAnswer({
     directory,
     version,
     classes: [service.name],

@@ -55,12 +55,12 @@ export async function leaveWithExport(
   const [data, to] = [resolve(options.data), resolve(options.export)]
   checkPlace(data, to)
   const isSigned = (options.sign ?? options.signWith) !== undefined
-  const held = isSigned ? await readHeld(data) : await ordered(data)
+  const held = isSigned ? await readHeld(data) : await waitForLeaveStatement(data)
   checkWhole(data)
-  checkHeld(held, data, name === undefined ? undefined : await idOf(connect, options, held, name))
+  checkHeld(held, data, name === undefined ? undefined : await resolvePeerId(connect, options, held, name))
   const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
   let known: Known | undefined
-  const ports = (className: string, version: number) => portOf((known ?? held).proxies, className, version)
+  const ports = (className: string, version: number) => findPort((known ?? held).proxies, className, version)
   const exporting = new Export({ data, to, ports, say })
   const { draft } = exporting
   // Ctrl-C removes the draft only during this first copy, while the peer is still serving.
@@ -70,7 +70,7 @@ export async function leaveWithExport(
     const isOwned = isRunning(data)
     if (!held.isAway && isOwned) {
       if (!held.isLeaving) checkSigned(options, data)
-      known = await knownOf(connect, options, held)
+      known = await askFleet(connect, options, held)
       await copyAhead()
       if (!held.isLeaving) {
         order = (await orderToLeave(connect, options, held.peer)).text
@@ -83,7 +83,7 @@ export async function leaveWithExport(
       order = await leaveStopped(connect, options, held, data)
     }
     await untilObjectsEnded(data)
-    return answerOf(await exporting.complete(), { held, to, data, known, order })
+    return buildAnswer(await exporting.complete(), { held, to, data, known, order })
   } catch (cause) {
     const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
     // The path in the error may be a temporary file on a different disk from the export.
@@ -112,7 +112,7 @@ function afterLeaving(error: Error, data: string, draft: string): Refusal {
 }
 
 /** Resolves a peer name to an ID. This needs a connection, because only the fleet knows the names. */
-async function idOf(connect: Connect, options: LeaveOptions, { peer }: HeldData, name: string): Promise<string> {
+async function resolvePeerId(connect: Connect, options: LeaveOptions, { peer }: HeldData, name: string): Promise<string> {
   const address = options.peer
   if (peer.endsWith(name) || address === undefined) return name
   const root = await readRoot(options.root)
@@ -120,7 +120,7 @@ async function idOf(connect: Connect, options: LeaveOptions, { peer }: HeldData,
 }
 
 /** Reads the peer's state, and waits briefly in case a `leave` statement from another host is still in transit. */
-async function ordered(data: string): Promise<HeldData> {
+async function waitForLeaveStatement(data: string): Promise<HeldData> {
   for (const end = performance.now() + ORDER_MS; ; await pause(ORDER_MS / 10)) {
     const held = await readHeld(data)
     if (held.isAway || held.isLeaving || performance.now() > end || !isRunning(data)) return held
@@ -174,7 +174,7 @@ async function leaveStopped(
 }
 
 /** Asks the fleet about the peer. Returns undefined without `--peer`, which is possible if the peer has already been told to leave. */
-async function knownOf(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
+async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
   if (options.peer === undefined) return undefined
   const root = await readRoot(options.root)
   const status = await connected(connect, root, options.peer, (connection) => connection.status())
@@ -200,7 +200,7 @@ async function ownStatus(
   return own
 }
 
-function portOf(proxies: readonly string[], className: string, version: number): number | undefined {
+function findPort(proxies: readonly string[], className: string, version: number): number | undefined {
   for (const text of proxies) {
     const { class: name, version: at, place } = pinnedOf(text)!
     if (name === className && at === version && 'port' in place) return place.port
@@ -251,7 +251,7 @@ interface Left {
   order: string
 }
 
-function answerOf({ objects, notes }: Exported, { held, to, data, known, order }: Left): Answer {
+function buildAnswer({ objects, notes }: Exported, { held, to, data, known, order }: Left): Answer {
   const lines = objects.map(({ className, version, unit, port, entries }) => {
     const what = `${className} ${version}`
     if (unit === null) return `${what}: ${entries} ${entries === 1 ? 'entry' : 'entries'} in ${join(to, className)}`

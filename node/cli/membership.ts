@@ -55,7 +55,7 @@ interface ExcludeOptions extends StatementOptions {
 }
 
 /** Builds a roster statement. By default it lists the members that the peer knows, and its number follows the newest known roster. */
-async function rosterOf({ group, members, number, peer }: RosterOptions, status: AskStatus): Promise<Content> {
+async function buildRoster({ group, members, number, peer }: RosterOptions, status: AskStatus): Promise<Content> {
   const named = members?.flatMap((one) => one.split(',').map((part) => part.trim()))
   const given = named && (await Promise.all(named.map((one) => findPeer(one, status))))
   if (given !== undefined && (number !== undefined || peer === undefined))
@@ -77,11 +77,11 @@ async function rosterOf({ group, members, number, peer }: RosterOptions, status:
 }
 
 /** Signs a roster. It warns if several members join or leave at once, because that blocks a replicated class (SPEC E1). */
-async function stateRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
+async function signRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
   let before: readonly string[] = []
   let after: readonly string[] = []
   const answer = await makeStatement(connect, options, async (askStatus) => {
-    const content = await rosterOf(options, async () => {
+    const content = await buildRoster(options, async () => {
       const status = await askStatus()
       before = status.rosters.find(({ group }) => group === options.group)?.members ?? []
       return status
@@ -100,7 +100,7 @@ async function stateRoster(connect: Connect, options: RosterOptions): Promise<An
 /** The default fields for a roster member about which the peer has no record. */
 const UNKNOWN = { connected: false, left: false, excluded: false }
 
-async function exclusionOf(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Content> {
+async function buildExclusion(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Content> {
   if (roster !== undefined) return { what: 'exclude', group, peer: await findPeer(name, status), roster }
   const { peers, rosters } = await status()
   const newest = rosters.find((one) => one.group === group)
@@ -256,7 +256,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
       "sign the list of a group's members, who grant each other permits in a rolling upgrade"
     ),
     terminal,
-    (options) => stateRoster(connect, options)
+    (options) => signRoster(connect, options)
   )
     .requiredOption('--group <group>', 'name of the group')
     .option(
@@ -268,7 +268,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
   statement<ExcludeOptions>(
     'exclude',
     'declare that a member failed permanently, so that its group does not wait for it',
-    (options, [member], status) => exclusionOf(member!, options, status)
+    (options, [member], status) => buildExclusion(member!, options, status)
   )
     .argument('<member>', 'the peer, by its name or the end of its id')
     .requiredOption('--group <group>', 'name of the group')

@@ -89,7 +89,7 @@ export function commandSigner(command: string, key: PublicKey): Signer {
     key,
     keyid: keyIdOf(key),
     sign(message) {
-      const signature = signatureIn(outputOf(command, message))
+      const signature = parseSignature(runSigningCommand(command, message))
       if (signature !== undefined && verifyEd25519(publicKey, message, signature)) return signature
       if (signature === undefined)
         throw new Refusal('WrongSignature', '--sign-with: the output of the command is not an Ed25519 signature', {
@@ -102,7 +102,7 @@ export function commandSigner(command: string, key: PublicKey): Signer {
   }
 }
 
-function outputOf(command: string, message: Uint8Array): Buffer {
+function runSigningCommand(command: string, message: Uint8Array): Buffer {
   const { stdout, status, signal, error } = spawnSync(command, {
     shell: true,
     input: message,
@@ -118,7 +118,7 @@ function outputOf(command: string, message: Uint8Array): Buffer {
   throw new Refusal('Unsigned', `--sign-with: the command failed (${how})`, { fix: 'run it by hand to see why' })
 }
 
-function signatureIn(output: Buffer): Uint8Array | undefined {
+function parseSignature(output: Buffer): Uint8Array | undefined {
   if (output.length === SIGNATURE_BYTES) return new Uint8Array(output)
   const text = output.toString('latin1').trim()
   const bytes = /^[0-9a-f]{128}$/i.test(text)

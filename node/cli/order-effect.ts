@@ -40,7 +40,7 @@ const NO_EFFECT = 3
 export function effectOf(order: Content, status: Status): OrderEffect {
   switch (order.what) {
     case 'resume':
-      return liftingOf(order, status)
+      return resumeEffect(order, status)
     case 'roster':
       return rosterEffect(order, status)
     case 'exclude':
@@ -145,7 +145,7 @@ function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes
   return { none: `${text}, so there is nothing to retry` }
 }
 
-function liftingOf({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect {
+function resumeEffect({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect {
   if (pauses.some(({ hash }) => hash === lifts)) return ACTS
   return {
     none: `no pause ${shortHash(lifts)} is in force: it was lifted, or it has expired, or its upgrade has ended`

@@ -78,7 +78,7 @@ async function checkBeforePacking(
  * Tests that callers cannot notice the upgrade (SPEC Q39).
  * @throws Refusal `CheckFailed`, with the shortest history for each finding that fails the check.
  */
-async function checkChainsOf(
+async function checkInvisibility(
   finished: FinishedUpgrade,
   options: PackOptions,
   terminal: Terminal
@@ -187,7 +187,7 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const { packWithRollback } = await import('../authoring/pack/pack-rollback.ts')
   const chains: ChainReport[] = []
   const verify = async (finished: FinishedUpgrade) =>
-    void chains.push(...(await checkChainsOf(finished, options, terminal)))
+    void chains.push(...(await checkInvisibility(finished, options, terminal)))
   const packed = await (options.undo ? packWithRollback : pack)({
     source,
     checked,
@@ -211,7 +211,7 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
   const warnings = [...packed.warnings, ...edited, ...useless]
   const types = await checkTypes(source, options.check)
-  return await answerOf({ ...packed, warnings }, { hints, chains, types, rollback }, signers.length, options)
+  return await buildAnswer({ ...packed, warnings }, { hints, chains, types, rollback }, signers.length, options)
 }
 
 interface Checks {
@@ -221,7 +221,7 @@ interface Checks {
   rollback: boolean
 }
 
-async function answerOf(
+async function buildAnswer(
   packed: Packed,
   { hints, chains, types, rollback }: Checks,
   signatures: number,

@@ -41,7 +41,7 @@ interface PauseOptions extends ForceOptions {
 const findTarget = async (name: string, status: AskStatus): Promise<string | null> =>
   name === 'all' ? null : await findUpgrade(name, status)
 
-async function scopeOf({ node, label, class: className }: PauseOptions, status: AskStatus): Promise<Scope | undefined> {
+async function readScope({ node, label, class: className }: PauseOptions, status: AskStatus): Promise<Scope | undefined> {
   if (node === undefined && label === undefined && className === undefined) return undefined
   return {
     ...(node === undefined ? {} : { peer: await findPeer(node, status) }),
@@ -84,7 +84,7 @@ const scopeText = ({ peer, class: className, labels }: Scope): string =>
 type Known = Awaited<ReturnType<AskStatus>>
 
 /** Describes a pause: its target and scope, its note, and who signed it. */
-function aboutPause({ target, of, note, keys }: PauseStatus, { log, keyNames = NO_NAMES }: Known): string {
+function describePause({ target, of, note, keys }: PauseStatus, { log, keyNames = NO_NAMES }: Known): string {
   const version = log.find((one) => one.hash === target)?.version
   const upgrade = version === undefined ? `upgrade ${shortHash(target ?? '')}` : `version ${version}`
   const by = `by ${signersText(keys, keyNames)}`
@@ -93,7 +93,7 @@ function aboutPause({ target, of, note, keys }: PauseStatus, { log, keyNames = N
 }
 
 /** Describes a pause together with the command that lifts it. */
-const listed = (pause: PauseStatus, known: Known): string => `"${endOfPause(pause)}" for ${aboutPause(pause, known)}`
+const listed = (pause: PauseStatus, known: Known): string => `"${endOfPause(pause)}" for ${describePause(pause, known)}`
 
 /**
  * Returns the hash of the only hold on this peer or label. If there is no hold, it falls back to the only ordinary pause with
@@ -108,7 +108,7 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
   const found = holds.length > 0 ? holds : alike
   if (found.length === 1) return found[0]!.hash
   if (found.length > 1) {
-    const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${aboutPause(one, known)}`)
+    const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${describePause(one, known)}`)
     throw new Refusal('Usage', `${found.length} statements hold ${name}`, { fix: `end each one: ${each.join('; ')}` })
   }
   if (pauses.length === 0)
@@ -145,7 +145,7 @@ const SAME_END = 0.1
  * Detects a duplicate: an active pause with the same target, scope and signers that lasts about as long as the new pause, or
  * longer. Returns the result to print in that case.
  */
-async function repeated(
+async function findDuplicate(
   { target, of, note: own }: Extract<Content, { what: 'pause' }>,
   { expires, peer, out, note: said }: StatementOptions,
   { keys, now, note }: Making,
@@ -192,7 +192,7 @@ function describeLifted(lifts: string, known: Known, { note, follows }: Making):
   const lifted = pauses.find(({ hash }) => hash === lifts)
   if (lifted === undefined) return
   const others = pauses.filter((one) => one !== lifted)
-  follows(`it was for ${aboutPause(lifted, known)}`)
+  follows(`it was for ${describePause(lifted, known)}`)
   if (others.length > 0)
     note(`other pauses are still active; to lift them, run: ${others.map((one) => listed(one, known)).join('; ')}`)
 }
@@ -206,10 +206,10 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     'keep peers from starting an upgrade until the pause is lifted or expires',
     async (options, [upgrade = 'all'], status, making) => {
       const target = await findTarget(upgrade, status)
-      const of = await scopeOf(options, status)
+      const of = await readScope(options, status)
       if (of !== undefined) await checkScope(of, options, status)
       const said = { what: 'pause' as const, target, ...(of === undefined ? {} : { of }) }
-      return (await repeated(said, options, making, status)) ?? said
+      return (await findDuplicate(said, options, making, status)) ?? said
     }
   )
     .argument('[upgrade]', 'version or entry hash', 'all')
@@ -233,7 +233,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
       const of = await scopeNamed(whom!, status)
       await checkScope(of, options, status)
       const said = { what: 'pause' as const, target, of, note: noteOfHold(options.note) }
-      return (await repeated(said, options, making, status)) ?? said
+      return (await findDuplicate(said, options, making, status)) ?? said
     }
   )
     .argument('<whom>', 'a label like region=eu, or a peer, by its name or the end of its id')

@@ -47,7 +47,7 @@ export async function runningOf(running: RunningClass, service: string, shipped:
   const hasModel = await hasRealModel(join(service, earlier), upgrade)
   const ways = await waysOf(running, service, shipped)
   const { access, needs } = upgrade
-  const hosts = hostsOf(upgrade)
+  const hosts = findHosts(upgrade)
   const models = hasModel ? `../${earlier}/models.ts` : null
   const { code, types } = await shippedCode(path, upgrade.object, name)
   const form = formBaseOf(upgrade.interface.methods, code)
@@ -60,7 +60,7 @@ export async function runningOf(running: RunningClass, service: string, shipped:
 }
 
 /** Returns the labels of the peers that host a class, or undefined if its schedule does not restrict them. */
-function hostsOf({ schedule }: ClassUpgrade): Running['hosts'] {
+function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
   const places = placesOf(schedule.when)
   if (places.kind !== 'where') return undefined
   return { labels: places.labels, areGroups: schedule.constraints.some(({ kind }) => kind === 'rolling') }
@@ -73,7 +73,7 @@ export const isProgram = ({ upgrade }: RunningClass): boolean => upgrade.object.
 export async function programOf(running: RunningClass, service: string, shipped: Sources): Promise<RunningProgram> {
   const { upgrade, version } = running
   const name = upgrade.to
-  const program = (await definitionOf(service, version))?.programs[`./${upgrade.object}`]
+  const program = (await readSourceDefinition(service, version))?.programs[`./${upgrade.object}`]
   if (program?.role !== 'object')
     throw new Refusal(
       'Usage',
@@ -81,12 +81,12 @@ export async function programOf(running: RunningClass, service: string, shipped:
       { fix: `copy the sources of version ${version} there, or choose other classes with --class` }
     )
   const { access, needs } = upgrade
-  const hosts = hostsOf(upgrade)
+  const hosts = findHosts(upgrade)
   const ways = await waysOf(running, service, shipped)
   return { name, interface: upgrade.interface, program, ways, hosts, access, needs }
 }
 
-async function definitionOf(service: string, version: number): Promise<UpgradeDefinition | undefined> {
+async function readSourceDefinition(service: string, version: number): Promise<UpgradeDefinition | undefined> {
   const sources = join(service, `v${version}`)
   if (!existsSync(sources)) return undefined
   const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
@@ -96,13 +96,13 @@ async function definitionOf(service: string, version: number): Promise<UpgradeDe
 async function waysOf({ steps, path }: RunningClass, service: string, shipped: Sources): Promise<Way[]> {
   const ways: Way[] = []
   for (const step of steps) {
-    const transform = step.transform == null ? step.transform : await transformOf(step, service, path, shipped)
+    const transform = step.transform == null ? step.transform : await provideTransform(step, service, path, shipped)
     ways.push({ ...step, transform })
   }
   return ways
 }
 
-async function transformOf(
+async function provideTransform(
   { to, transform }: Step,
   service: string,
   path: string,
@@ -112,7 +112,7 @@ async function transformOf(
   const source = module.replace(/\.js$/, '.ts')
   if (existsSync(join(service, `v${to}`, source))) return `../v${to}/${source}`
   if (module.endsWith('.transform.js')) {
-    const program = (await definitionOf(service, to))?.programs[`./${module}`]
+    const program = (await readSourceDefinition(service, to))?.programs[`./${module}`]
     return program?.role === 'transform' ? program : undefined
   }
   shipped[`former/${module}`] = (await shippedCode(path, module)).code

@@ -45,7 +45,7 @@ function rehearsalText(one: Rehearsal): string {
   if (one.converted !== null) lines.push(...convertedLines(one.converted))
   if (one.requests !== null) lines.push(`  requests    ${requestsText(one.requests)}`)
   const { failure } = one
-  if (failure === null) lines.push(`  ${verdictOf(one)}`)
+  if (failure === null) lines.push(`  ${describeVerdict(one)}`)
   else lines.push(`  FAILED: ${failure.step}: ${failure.reason}`, ...failure.said.map((line) => `    ${line}`))
   if (one.rollback !== null) lines.push('rollback:', rehearsalText(one.rollback))
   else if (one.noRollback !== null) lines.push(`  no rollback: ${one.noRollback}`)
@@ -79,7 +79,7 @@ function versionsText({ served, retired }: Rehearsal): string {
   return `${served.join(', ')}; retired, so not started: ${retired.join(', ')}`
 }
 
-function verdictOf({ converted, server, observed, requests }: Rehearsal): string {
+function describeVerdict({ converted, server, observed, requests }: Rehearsal): string {
   if (server !== undefined) return SERVER_VERDICT
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)

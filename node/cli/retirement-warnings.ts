@@ -25,7 +25,7 @@ export function neededBy(target: string, status: Status): string | undefined {
   if (entry === undefined) return undefined
   if (entry.evidence === null)
     return `version ${entry.version} is the newest, so the next version would refuse its callers from the start; retire an older version`
-  const needs = [...new Set(needsOf(entry, status, (peer) => peer).map(({ text, fix }) => `${text}; ${fix}`))]
+  const needs = [...new Set(listNeeds(entry, status, (peer) => peer).map(({ text, fix }) => `${text}; ${fix}`))]
   return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
 
@@ -36,9 +36,9 @@ export function retirementNotes(target: string, status: Status): string[] {
   const called = recentCall(entry, status)
   return [
     `it ends ${endedVersions(entry, status).join(', ')}`,
-    ...needsOf(entry, status).map(({ text }) => `it cuts off a known caller: ${text}`),
+    ...listNeeds(entry, status).map(({ text }) => `it cuts off a known caller: ${text}`),
     ...(called === undefined ? [] : [`one of these versions was called ${called}; such calls will fail with Retired`]),
-    ...doubtsOf(entry, status)
+    ...listDoubts(entry, status)
   ]
 }
 
@@ -50,13 +50,13 @@ export function retirementText(status: Status): string | undefined {
   const candidate = log.findLast((one) => one.evidence !== null && !one.aborted)
   if (candidate === undefined || candidate.retired) return undefined
   const { version } = candidate
-  const needs = needsOf(candidate, status).map(({ text }) => text)
+  const needs = listNeeds(candidate, status).map(({ text }) => text)
   if (needs.length > 0) return `version ${version} is still needed: ${[...new Set(needs)].join('; ')}`
   const unused = 'no class in force calls it, and no known peer runs it'
   const called = recentCall(candidate, status)
   if (called !== undefined)
     return `version ${version} is still called by programs outside of the fleet, last ${called}; ${unused}`
-  const doubts = doubtsOf(candidate, status)
+  const doubts = listDoubts(candidate, status)
   if (doubts.length > 0) return `version ${version} may still be needed: ${doubts.join('; ')}`
   const lastCall = candidate.evidence?.lastCall ?? null
   const idle =
@@ -85,14 +85,14 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
  * Lists the known users of a version.
  * @param nameOf Formats a peer that runs or calls the version. Refusals use the full ID, because scripts may parse it.
  */
-function needsOf(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => namesIn(status, [peer])): Need[] {
+function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => namesIn(status, [peer])): Need[] {
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
     const where = one.peer === null ? 'which is in force' : `which runs at ${nameOf(one.peer)}`
     const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
     return { text, fix: 'upgrade that class first' }
   })
-  const listeners = listenersOf(entry, status, true).map((listener) => ({
+  const listeners = listListeners(entry, status, true).map((listener) => ({
     text: `${listener} had clients within the last day`,
     fix: 'move these clients to a newer version and remove the listener first'
   }))
@@ -110,7 +110,7 @@ function peersBehind({ version, evidence }: LoggedUpgrade, nameOf: (peer: string
 }
 
 /** Lists the listeners that are pinned to a version that the retirement ends, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
-function listenersOf(entry: LoggedUpgrade, status: Status, inUse: boolean): string[] {
+function listListeners(entry: LoggedUpgrade, status: Status, inUse: boolean): string[] {
   const ended = new Set(endedVersions(entry, status))
   const isEnded = (one: ReportedListener): boolean => ended.has(`${one.class}@${one.version}`)
   const found = status.peers
@@ -131,10 +131,10 @@ function recentCall({ evidence }: LoggedUpgrade, { at }: Status): string | undef
 }
 
 /** Lists the reasons why the version may have clients even though none are known. */
-function doubtsOf(entry: LoggedUpgrade, status: Status): string[] {
+function listDoubts(entry: LoggedUpgrade, status: Status): string[] {
   const missed = status.peers.filter((one) => one.missed).map(({ peer }) => peer)
   return [
-    ...listenersOf(entry, status, false).map(
+    ...listListeners(entry, status, false).map(
       (listener) => `${listener} is pinned to it, although no client was seen there in the last day`
     ),
     ...(missed.length === 0

@@ -135,8 +135,8 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
       'Usage',
       'documents signed by the old keys lapse unless the new root vouches for them: give --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
     )
-  const { lapsing, marks } = lapsingOf(signed ?? [], roles, trust, options)
-  const { vouched, left } = vouchedOf(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
+  const { lapsing, marks } = selectLapsing(signed ?? [], roles, trust, options)
+  const { vouched, left } = limitVouched(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
   const signers = await readSigners(options)
   const bytes = signRoot(
     {
@@ -214,7 +214,7 @@ async function readTrustAndSigned(
  * `marks` records the items that the operator lets lapse on purpose. Later roots omit those items as well, unless `--vouch` is
  * given.
  */
-function lapsingOf(
+function selectLapsing(
   items: readonly SignedItem[],
   roles: RootInit['roles'],
   trust: Trust,
@@ -247,7 +247,7 @@ function lapsingOf(
  * Limits the items to what fits into one root, which is `MAX_VOUCHED` entries and as many statements. A fleet with more items
  * needs several roots, and only the last root may change keys.
  */
-function vouchedOf(items: readonly SignedItem[], isPartial: boolean, room: number): { vouched: Vouched; left: number } {
+function limitVouched(items: readonly SignedItem[], isPartial: boolean, room: number): { vouched: Vouched; left: number } {
   const { entries, statements } = split(items)
   const most = Math.max(entries.length, statements.length)
   if (most > room && !isPartial) {

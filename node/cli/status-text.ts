@@ -33,7 +33,7 @@ function unreachedText({ missed, unreached }: PeerStatus): string {
 }
 
 /** Returns the table rows of one peer. The progress of a transform function is known only for the queried peer. */
-function rowsOf(peer: PeerStatus, { objects: own, health = [] }: Status): string[][] {
+function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): string[][] {
   const name = `${nameOf(peer)}${peer.self ? ' *' : ''}`
   if (isGone(peer)) {
     const state = peer.left ? 'has left' : 'excluded: no peer waits for it'
@@ -287,7 +287,7 @@ function peersText(status: Status, columns: number, all: boolean): string {
       (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) ||
       a.peer.localeCompare(b.peer)
   )
-  const rows = sorted.flatMap((peer) => rowsOf(peer, status))
+  const rows = sorted.flatMap((peer) => buildRows(peer, status))
   const isFolded = (row: string[]): boolean => !all && rows.length > MAX_UNFOLDED && row.at(-1) === IDLE
   const [shown, folded] = [rows.filter((row) => !isFolded(row)), foldedLines(rows.filter(isFolded))]
   const head = ['PEER', 'GROUP', 'LOG', 'OBJECT', 'VERSION', 'SERVES', 'PHASE']

@@ -24,7 +24,7 @@ export interface UndoOptions extends SigningOptions {
  * Returns the newest version, which is the version to roll back.
  * @throws Refusal if there is no earlier version, or if the upgrade log has forked.
  */
-function newestOf({ log, fork }: Status): LoggedUpgrade {
+function findVersionToUndo({ log, fork }: Status): LoggedUpgrade {
   if (fork.length > 0)
     throw new Refusal(
       'Fork',
@@ -42,7 +42,7 @@ function newestOf({ log, fork }: Status): LoggedUpgrade {
 
 type Fetched = Awaited<ReturnType<Connection['upgrade']>>
 
-async function* bundleOf(upgrade: Fetched, terminal: Terminal): AsyncGenerator<Uint8Array> {
+async function* streamBundle(upgrade: Fetched, terminal: Terminal): AsyncGenerator<Uint8Array> {
   const { pieces } = upgrade.envelope.content.bundle
   for (const index of pieces.keys()) {
     terminal.progress?.(`fetching version ${upgrade.envelope.content.version}`, index / pieces.length)
@@ -72,7 +72,7 @@ function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
 export async function undo(connect: Connect, options: UndoOptions, terminal: Terminal): Promise<Answer> {
   return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
     const status = await connection.status()
-    const newest = newestOf(status)
+    const newest = findVersionToUndo(status)
     const { version, hash } = newest
     const forbidden = forbidRollback(status, newest)
     if (forbidden !== undefined)
@@ -83,11 +83,11 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
     const before = await replacedBefore(status, newest, connection)
-    const replaced = before && { upgrade: before.envelope, bundle: bundleOf(before, terminal) }
+    const replaced = before && { upgrade: before.envelope, bundle: streamBundle(before, terminal) }
     const path = options.out ?? `undo-${version}.upgrade`
     const manifest = await writeRollback({
       upgrade: upgrade.envelope,
-      bundle: bundleOf(upgrade, terminal),
+      bundle: streamBundle(upgrade, terminal),
       replaced,
       out: path,
       expiresMs: expiresAt(Date.now()),
@@ -97,7 +97,7 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     if (manifest === undefined) {
       const isOne =
         before !== undefined &&
-        (await isRollback(upgrade.envelope, { upgrade: before.envelope, bundle: bundleOf(before, terminal) }))
+        (await isRollback(upgrade.envelope, { upgrade: before.envelope, bundle: streamBundle(before, terminal) }))
       throw noRollback(newest, isOne)
     }
     const { json, text } = await send(connection, trust, path, manifest, terminal)

@@ -32,7 +32,7 @@ interface RetireOptions extends StatementOptions {
  * Builds a `retire` statement, but refuses to cut off known callers (SPEC R6). The check has to happen here, because peers obey
  * every valid statement.
  */
-async function retirementOf(
+async function buildRetirement(
   upgrade: string,
   options: RetireOptions,
   status: AskStatus,
@@ -48,7 +48,7 @@ async function retirementOf(
 }
 
 /** Refuses to delete a bundle that a known peer has yet to install (SPEC B6). */
-async function deletionOf(upgrade: string, force: boolean | undefined, status: AskStatus): Promise<Content> {
+async function buildDeletion(upgrade: string, force: boolean | undefined, status: AskStatus): Promise<Content> {
   const target = await findUpgrade(upgrade, status)
   if (force === true) return { what: 'forget', target }
   const { log, peers } = await status()
@@ -70,7 +70,7 @@ async function deletionOf(upgrade: string, force: boolean | undefined, status: A
 }
 
 /** Returns the version of an upgrade, and the objects that it affects on all known peers that are still in the fleet. */
-async function objectsOf(target: string, status: AskStatus) {
+async function listAffectedObjects(target: string, status: AskStatus) {
   const { log, peers } = await status()
   const entry = log.find((one) => one.hash === target)
   const names = new Set(entry?.classes.map((one) => one.object))
@@ -82,7 +82,7 @@ async function objectsOf(target: string, status: AskStatus) {
   return { version: entry?.version ?? 0, objects }
 }
 
-type Shown = Awaited<ReturnType<typeof objectsOf>>
+type Shown = Awaited<ReturnType<typeof listAffectedObjects>>
 
 /** A peer that waits for `any` of several conditions does not report which conditions they are, so it is counted too. */
 const waitsForApproval =
@@ -145,7 +145,7 @@ async function describeEffect(
   only?: string | null
 ): Promise<void> {
   if (peer === undefined) return
-  const shown = await objectsOf(target, status)
+  const shown = await listAffectedObjects(target, status)
   const objects = typeof only === 'string' ? shown.objects.filter((one) => one.peer === only) : shown.objects
   if (shown.version === 0) {
     if (what === 'abort')
@@ -193,7 +193,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   statement<RetireOptions>(
     'retire',
     'stop serving this version and older ones: their adapters are stopped, and calls to these versions fail',
-    (options, [upgrade], status, making) => retirementOf(upgrade!, options, status, making)
+    (options, [upgrade], status, making) => buildRetirement(upgrade!, options, status, making)
   )
     .argument('<upgrade>', 'version or entry hash')
     .option('--callers', 'let peers keep these versions for their own calls')
@@ -204,7 +204,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   statement<StatementOptions & { force?: boolean }>(
     'forget',
     'delete the bundle of an upgrade on all peers that do not need it themselves',
-    ({ force }, [upgrade], status) => deletionOf(upgrade!, force, status)
+    ({ force }, [upgrade], status) => buildDeletion(upgrade!, force, status)
   )
     .argument('<upgrade>', 'version or entry hash')
     .option('--force', 'forget it even if a known peer has yet to install it')

@@ -54,7 +54,7 @@ type Progress = Omit<Reading, 'canaries' | 'halt'>
 const SETTLED_MS = 15_000
 
 /** The kinds of wait that only an operator can end. */
-const FOR_A_PERSON = new Set([
+const OPERATOR_WAITS = new Set([
   ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label', 'allow'],
   ...['hook', 'unfinished', 'downgrade']
 ])
@@ -70,14 +70,14 @@ interface Hosted {
 
 /** Determines the outcome of one upgrade from a single status. */
 export function readOutcome(status: Status, name: string): Reading {
-  const reading = outcomeOf(status, name)
+  const reading = determineOutcome(status, name)
   const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
   const halt = status.halts?.find(({ version }) => version === reading.version) ?? null
   const text = [reading.text, ...canaries.map((one) => one.text)].join('; ')
   return { ...reading, text: namer(status.peers)(text), canaries, halt }
 }
 
-function outcomeOf(status: Status, name: string): Progress {
+function determineOutcome(status: Status, name: string): Progress {
   const logged = status.log.find(({ version, hash }) => String(version) === name || hash === name)
   const reading = { version: logged?.version ?? null, hash: logged?.hash ?? null, done: 0, of: 0 }
   if (logged === undefined) {
@@ -96,14 +96,14 @@ function outcomeOf(status: Status, name: string): Progress {
     const text = `version ${version} was replaced by version ${end.version}; to wait for that version, run: upstart wait ${end.version}`
     return { ...reading, outcome: 'aborted', text }
   }
-  const progress = progressOf(status, logged)
+  const progress = measureProgress(status, logged)
   // If an earlier version was aborted too late, every peer may already run this version, which counts as done.
   if (end === undefined || (end.version !== version && progress.outcome === 'done')) return { ...reading, ...progress }
   const text = `version ${end.version} is aborted; to continue, inject a version that replaces it: upstart init --running`
   return { ...reading, outcome: 'aborted', text }
 }
 
-function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
+function measureProgress(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
   const objects = new Set(classes.map((one) => one.object))
   const present = status.peers.filter((peer) => !isGone(peer))
   // A peer that has not received the upgrade yet may turn out to host the new class, so it is counted as pending.
@@ -115,7 +115,7 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
       Object.entries(peer.objects).map(([object, record]): Hosted => ({ peer, object, record, wanted: version }))
     )
     .filter(({ object, record }) => objects.has(object) && !isElsewhere(record))
-  const behind = hosting.filter(({ record }) => !isThrough(record, version))
+  const behind = hosting.filter(({ record }) => !hasUpgraded(record, version))
   const of = new Set(hosting.map((one) => one.peer)).size + unaware.length
   // The last record of a dead host still says that it serves.
   const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
@@ -136,12 +136,12 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
     return answer('done', [share, ...unobservedIn(status).map(({ text }) => text)].join('; '))
   }
   for (const one of behind) {
-    const failure = failureOf(status, one, version)
+    const failure = findBlockingFailure(status, one, version)
     if (failure === undefined) continue
     const more = `see "upstart explain ${one.peer.peer.slice(-8)}"`
     return answer(
       'rolled back',
-      `${share}; ${nameOf(one)} rolled back from version ${failure.version}: ${failure.reason}; ${more}`
+      `${share}; ${describeObject(one)} rolled back from version ${failure.version}: ${failure.reason}; ${more}`
     )
   }
   // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.
@@ -154,10 +154,10 @@ function progressOf(status: Status, { version, classes }: LoggedUpgrade): Omit<P
     return answer('waits for you', `${share}; the roll-out of version ${halt.version} is halted: ${halt.text}; ${fix}`)
   }
   const [first] = behind
-  const isStuck = behind.every((one) => needsPerson(one, behind))
-  const waiting = behind.find(isForPerson) ?? first!
+  const isStuck = behind.every((one) => needsOperator(one, behind))
+  const waiting = behind.find(needsOperatorDirectly) ?? first!
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
-  const state = `${share}; ${nameOf(waiting)} ${stateOf(waiting)}${fix}`
+  const state = `${share}; ${describeObject(waiting)} ${describeState(waiting)}${fix}`
   if (isStuck) return answer('waits for you', state)
   // If no guard covers this fault, the roll-out continues, but it cannot succeed.
   const fault = status.concerns?.find((one) => one.kind === 'version' && one.version === version)
@@ -180,9 +180,9 @@ const concernText = ({ text, cause, fix }: Concern): string => `${text}${cause =
 
 const unreachedText = ({ peer }: PeerStatus): string => `cannot be reached; see "upstart explain ${peer.slice(-8)}"`
 
-const nameOf = ({ peer, object }: Hosted): string => `${object} of ${shortPeer(peer.peer)}`
+const describeObject = ({ peer, object }: Hosted): string => `${object} of ${shortPeer(peer.peer)}`
 
-function stateOf({ peer, record }: Hosted): string {
+function describeState({ peer, record }: Hosted): string {
   const { phase, reason, crashes } = record
   if (peer.missed) return unreachedText(peer)
   if (crashes !== undefined) return `has crashed ${crashes} times in a row${reason === '' ? '' : `: ${reason}`}`
@@ -195,14 +195,14 @@ function stateOf({ peer, record }: Hosted): string {
 const isElsewhere = ({ version, why }: ObjectRecord): boolean =>
   version === 0 && (why?.kind === 'where' || why?.kind === 'never')
 
-const isThrough = ({ version, serving, crashes }: ObjectRecord, wanted: number): boolean =>
+const hasUpgraded = ({ version, serving, crashes }: ObjectRecord, wanted: number): boolean =>
   version >= wanted && serving && crashes === undefined
 
 /**
  * Returns the failure that prevents an object from reaching the wanted version. Failures of replaced versions and failures that
  * are being retried are ignored.
  */
-function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectRecord['failed'][number] | undefined {
+function findBlockingFailure({ log }: Status, { record }: Hosted, wanted: number): ObjectRecord['failed'][number] | undefined {
   const replaced = new Set(log.flatMap((one) => one.replaces))
   if (record.target > 0) return undefined
   return record.failed.find(
@@ -218,19 +218,19 @@ function failureOf({ log }: Status, { record }: Hosted, wanted: number): ObjectR
  * Crashes at an older version are ignored, because that code is about to be replaced. A peer that needs a permit but is not
  * waiting for any member lacks a group or a roster.
  */
-function isForPerson({ record, wanted }: Hosted): boolean {
+function needsOperatorDirectly({ record, wanted }: Hosted): boolean {
   const { version, why, crashes, reason } = record
   if (version >= wanted && (crashes !== undefined || (isDown(record) && reason !== ''))) return true
-  return FOR_A_PERSON.has(waitKindOf(record) ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
+  return OPERATOR_WAITS.has(waitKindOf(record) ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
 }
 
 /** Returns whether an object needs an operator, either directly or because all the peers that it waits for do. */
-function needsPerson(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<Hosted> = new Set()): boolean {
-  if (isForPerson(one)) return true
+function needsOperator(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<Hosted> = new Set()): boolean {
+  if (needsOperatorDirectly(one)) return true
   const awaited = one.record.why?.peers ?? []
   if (awaited.length === 0 || asked.has(one)) return false
   const before = new Set([...asked, one])
-  return awaited.every((peer) => behind.some((other) => other.peer.peer === peer && needsPerson(other, behind, before)))
+  return awaited.every((peer) => behind.some((other) => other.peer.peer === peer && needsOperator(other, behind, before)))
 }
 
 /**
@@ -264,7 +264,7 @@ export class Settling {
   }
 }
 
-const answerOf = (outcome: Outcome, { text, version, hash, done, of, canaries, halt }: Reading): Answer => ({
+const buildAnswer = (outcome: Outcome, { text, version, hash, done, of, canaries, halt }: Reading): Answer => ({
   json: { outcome, version, hash, done, of, reason: text, canaries, halt },
   text: outcome === 'done' ? text : `${outcome}: ${text}`,
   code: CODES[outcome]
@@ -290,10 +290,10 @@ export async function wait(
     for (let status: Status = first, unreachable = ''; ; ) {
       const reading = readOutcome(status, name)
       if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
-        return answerOf(reading.outcome!, reading)
+        return buildAnswer(reading.outcome!, reading)
       if (performance.now() >= end) {
         const text = `after ${formatDuration(options.for)} ${reading.text}${unreachable}`
-        return answerOf('time is over', { ...reading, text })
+        return buildAnswer('time is over', { ...reading, text })
       }
       terminal.progress?.(reading.text, reading.of === 0 ? 0 : reading.done / reading.of)
       await delay(Math.min(options.interval, Math.max(0, end - performance.now())))

@@ -25,7 +25,7 @@ const TEXT_FIELDS = new Set<string>(
 export function readFile(path: string): ConfigurationFile {
   const lineCounter = new LineCounter()
   // Line endings are normalized, because the parser does not recognize a lone carriage return.
-  const { undecoded, ...read } = textOf(path)
+  const { undecoded, ...read } = readText(path)
   const text = read.text.replaceAll(/\r\n?/g, '\n')
   const document = parseDocument(text, { lineCounter, prettyErrors: false })
   const place = (offset: number): string => {
@@ -70,7 +70,7 @@ function keepAsWritten(node: Node): void {
  * Reads the file as text. If it contains invalid bytes, they are replaced, and `undecoded` is the error to throw if they turn
  * out to matter.
  */
-function textOf(path: string): { text: string; undecoded?: Refusal } {
+function readText(path: string): { text: string; undecoded?: Refusal } {
   let bytes: Buffer
   try {
     bytes = readFileSync(path)

@@ -66,10 +66,10 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
     ...fromFlags(values)
   ])
   const parsed = configurationSchema.safeParse(Object.fromEntries([...given].map(([name, { value }]) => [name, value])))
-  if (!parsed.success) throw refusalOf(parsed.error.issues[0]!, given, file)
+  if (!parsed.success) throw buildRefusal(parsed.error.issues[0]!, given, file)
   const target = values['write-config'] as string | undefined
   return {
-    action: actionOf(values),
+    action: chooseAction(values),
     configuration: parsed.data,
     file: path === undefined ? undefined : String(path),
     read: file,
@@ -78,7 +78,7 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   }
 }
 
-function actionOf(values: Record<string, unknown>): 'run' | 'print' | 'write' | 'peer-id' {
+function chooseAction(values: Record<string, unknown>): 'run' | 'print' | 'write' | 'peer-id' {
   if (values['write-config'] !== undefined) return 'write'
   return values['print-config'] === true ? 'print' : values['peer-id'] === true ? 'peer-id' : 'run'
 }
@@ -107,7 +107,7 @@ function* fromFlags(values: Record<string, unknown>): Iterable<[string, Given]> 
     const given = values[flag]
     if (given === undefined) continue
     const source = `--${flag}`
-    yield [name, { source, value: kind === 'number' || kind === 'pairs' ? ofText(kind, given, source) : given }]
+    yield [name, { source, value: kind === 'number' || kind === 'pairs' ? parseValue(kind, given, source) : given }]
   }
 }
 
@@ -115,12 +115,12 @@ function* fromFlags(values: Record<string, unknown>): Iterable<[string, Given]> 
  * Matches the variables that Kubernetes sets in every container for each service. A service named `upstart-peer` produces
  * variables with our prefix.
  */
-const OF_A_SERVICE = /_SERVICE_(HOST|PORT)|_PORT(_\d|$)/
+const KUBERNETES_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_\d|$)/
 
 function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Given]> {
   const known = FIELDS.map(({ variable }) => variable).concat(CONFIG_VARIABLE)
   for (const variable of Object.keys(environment)) {
-    if (!variable.startsWith('UPSTART_PEER_') || known.includes(variable) || OF_A_SERVICE.test(variable)) continue
+    if (!variable.startsWith('UPSTART_PEER_') || known.includes(variable) || KUBERNETES_VARIABLE.test(variable)) continue
     throw new Refusal('Usage', `${variable}: unknown variable${didYouMean(variable, known)}`, {
       fix: 'see upstart-peer --help'
     })
@@ -129,8 +129,8 @@ function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Giv
     const text = environment[variable]
     // An empty variable counts as unset, because many process managers can clear a variable but not remove it.
     if (text === undefined || text === '') continue
-    const given = kind === 'list' || kind === 'pairs' ? listIn(text) : text
-    yield [name, { source: variable, value: ofText(kind, given, variable) }]
+    const given = kind === 'list' || kind === 'pairs' ? splitList(text) : text
+    yield [name, { source: variable, value: parseValue(kind, given, variable) }]
   }
 }
 
@@ -143,7 +143,7 @@ function* fromSharedVariables(environment: NodeJS.ProcessEnv): Iterable<[string,
 }
 
 /** Splits a comma-separated list, and removes the quotes around each element. */
-const listIn = (text: string): string[] =>
+const splitList = (text: string): string[] =>
   text
     .split(',')
     .map((part) => withoutQuotes(part.trim()))
@@ -159,33 +159,33 @@ function* fromFile(file: ConfigurationFile | null): Iterable<[string, Given]> {
       const fix = `${meant === null ? '' : `did you mean ${meant}?; `}see upstart-peer --print-config`
       throw new Refusal('Usage', `${source}: unknown setting ${name}`, { fix })
     }
-    yield [name, { source, value: alone(name, value, source) }]
+    yield [name, { source, value: expandShorthand(name, value, source) }]
   }
 }
 
 /** Accepts two shorthands in the file: a single value instead of a list, and a number or boolean in quotes. */
-function alone(name: string, value: unknown, source: string): unknown {
+function expandShorthand(name: string, value: unknown, source: string): unknown {
   const kind = FIELDS.find((one) => one.name === name)?.kind
-  if (typeof value === 'string' && (kind === 'number' || kind === 'switch')) return ofText(kind, value, source)
+  if (typeof value === 'string' && (kind === 'number' || kind === 'switch')) return parseValue(kind, value, source)
   if ((typeof value !== 'string' && typeof value !== 'number') || (kind !== 'list' && kind !== 'pairs')) return value
-  return kind === 'list' ? [String(value)] : ofText(kind, [String(value)], source)
+  return kind === 'list' ? [String(value)] : parseValue(kind, [String(value)], source)
 }
 
 /** Converts a string to the type of its setting. A malformed value stays a string, so that the schema rejects it. */
-function ofText(kind: Field['kind'], given: unknown, source: string): unknown {
-  if (kind === 'pairs') return Object.fromEntries((given as string[]).map((text) => pairOf(text, source)))
+function parseValue(kind: Field['kind'], given: unknown, source: string): unknown {
+  if (kind === 'pairs') return Object.fromEntries((given as string[]).map((text) => parsePair(text, source)))
   if (kind === 'number' && given !== '' && !Number.isNaN(Number(given))) return Number(given)
   if (kind === 'switch') return given === 'true' ? true : given === 'false' ? false : given
   return given
 }
 
-function pairOf(text: string, source: string): [string, string] {
+function parsePair(text: string, source: string): [string, string] {
   const at = text.indexOf('=')
   if (at < 1) throw new Refusal('Usage', `${source} ${text}: write K=V`)
   return [text.slice(0, at), text.slice(at + 1)]
 }
 
-function refusalOf(
+function buildRefusal(
   issue: z.core.$ZodIssue,
   given: ReadonlyMap<string, Given>,
   file: ConfigurationFile | null
@@ -239,7 +239,7 @@ export function defaultOf({ default: value, otherwise }: Field): string | null {
   return isPlain ? String(value) : null
 }
 
-function rowOf(field: Field): string {
+function formatSetting(field: Field): string {
   const { flag, kind, value, about } = field
   const repeatable = kind === 'list' || kind === 'pairs' ? '; repeatable' : ''
   const standard = defaultOf(field)
@@ -261,7 +261,7 @@ export const OTHER_OPTIONS: Readonly<Record<string, string>> = {
 
 export function usage(): string {
   const settings = Object.entries(TASKS).map(
-    ([task, names]) => `${task}:\n${names.map((name) => rowOf(fieldNamed(name))).join('\n')}\n`
+    ([task, names]) => `${task}:\n${names.map((name) => formatSetting(fieldNamed(name))).join('\n')}\n`
   )
   const others = Object.entries(OTHER_OPTIONS).map(([names, about]) => row(names, about))
   return `upstart-peer: one peer of a fleet that upgrades itself

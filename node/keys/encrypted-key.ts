@@ -31,7 +31,7 @@ const sealedSchema = z.strictObject({
 type Sealed = z.infer<typeof sealedSchema>
 
 const derive = promisify<string, Uint8Array, number, object, Buffer>(scrypt)
-const keyOf = (passphrase: string, { salt, cost }: Pick<Sealed, 'salt' | 'cost'>): Promise<Buffer> =>
+const deriveKey = (passphrase: string, { salt, cost }: Pick<Sealed, 'salt' | 'cost'>): Promise<Buffer> =>
   derive(passphrase.normalize('NFKC'), Buffer.from(salt, 'hex'), 32, {
     N: cost,
     r: BLOCK,
@@ -40,7 +40,7 @@ const keyOf = (passphrase: string, { salt, cost }: Pick<Sealed, 'salt' | 'cost'>
   })
 
 /** Encodes the additional authenticated data. Changing any of these fields makes decryption fail. */
-const bound = ({ sealed: _, ...rest }: Sealed): Uint8Array => encode(rest)
+const authenticatedData = ({ sealed: _, ...rest }: Sealed): Uint8Array => encode(rest)
 
 export const isSealed = (text: string): boolean => text.trimStart().startsWith('{')
 
@@ -54,8 +54,8 @@ export async function sealKey(privateKey: KeyObject, passphrase: string): Promis
     nonce: randomBytes(12).toString('hex'),
     sealed: ''
   }
-  const cipher = createCipheriv(CIPHER, await keyOf(passphrase, draft), Buffer.from(draft.nonce, 'hex'))
-  cipher.setAAD(bound(draft))
+  const cipher = createCipheriv(CIPHER, await deriveKey(passphrase, draft), Buffer.from(draft.nonce, 'hex'))
+  cipher.setAAD(authenticatedData(draft))
   const secret = Buffer.concat([cipher.update(Buffer.from(d!, 'base64url')), cipher.final(), cipher.getAuthTag()])
   return `${JSON.stringify({ ...draft, sealed: secret.toString('hex') }, null, 2)}\n`
 }
@@ -72,8 +72,8 @@ export function sealedPublic(text: string, path: string): Uint8Array {
 export async function openKey(text: string, passphrase: string, path: string): Promise<KeyObject> {
   const sealed = parse(text, path)
   const secret = Buffer.from(sealed.sealed, 'hex')
-  const decipher = createDecipheriv(CIPHER, await keyOf(passphrase, sealed), Buffer.from(sealed.nonce, 'hex'))
-  decipher.setAAD(bound(sealed))
+  const decipher = createDecipheriv(CIPHER, await deriveKey(passphrase, sealed), Buffer.from(sealed.nonce, 'hex'))
+  decipher.setAAD(authenticatedData(sealed))
   decipher.setAuthTag(secret.subarray(-TAG_BYTES))
   try {
     return privateKeyFromSeed(Buffer.concat([decipher.update(secret.subarray(0, -TAG_BYTES)), decipher.final()]))
