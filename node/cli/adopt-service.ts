@@ -373,7 +373,10 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
  * Returns the journal of the adoption in progress, updated from the options. The options may correct a wrong command, but the
  * location of the data is fixed.
  */
-async function readResumedJournal({ name, options, view }: Run, { journal, isForeign }: KnownJournal): Promise<Journal> {
+async function readResumedJournal(
+  { name, options, view }: Run,
+  { journal, isForeign }: KnownJournal
+): Promise<Journal> {
   if (!isForeign) {
     const sources = options.undo === true ? sourcesToReturn(journal, options) : journal.sources
     return { ...journal, sources, ...(await readCommands(options, journal, true)) }
@@ -434,7 +437,7 @@ async function resume(run: Run, journal: Journal): Promise<Answer> {
     return buildAnswer(run, 'planned', `${step} since ${since}; without --dry-run the command continues there`)
   const adoption = begin(journal)
   if (step !== 'adopted') say(`resuming the run that started at ${since}`)
-  const returned = `the service has its data again, and ${name} waits for it`
+  const returned = `the service has its data again, and ${name} waits until it is adopted again`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {
     const outcome = await adoption.undo(view, options.discardFuture === true)
@@ -463,10 +466,10 @@ function probeLines({ addresses = [], server }: Outcome): string[] {
   const [reached, refused] = [true, false].map((is) => addresses.filter((one) => one.reached === is))
   if (addresses.length === 0)
     return [
-      `the old addresses were not tried, because ${server?.ready === false ? 'the server is not ready' : 'none is known'}`
+      `the old addresses were not tried, because ${server?.ready === false ? 'the server is not ready' : 'none are known'}`
     ]
   return [
-    ...(reached!.length === 0 ? [] : [`reached from this host at its old addresses: ${describeProbes(reached!)}`]),
+    ...(reached!.length === 0 ? [] : [`reachable from this host at its old addresses: ${describeProbes(reached!)}`]),
     ...(refused!.length === 0 ? [] : [`warning: clients no longer reach it at ${describeProbes(refused!)}`])
   ]
 }

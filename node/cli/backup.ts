@@ -65,7 +65,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
       : [`it includes ${Object.values(configuration).join(', ')}, but no environment files`]),
     ...(spareBundles.length === 0
       ? []
-      : [`bundles that this peer does not need and that another peer holds are left out: ${spareBundles.length}`]),
+      : [`bundles omitted because this peer does not need them and another peer has them: ${spareBundles.length}`]),
     ...leftOut.map((path) => `note: ${path} is not a regular file, so it was not copied`),
     ...[...unkept, ...notes].map((text) => `note: ${text}`),
     "note: the backup contains the peer's private key, so store it securely"
@@ -193,7 +193,11 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  * Refuses the restore if the peer is still running elsewhere, and returns a warning if that cannot be checked. When two
  * processes share an identity, one of them stops serving (SPEC I).
  */
-async function checkNotRunning(connect: Connect, { peer: id }: About, { root, peer }: RestoreOptions): Promise<string[]> {
+async function checkNotRunning(
+  connect: Connect,
+  { peer: id }: About,
+  { root, peer }: RestoreOptions
+): Promise<string[]> {
   const warning =
     'if the peer still runs elsewhere, stop it before you start this one: when two peers share an identity, only one of them serves'
   if (root === undefined || peer === undefined || peer.every((address) => address === '')) return [warning]

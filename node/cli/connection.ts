@@ -103,7 +103,7 @@ export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement', bytes: U
     'Lapsed',
     `the ${kind} is signed by keys of an earlier root, and root ${trust.root.version} does not vouch for it`,
     {
-      fix: `${kind === 'entry' ? 'pack the upgrade' : 'make it'} again, and sign that with keys of root ${trust.root.version}`
+      fix: `${kind === 'entry' ? 'pack the upgrade' : 'make it'} again, and sign it with keys of root ${trust.root.version}`
     }
   )
 }

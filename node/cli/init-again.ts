@@ -36,7 +36,8 @@ export async function beginAgain(
     throw new Refusal('Usage', `--again ${again}: the sources of version ${again} are not in ${source}`, {
       fix: 'copy them there, or use --running to start from the code that the fleet runs'
     })
-  if (existsSync(directory)) throw new Refusal('Usage', `${directory} exists`, { fix: 'continue there, or remove it' })
+  if (existsSync(directory))
+    throw new Refusal('Usage', `${directory} exists`, { fix: 'keep working in that directory, or remove it' })
   const upgrade = ['upgrade.ts', 'upgrade.js'].find((name) => existsSync(join(source, name)))
   if (upgrade === undefined)
     throw new Refusal('Usage', `--again ${again}: there is no upgrade.ts in ${source}`, {

@@ -138,7 +138,7 @@ export async function describeServer(
   })
   if (own !== undefined && existsSync(join(own, basename(READY_HOOK))))
     throw new Refusal('Usage', `${own} has a file ready.sh, which is the name of the hook that this command writes`, {
-      fix: 'rename that file, and name it as "ready" afterwards'
+      fix: 'rename that file, and set it as the "ready" hook afterwards'
     })
   const { service, notes: ofProgram } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
   const { host } = variablesOf(service)
@@ -201,14 +201,14 @@ function adviseOnPlaces(service: RunningService, needs: readonly string[]): stri
     .filter(({ path }) => !told.includes(path))
     .map(
       ({ path, name }) =>
-        `the command does not name ${path}, but under a peer that data is in ./${name}; say so in "command" or in the settings of the server, or it will not find its data`
+        `the command does not name ${path}, but under a peer that data is in ./${name}; set that path in "command" or in the settings of the server, or it will not find its data`
     )
   for (const file of needs) {
     const text =
       statSync(file).size > MAX_SETTINGS_BYTES ? undefined : unlessUnreadable(() => readFileSync(file, 'utf8'))
     for (const { path, name } of dataOf(service).filter((one) => text?.includes(one.path)))
       notes.push(
-        `${file} names ${path}, which a confined server does not see; give the server a copy of that file that says ./${name} instead`
+        `${file} names ${path}, which a confined server does not see; give the server a copy of that file that uses ./${name} instead`
       )
   }
   if (needs.length > 0)

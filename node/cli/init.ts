@@ -124,7 +124,8 @@ function findRestoredClass(
   const found = file?.envelope.content.classes.find(({ to }) => to === upgrade.to)
   if (file === undefined || found === undefined) return undefined
   // The earlier version may itself be the rollback of a server.
-  const original = findDowngrade(found) === undefined ? undefined : findRestoredClass(found, file.envelope.content, files)
+  const original =
+    findDowngrade(found) === undefined ? undefined : findRestoredClass(found, file.envelope.content, files)
   const { object } = original?.upgrade ?? found
   return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
 }
@@ -554,7 +555,7 @@ function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
   if (options.server === true && other !== undefined)
-    throw new Refusal('Usage', `--server writes a server for every peer, so it cannot have --${other}`, {
+    throw new Refusal('Usage', `--server writes a server for every peer, so it cannot be used with --${other}`, {
       fix: 'pass only one of them'
     })
   const task = tasks.find((name) => name !== 'server') ?? (options.replicated === true ? 'replicated' : undefined)
@@ -584,7 +585,10 @@ async function init(connect: Connect, service: string, options: InitOptions, ter
   if (options.running === true || (options.again !== undefined && options.parent === undefined))
     return await write(service, await historyOfFleet(connect, service, options, terminal), options)
   if (options.undo === true && options.parent === undefined)
-    throw new Refusal('Usage', '--undo needs the versions so far: give --running, or their upgrade files with --parent')
+    throw new Refusal(
+      'Usage',
+      '--undo needs the existing versions: give --running, or their upgrade files with --parent'
+    )
   if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
   return await write(service, await historyOfFiles(connect, options.parent, options), options)
 }

@@ -112,7 +112,12 @@ function afterLeaving(error: Error, data: string, draft: string): Refusal {
 }
 
 /** Resolves a peer name to an ID. This needs a connection, because only the fleet knows the names. */
-async function resolvePeerId(connect: Connect, options: LeaveOptions, { peer }: HeldData, name: string): Promise<string> {
+async function resolvePeerId(
+  connect: Connect,
+  options: LeaveOptions,
+  { peer }: HeldData,
+  name: string
+): Promise<string> {
   const address = options.peer
   if (peer.endsWith(name) || address === undefined) return name
   const root = await readRoot(options.root)

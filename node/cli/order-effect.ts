@@ -140,15 +140,15 @@ function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes
       ({ object, versions }) => names.has(object) && versions.some((one) => one.version === version && one.failed > 0)
     )
   if (hasFailed || isCounted || (peer !== null && known.length === 0)) return ACTS
-  const where = peer === null ? 'no known peer' : `not failed on ${nameOf(known[0]!)}`
-  const text = peer === null ? `version ${version} has failed on ${where}` : `version ${version} has ${where}`
+  const where = peer === null ? 'any known peer' : nameOf(known[0]!)
+  const text = `version ${version} has not failed on ${where}`
   return { none: `${text}, so there is nothing to retry` }
 }
 
 function resumeEffect({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect {
   if (pauses.some(({ hash }) => hash === lifts)) return ACTS
   return {
-    none: `no pause ${shortHash(lifts)} is in force: it was lifted, or it has expired, or its upgrade has ended`
+    none: `no pause ${shortHash(lifts)} is in force: it was lifted, it has expired, or its upgrade has ended`
   }
 }
 

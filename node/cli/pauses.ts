@@ -41,7 +41,10 @@ interface PauseOptions extends ForceOptions {
 const findTarget = async (name: string, status: AskStatus): Promise<string | null> =>
   name === 'all' ? null : await findUpgrade(name, status)
 
-async function readScope({ node, label, class: className }: PauseOptions, status: AskStatus): Promise<Scope | undefined> {
+async function readScope(
+  { node, label, class: className }: PauseOptions,
+  status: AskStatus
+): Promise<Scope | undefined> {
   if (node === undefined && label === undefined && className === undefined) return undefined
   return {
     ...(node === undefined ? {} : { peer: await findPeer(node, status) }),
@@ -109,7 +112,9 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
   if (found.length === 1) return found[0]!.hash
   if (found.length > 1) {
     const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${describePause(one, known)}`)
-    throw new Refusal('Usage', `${found.length} statements hold ${name}`, { fix: `end each one: ${each.join('; ')}` })
+    throw new Refusal('Usage', `${found.length} statements hold ${name}`, {
+      fix: `lift each of them: ${each.join('; ')}`
+    })
   }
   if (pauses.length === 0)
     throw new Refusal('Usage', `no hold or pause is in force, so ${name} is not held`, { fix: 'see "upstart status"' })

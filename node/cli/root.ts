@@ -247,7 +247,11 @@ function selectLapsing(
  * Limits the items to what fits into one root, which is `MAX_VOUCHED` entries and as many statements. A fleet with more items
  * needs several roots, and only the last root may change keys.
  */
-function limitVouched(items: readonly SignedItem[], isPartial: boolean, room: number): { vouched: Vouched; left: number } {
+function limitVouched(
+  items: readonly SignedItem[],
+  isPartial: boolean,
+  room: number
+): { vouched: Vouched; left: number } {
   const { entries, statements } = split(items)
   const most = Math.max(entries.length, statements.length)
   if (most > room && !isPartial) {

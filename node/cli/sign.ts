@@ -80,7 +80,7 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
   if (roles.some((role) => !(attempt(() => trust.signatures(role, envelope)) instanceof Refusal))) return
   const again = kind === 'entry' ? 'pack the upgrade' : 'make it'
   const text = `the ${kind} is signed by a key that does not have the required role in root ${trust.root.version}`
-  throw new Refusal('Lapsed', text, { fix: `${again} again, and sign that` })
+  throw new Refusal('Lapsed', text, { fix: `${again} again, and sign the new file` })
 }
 
 async function signUpgradeFile(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {

@@ -202,7 +202,11 @@ const hasUpgraded = ({ version, serving, crashes }: ObjectRecord, wanted: number
  * Returns the failure that prevents an object from reaching the wanted version. Failures of replaced versions and failures that
  * are being retried are ignored.
  */
-function findBlockingFailure({ log }: Status, { record }: Hosted, wanted: number): ObjectRecord['failed'][number] | undefined {
+function findBlockingFailure(
+  { log }: Status,
+  { record }: Hosted,
+  wanted: number
+): ObjectRecord['failed'][number] | undefined {
   const replaced = new Set(log.flatMap((one) => one.replaces))
   if (record.target > 0) return undefined
   return record.failed.find(
@@ -230,7 +234,9 @@ function needsOperator(one: Hosted, behind: readonly Hosted[], asked: ReadonlySe
   const awaited = one.record.why?.peers ?? []
   if (awaited.length === 0 || asked.has(one)) return false
   const before = new Set([...asked, one])
-  return awaited.every((peer) => behind.some((other) => other.peer.peer === peer && needsOperator(other, behind, before)))
+  return awaited.every((peer) =>
+    behind.some((other) => other.peer.peer === peer && needsOperator(other, behind, before))
+  )
 }
 
 /**

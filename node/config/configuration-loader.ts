@@ -120,7 +120,8 @@ const KUBERNETES_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_\d|$)/
 function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Given]> {
   const known = FIELDS.map(({ variable }) => variable).concat(CONFIG_VARIABLE)
   for (const variable of Object.keys(environment)) {
-    if (!variable.startsWith('UPSTART_PEER_') || known.includes(variable) || KUBERNETES_VARIABLE.test(variable)) continue
+    if (!variable.startsWith('UPSTART_PEER_') || known.includes(variable) || KUBERNETES_VARIABLE.test(variable))
+      continue
     throw new Refusal('Usage', `${variable}: unknown variable${didYouMean(variable, known)}`, {
       fix: 'see upstart-peer --help'
     })

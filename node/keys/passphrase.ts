@@ -26,7 +26,7 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
   takePassphrase()
   const file = process.env['UPSTART_PASSPHRASE_FILE']
   if (file !== undefined) {
-    const text = await readFile(file, 'utf8').catch(unreadable(file, 'UPSTART_PASSPHRASE_FILE names it'))
+    const text = await readFile(file, 'utf8').catch(unreadable(file, 'check the path in UPSTART_PASSPHRASE_FILE'))
     return checked(text.replace(/\r?\n$/, ''), isNew, file)
   }
   if (fromEnvironment !== undefined) return checked(fromEnvironment, isNew, 'UPSTART_PASSPHRASE')

@@ -292,7 +292,7 @@ describe('upstart', function () {
       assert.equal(JSON.parse(out).injected, false)
       return JSON.parse(out).notes[0]
     }
-    assert.match(await idle('retry', '1'), /^version 1 has failed on no known peer, so /)
+    assert.match(await idle('retry', '1'), /^version 1 has not failed on any known peer/)
     assert.match(await idle('resume', 'd'.repeat(64)), /^no pause d+ is in force: /)
     entry!.aborted = true
     for (const order of ['approve', 'hasten', 'retry', 'pause'])
