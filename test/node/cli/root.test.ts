@@ -116,7 +116,7 @@ describe('upstart root', () => {
     await json('root', 'show', ...asked(), '--out', at('newest.json'))
     await json('pause', '--root', at('root.json'), '--sign', at('old'), '--out', at('lapsed.json'))
     const again = await refused('Lapsed', 'sign', at('lapsed.json'), '--key', at('new'), '--root', at('newest.json'))
-    assert.match(String(again), /create it again, and sign it/)
+    assert.match(String(again), /root 2; .* again/)
     await json('pause', ...asked(), '--sign', at('new'))
     await json('pause', ...asked(), '--sign', at('warden'))
     await refused('WrongSignature', 'abort', 'a'.repeat(64), ...asked(), '--sign', at('warden'))
