@@ -134,7 +134,7 @@ export class Demonstration {
       }
     )
     const members = this.daemons.all
-    this.screen.line(`a page of it: ${members[0]!.http}`)
+    this.screen.line(`dashboard: ${members[0]!.http}`)
     this.#audit = new Audit({
       ...{ members, root: this.operator.root, object: 'KV', kills: chaos !== null },
       onChange: (seen) => this.screen.line(sentence(seen))

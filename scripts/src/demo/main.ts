@@ -33,12 +33,12 @@ async function schedules(
   interrupted: Promise<NodeJS.Signals>
 ): Promise<number> {
   const ended = interrupted.then((signal): never => {
-    throw new Error(`ended by ${signal}`)
+    throw new Error(`interrupted by ${signal}`)
   })
   const shown = await Promise.race([playShows(directory, peers, shows), ended])
   const odd = shown.filter((one) => !one.held).map(({ name }) => name)
   const held = odd.length === 0
-  process.stdout.write(`\n ${held ? 'everything held' : `NOT everything held: ${odd.join(', ')}`}\n`)
+  process.stdout.write(`\n ${held ? 'all checks passed' : `some checks FAILED: ${odd.join(', ')}`}\n`)
   if (json) process.stdout.write(`${JSON.stringify({ held, peers, shown })}\n`)
   return held ? 0 : 1
 }
@@ -54,7 +54,7 @@ async function underLoad(
     const run = demonstration.run(BOUND_MS + BOUND_MS_FOR_EACH_PEER * peers)
     const findings = await Promise.race([run, interrupted])
     if (typeof findings === 'string') {
-      screen.end(`ended by ${findings}`)
+      screen.end(`interrupted by ${findings}`)
       return 1
     }
     const report = reportOf(findings)
@@ -73,7 +73,7 @@ async function underLoad(
 }
 
 const invitation = (root: string, address: string): string => `
- The fleet goes on until you press Ctrl-C. In another terminal:
+ The fleet keeps running until you press Ctrl-C. In another terminal:
 
    export PATH="$PWD/node_modules/.bin:$PATH"
    export UPSTART_ROOT=${root}

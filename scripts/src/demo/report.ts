@@ -141,8 +141,8 @@ export function median(values: readonly number[]): number {
 export function reportText(findings: Findings, report: Report, paint: Paint): string {
   const { load } = findings
   const verdict = report.held
-    ? paint('green', 'everything held')
-    : paint('red', 'NOT everything held: see the lines marked with ✕')
+    ? paint('green', 'all checks passed')
+    : paint('red', 'some checks FAILED: see the lines marked with ✕')
   const good = (isGood: boolean, text: string): string => ` ${isGood ? paint('green', '✓') : paint('red', '✕')} ${text}`
   const { peers, upgraded, failed, lostWrites, groupDownMax, calledByBoth } = report
   const lines = [
@@ -153,12 +153,12 @@ export function reportText(findings: Findings, report: Report, paint: Paint): st
       upgraded === peers,
       `${upgraded} of ${peers} peers run version ${VERSION}; the roll-out took ${seconds(report.rollOutMs)}`
     ),
-    good(failed === 0, `${count(failed)} of ${count(report.calls)} calls of the clients failed`),
+    good(failed === 0, `${count(failed)} of ${count(report.calls)} client calls failed`),
     good(
       lostWrites === 0,
-      `${count(lostWrites)} of ${count(load.acknowledged)} keys with an acknowledged write read wrong, at either version`
+      `${count(lostWrites)} of ${count(load.acknowledged)} keys with an acknowledged write returned a wrong value at either version`
     ),
-    good(groupDownMax <= 1, `at most ${groupDownMax} member of a group was down at one moment`),
+    good(groupDownMax <= 1, `at most ${groupDownMax} member of a group was down at a time`),
     report.chaos === null
       ? good(
           calledByBoth === peers,
@@ -178,8 +178,8 @@ export function reportText(findings: Findings, report: Report, paint: Paint): st
 
 function chaosText({ seed, kills, killed, repeated }: NonNullable<Report['chaos']>): string {
   const { daemon, all, object, transform } = killed
-  const what = `daemon ${daemon}, daemon with all its processes ${all}, object's process ${object}, TF's process ${transform}`
-  return `seed ${seed}: ${kills} kills (${what}); ${count(repeated)} calls repeated with the same id`
+  const what = `daemon ${daemon}, daemon with all its processes ${all}, object's process ${object}, migration's process ${transform}`
+  return `seed ${seed}: ${kills} kills (${what}); ${count(repeated)} calls retried with the same id`
 }
 
 function outcomeLines({ calls, waits }: LoadReport, paint: Paint): string[] {
@@ -191,7 +191,7 @@ function outcomeLines({ calls, waits }: LoadReport, paint: Paint): string[] {
   const wait = (name: string, of: (one: LoadReport['waits'][Version]) => number): string =>
     row(name, `${ms(of(waits[1]))}`, `${ms(of(waits[2]))}`)
   return [
-    paint('bold', row('Calls of the clients', 'at v1', 'at v2')),
+    paint('bold', row('Client calls', 'at v1', 'at v2')),
     ...outcomes.map((outcome) => row(outcome, at(1, outcome), at(2, outcome))),
     wait('wait under load: median', (one) => one.medianMs),
     wait('                 p99', (one) => one.p99Ms),
@@ -203,7 +203,7 @@ function pairLines({ pairs }: Report, paint: Paint): string[] {
   const row = (name: string, one: string, two: string): string =>
     `   ${name.padEnd(26)}${one.padStart(12)}${two.padStart(12)}`
   return [
-    paint('bold', row('Peer calls peer', 'at v1', 'at v2')),
+    paint('bold', row('Calls between peers', 'at v1', 'at v2')),
     ...pairs.map(({ caller, callee, at }) => row(`node at v${caller} → node at v${callee}`, count(at[1]), count(at[2])))
   ]
 }
@@ -220,9 +220,9 @@ function unavailabilityLines({ peers }: Findings, report: Report, paint: Paint):
     )
   const { unavailableMsMedian, unavailableMsMax, nodeStartMs, fsyncMs } = report
   return [
-    paint('bold', '   Not serving, for the upgrade'),
+    paint('bold', '   Downtime during the upgrade'),
     ...lines,
-    `   median ${ms(unavailableMsMedian)}, longest ${ms(unavailableMsMax)}; beside it: a bare node process starts in ${ms(nodeStartMs)}, an fsync takes ${ms(fsyncMs)}`
+    `   median ${ms(unavailableMsMedian)}, longest ${ms(unavailableMsMax)}; for comparison, a bare node process starts in ${ms(nodeStartMs)}, an fsync takes ${ms(fsyncMs)}`
   ]
 }
 

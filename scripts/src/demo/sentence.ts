@@ -7,6 +7,6 @@ export function sentence({ member, object }: Pick<Seen, 'member' | 'object'>): s
   const simulated =
     highest > version ? ` and simulates v${highest}` : lowest < version ? ` and simulates v${lowest}` : ''
   const state = serving ? `serves v${version}${simulated}` : `v${version}, not serving`
-  const moving = phase === 'idle' ? '' : `, on its way to v${target}: ${phase}`
+  const moving = phase === 'idle' ? '' : `, upgrading to v${target}: ${phase}`
   return `${member.name}  ${state}${moving}${reason === '' ? '' : `, ${reason}`}`
 }

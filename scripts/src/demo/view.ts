@@ -104,7 +104,7 @@ function foot({ load, commands, peers }: Scene, width: number, paint: Paint): st
 function reasons(peers: readonly Seen[]): string[] {
   const waiting = peers.filter(({ object }) => object !== undefined && object.reason !== '')
   const lines = waiting.slice(0, REASONS).map(({ member, object }) => `${member.name} ${object!.reason}`)
-  if (waiting.length > REASONS) lines[REASONS - 1] += ` (and ${waiting.length - REASONS} more wait)`
+  if (waiting.length > REASONS) lines[REASONS - 1] += ` (and ${waiting.length - REASONS} more are waiting)`
   return [...lines, '', '', ''].slice(0, REASONS)
 }
 
@@ -153,10 +153,10 @@ function timeline({ history }: Seen, { sinceMs }: Scene, width: number, paint: P
 function notes(object: ObjectStatus | undefined, width: number, paint: Paint): string {
   if (object === undefined) return ''.padEnd(width)
   if (object.phase === 'transforming') {
-    const length = width - 9
+    const length = width - 16
     const done = Math.round(object.progress * length)
     const percent = `${Math.round(object.progress * 100)}`.padStart(4)
-    return `TF ${paint('yellow', '█'.repeat(done))}${paint('dim', '░'.repeat(length - done))}${percent} %`
+    return `migration ${paint('yellow', '█'.repeat(done))}${paint('dim', '░'.repeat(length - done))}${percent} %`
   }
   if (object.reason !== '') return paint('dim', fit(object.reason, width).padEnd(width))
   if (object.phase === 'idle' && object.highest > object.version)

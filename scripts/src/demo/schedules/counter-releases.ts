@@ -38,7 +38,7 @@ export default class Counter {
   }
   total(): number {
     return Number(this.context.state.get('total') ?? 0)
-  }${broken ? "\n  health(): void {\n    throw new Error('this version is out of order')\n  }" : ''}
+  }${broken ? "\n  health(): void {\n    throw new Error('this version is broken')\n  }" : ''}
 }
 `
 

@@ -54,7 +54,7 @@ export default ({ self, group, version }: ScheduleContext) => {
 
 export const SHOWS: Readonly<Record<string, Show>> = {
   manual: {
-    title: 'no peer begins before an operator approves',
+    title: 'no peer upgrades before an operator approves',
     schedule: '{ when: manual(), constraints: [] }',
     async play(stage) {
       await stage.until('all wait', saysOf(/^waits for an approval/))
@@ -62,11 +62,11 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       await stage.operator.state(stage.address, 'approve', String(stage.version))
       await stage.upgraded()
       const [first] = stage.outages
-      return [all(stage), find(first!.fromMs >= approvedMs, 'every one of them stopped after the approval')]
+      return [all(stage), find(first!.fromMs >= approvedMs, 'no peer stopped before the approval')]
     }
   },
   window: {
-    title: 'only while a window is open: here six seconds of every ten',
+    title: 'peers upgrade only during a window, which is open for six of every ten seconds',
     schedule: `{ when: window({ cron: '*/10 * * * * *', duration: '6s' }), constraints: [] }`,
     late: true,
     async play(stage, release) {
@@ -75,33 +75,33 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       await release()
       await stage.upgraded()
       const odd = stage.outages.filter(({ fromMs }) => fromMs % EVERY_MS > OPEN_MS + STOPPING_MS)
-      return [all(stage), find(odd.length === 0, `${odd.length} stopped while the window was closed`)]
+      return [all(stage), find(odd.length === 0, `${odd.length} peers stopped while the window was closed`)]
     }
   },
   rolling: {
-    title: 'at once, but never more than one of a group down',
+    title: 'peers upgrade immediately, but only one member of a group is down at a time',
     schedule: `{ when: immediately(), constraints: [rolling({ by: 'group', unavailable: 1 })] }`,
     async play(stage) {
       await stage.upgraded()
       const groups = [...Map.groupBy(stage.outages, ({ actor }) => siteOf(actor)).values()]
       const most = Math.max(...groups.map((one) => mostAtOnce(one.map((stretch) => [stretch]))))
-      return [all(stage), find(most === 1, `at most ${most} member of a group was down at one moment`)]
+      return [all(stage), find(most === 1, `at most ${most} member of a group was down at a time`)]
     }
   },
   'big-flip': {
-    title: 'one half of the fleet, then the other',
+    title: 'one half of the fleet upgrades, then the other half',
     schedule: `{ when: domains({ by: 'site', order: ['a', 'b'] }), constraints: [] }`,
     async play(stage) {
       await stage.upgraded()
       const stretches = stage.outages
       const lastMs = Math.max(...stretches.filter(({ actor }) => siteOf(actor) === 'a').map(({ toMs }) => toMs))
       const firstMs = Math.min(...stretches.filter(({ actor }) => siteOf(actor) === 'b').map(({ fromMs }) => fromMs))
-      const text = `site b began ${seconds(firstMs - lastMs)} after the last of site a served again`
+      const text = `site b began ${seconds(firstMs - lastMs)} after all of site a was serving again`
       return [all(stage), find(firstMs > lastMs, text)]
     }
   },
   'servers-first': {
-    title: 'a class that calls the counters starts where they all have upgraded',
+    title: 'a class that calls the counters starts only after all counters have upgraded',
     schedule: `{ when: gradual({ over: '5s' }), constraints: [] }`,
     reader: (version) => `{ when: after({ class: 'Counter', version: ${version} }), constraints: [] }`,
     async play(stage) {
@@ -120,12 +120,15 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       const late = readers.filter((actor) => (without.get(actor) ?? 0) >= lastMs).length
       return [
         all(stage),
-        find(late === readers.length, `${late} of ${readers.length} readers began after the last of them`)
+        find(
+          late === readers.length,
+          `${late} of ${readers.length} readers started after the last counter had upgraded`
+        )
       ]
     }
   },
   custom: {
-    title: 'code in the bundle: the members of a site one after another, by their ids',
+    title: 'custom code in the bundle upgrades the members of a site one at a time, ordered by id',
     schedule: `{ when: custom('./schedule.ts'), constraints: [] }`,
     modules: { 'schedule.ts': ONE_BY_ONE },
     async play(stage) {
@@ -139,17 +142,17 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       )
       return [
         all(stage),
-        find(inOrder.length === sites.length, `${inOrder.length} of ${sites.length} sites went in that order`)
+        find(inOrder.length === sites.length, `${inOrder.length} of ${sites.length} sites upgraded in that order`)
       ]
     }
   },
   pause: {
-    title: 'an operator stops a roll-out in the middle, and lets it go on',
+    title: 'an operator pauses a rollout midway and then resumes it',
     schedule: `{ when: gradual({ over: '10s' }), constraints: [] }`,
     async play(stage) {
       const isDone = runs(stage.version)
-      await stage.until('the first has gone', () => stage.actors.some(isDone))
-      await stage.operator.state(stage.address, 'pause', '--note', 'let us look at it')
+      await stage.until('the first peer has upgraded', () => stage.actors.some(isDone))
+      await stage.operator.state(stage.address, 'pause', '--note', 'investigating')
       const isPaused = saysOf(/^paused by statement/)
       await stage.until('the others are paused', (actor) => isDone(actor) || isPaused(actor))
       const pausedMs = now()
@@ -164,13 +167,13 @@ export const SHOWS: Readonly<Record<string, Show>> = {
         find(held > 0, `the pause held ${held} of ${stage.actors.length} peers`),
         find(
           between.length === 0,
-          `${between.length} stopped in the ${seconds(resumedMs - pausedMs)} in which all knew of it`
+          `${between.length} peers stopped during the ${seconds(resumedMs - pausedMs)} in which all knew of the pause`
         )
       ]
     }
   },
   canary: {
-    title: 'two peers first; the others when these have run well for two seconds',
+    title: 'two canaries upgrade first, and the rest follow once they have been healthy for two seconds',
     schedule: `{ when: canary({ count: ${CANARIES}, soak: '2s' }), constraints: [] }`,
     async play(stage) {
       await stage.upgraded()
@@ -181,15 +184,18 @@ export const SHOWS: Readonly<Record<string, Show>> = {
     }
   },
   failing: {
-    title: 'a version that is out of order stops at its canaries, and all peers give the reason',
+    title: 'a broken version stops at its canaries, and all peers report the reason',
     schedule: `{ when: canary({ count: ${CANARIES}, soak: '2s' }), constraints: [] }`,
     broken: true,
     async play(stage) {
-      const reason = /^waits for canaries: .* rolled back: .*out of order/
+      const reason = /^waits for canaries: .* rolled back: .*is broken/
       const wentBack = (actor: Seen): boolean =>
         actor.object?.failed.some(({ version }) => version === stage.version) ?? false
       const isStill = (actor: Seen): boolean => runs(stage.version - 1)(actor) && wentBack(actor)
-      await stage.until('canaries went back, the others say so', (actor) => isStill(actor) || saysOf(reason)(actor))
+      await stage.until(
+        'the canaries have rolled back and the other peers report it',
+        (actor) => isStill(actor) || saysOf(reason)(actor)
+      )
       const stopped = new Set(stage.outages.map(({ actor }) => actor))
       const affected = stage.actors.filter((actor) => stopped.has(actor) || wentBack(actor)).length
       const serving = stage.actors.filter((actor) => actor.object?.serving).length
@@ -197,9 +203,9 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       return [
         find(
           affected >= 1 && affected <= CANARIES,
-          `${affected} of ${stage.actors.length} peers were affected; declared were ${CANARIES}`
+          `${affected} of ${stage.actors.length} peers were affected; the schedule allows ${CANARIES}`
         ),
-        find(serving === stage.actors.length, `${serving} of ${stage.actors.length} peers serve the version before`),
+        find(serving === stage.actors.length, `${serving} of ${stage.actors.length} peers serve the previous version`),
         find(next !== undefined, `${next?.member.name} says: ${next?.object?.reason}`)
       ]
     }
@@ -218,7 +224,8 @@ export function showsNamed(list: string): string[] {
   const known = Object.keys(SHOWS)
   const names = list === 'all' ? known : list.split(',')
   const odd = names.find((name) => !known.includes(name))
-  if (odd !== undefined) throw new Error(`--schedule ${odd}: give ${known.join(', ')}, several with commas, or all`)
+  if (odd !== undefined)
+    throw new Error(`--schedule ${odd}: expected "all" or a comma-separated list of ${known.join(', ')}`)
   // No upgrade can follow one that failed.
   const failing = names.findIndex((name) => SHOWS[name]!.broken === true)
   if (failing >= 0 && failing < names.length - 1)

@@ -53,7 +53,7 @@ describe('demo, report', () => {
       [3, 3, 2, 10, 0, 0]
     )
     assert.deepEqual([report.unavailableMsMedian, report.unavailableMsMax, report.longestWaitMs], [200, 300, 9])
-    assert.match(reportText(findings(), report, plain), /everything held/)
+    assert.match(reportText(findings(), report, plain), /all checks passed/)
   })
 
   const [peer] = findings().peers
@@ -76,7 +76,7 @@ describe('demo, report', () => {
     it(`K35: does not hold when ${what}`, () => {
       const report = reportOf(found)
       assert.ok(!report.held)
-      assert.match(reportText(found, report, plain), /NOT everything held[\s\S]*✕/)
+      assert.match(reportText(found, report, plain), /some checks FAILED[\s\S]*✕/)
     })
   }
 

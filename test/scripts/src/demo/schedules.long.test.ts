@@ -51,7 +51,7 @@ describe('demo, schedules (SPEC K37; real processes)', () => {
   it('K37: an unknown one, and one after what fails, are refused with what there is', () => {
     assert.deepEqual(showsNamed('manual,failing'), ['manual', 'failing'])
     assert.equal(showsNamed('all').at(-1), 'failing')
-    assert.throws(() => showsNamed('manual,sometimes'), /--schedule sometimes: give manual, .* or all/)
+    assert.throws(() => showsNamed('manual,sometimes'), /--schedule sometimes: expected .* manual, /)
     assert.throws(() => showsNamed('failing,manual'), /nothing can follow failing/)
   })
 })

@@ -67,7 +67,7 @@ describe('demo, view', () => {
   it('K33: a transform shows how far it is', () => {
     const transforming = peer('a1', { target: 2, phase: 'transforming', serving: false, progress: 0.5 })
     const text = draw(scene([transforming, peer('a2'), peer('a3')]), { columns: 100, rows: 40 }, plain)
-    assert.match(text, /TF █+░+ {2}50 %/)
+    assert.match(text, /migration █+░+ {2}50 %/)
   })
 
   it('K33: a line of time keeps the moment at which a peer was down, however long it runs', () => {
