@@ -104,14 +104,14 @@ async function* measured(source: Chunks, table: BundleTable): AsyncGenerator<Uin
   for await (const chunk of source) {
     length += chunk.length
     if (length > table.length)
-      throw new Refusal('WrongBundle', `bundle: longer than the ${table.length} bytes its entry names`, {
+      throw new Refusal('WrongBundle', `bundle: longer than the ${table.length} bytes that its entry specifies`, {
         fix: 'fetch it again'
       })
     digest.update(chunk)
     yield chunk
   }
   if (length !== table.length || digest.digest('hex') !== table.sha256) {
-    throw new Refusal('WrongBundle', `bundle: ${length} bytes that are not the ones its entry names`, {
+    throw new Refusal('WrongBundle', `bundle: its ${length} bytes do not match the length and hash in its entry`, {
       fix: 'fetch it again'
     })
   }

@@ -105,7 +105,7 @@ export async function openBundles(directory: string, init: BundlesInit = {}): Pr
 
 const HASH = /^[0-9a-f]{64}$/
 /** While the disk has plenty of free space, this many bytes may be written between checks of the free space. */
-const TRUSTED_BYTES = 64 * 2 ** 20
+const UNCHECKED_BYTES = 64 * 2 ** 20
 
 /**
  * Implements `Bundles` with an in-memory index that is rebuilt from file names at startup. A piece enters the index only once
@@ -129,7 +129,7 @@ class DiskBundles implements Bundles {
   /** Bundles whose piece files still have to be deleted, because the previous process died right after unpacking them. */
   readonly #unreleased = new Map<string, BundleTable>()
   /** How many more bytes may be written before the free space is checked again. */
-  #trustedBytes = 0
+  #uncheckedBytes = 0
 
   constructor(directory: string, init: Required<BundlesInit>) {
     this.#directory = directory
@@ -245,7 +245,7 @@ class DiskBundles implements Bundles {
     if (this.#pieces.of(bundle).get(index) !== piece) return await this.read(bundle, index)
     await this.#discard(bundle, index, piece)
     const place = 'file' in from ? from.file : `piece ${index} in ${this.#location(bundle)}`
-    throw new Refusal('WrongBundle', `${place} was damaged and no longer counts`, { fix: 'fetch the piece again' })
+    throw new Refusal('WrongBundle', `${place} was damaged and has been discarded`, { fix: 'fetch the piece again' })
   }
 
   async #discard(bundle: string, index: number, piece: HeldPiece): Promise<void> {
@@ -272,7 +272,7 @@ class DiskBundles implements Bundles {
         const { table } = await this.#pool.run({ kind: 'record', root: this.#directory, bundle })
         return await this.#unpack(table)
       } catch (cause) {
-        const text = `${difference}, and the pieces do not repair it (${(cause as Error).message})`
+        const text = `${difference}, and it cannot be repaired from the stored pieces (${(cause as Error).message})`
         throw new Refusal('WrongBundle', text, { fix: 'fetch the bundle again', cause })
       }
     })
@@ -431,28 +431,28 @@ class DiskBundles implements Bundles {
   async #writingBytes<T>(bytes: number, write: () => Promise<T>): Promise<T> {
     const { quotaBytes, reserveBytes } = this.#init
     if (this.usedBytes + this.#writing + bytes > quotaBytes) {
-      throw new Refusal('NoSpace', `${this.#directory}: bundles may use ${quotaBytes} bytes`, {
+      throw new Refusal('NoSpace', `${this.#directory}: bundles would exceed their quota of ${quotaBytes} bytes`, {
         fix: 'raise --bundle-quota, or retire versions'
       })
     }
     this.#writing += bytes
     try {
-      this.#trustedBytes -= bytes
-      if (this.#trustedBytes < 0) await this.#askForSpace(reserveBytes)
+      this.#uncheckedBytes -= bytes
+      if (this.#uncheckedBytes < 0) await this.#checkFreeSpace(reserveBytes)
       return await write()
     } finally {
       this.#writing -= bytes
     }
   }
 
-  async #askForSpace(reserveBytes: number): Promise<void> {
+  async #checkFreeSpace(reserveBytes: number): Promise<void> {
     const { bavail, bsize } = await statfs(this.#directory)
     const freeBytes = bavail * bsize
     if (freeBytes - this.#writing < reserveBytes) {
       const text = `${this.#directory}: ${freeBytes} bytes are free, ${this.#writing + reserveBytes} are needed`
-      throw new Refusal('NoSpace', text, { fix: 'free some' })
+      throw new Refusal('NoSpace', text, { fix: 'free some disk space' })
     }
-    if (freeBytes - this.#writing > reserveBytes + 16 * TRUSTED_BYTES) this.#trustedBytes = TRUSTED_BYTES
+    if (freeBytes - this.#writing > reserveBytes + 16 * UNCHECKED_BYTES) this.#uncheckedBytes = UNCHECKED_BYTES
   }
 
   /** Indexes the pieces of an unpacked bundle that have no piece files. If the record is unreadable, those pieces are fetched again. */

@@ -70,7 +70,7 @@ function decodeLayout(text: string): Part[] {
   const ranges = rangesBetween(inFiles, length)
   const size = ranges.reduce((sum, [, bytes]) => sum + bytes, 0)
   const rest = inflateRawSync(Buffer.from(between, 'base64'), { maxOutputLength: Math.max(size, 1) })
-  if (rest.byteLength !== size) throw new RangeError('the layout of an archive has not all of its other bytes')
+  if (rest.byteLength !== size) throw new RangeError('the layout of an archive is missing some header or padding bytes')
   let at = 0
   return ranges.flatMap(([offset, bytes], index) => {
     const part = { offset, length: bytes, bytes: rest.subarray(at, at + bytes) }
@@ -89,7 +89,7 @@ function partsOf(root: string, bundle: string): readonly Part[] {
 }
 
 /** Error codes that indicate modified files rather than a failing disk. */
-const OF_CHANGES = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP', 'ENXIO', 'ESPIPE', 'EACCES'])
+const MODIFIED_CODES = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP', 'ENXIO', 'ESPIPE', 'EACCES'])
 
 /**
  * Reads a range of a bundle's archive without verifying it. Returns null if the files or the layout have been modified so that
@@ -116,7 +116,7 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
   } catch (error) {
     const code = errorCode(error)
     // An error that does not come from a system call means that the layout is damaged.
-    if (!isSystemError(error) || OF_CHANGES.has(code ?? '')) return null
+    if (!isSystemError(error) || MODIFIED_CODES.has(code ?? '')) return null
     throw error
   }
 }

@@ -99,7 +99,8 @@ function sharingCompiled(): NodeJS.ProcessEnv {
 }
 
 function fail(lost: readonly Waiting[], cause?: Error): void {
-  for (const { reject } of lost) reject(new Error('the thread for bundles ended during its work', { cause }))
+  for (const { reject } of lost)
+    reject(new Error('the bundle worker thread exited before it finished its work', { cause }))
 }
 
 /**

@@ -58,7 +58,7 @@ async function* chunks(handle: Source, offset: number, length: number): AsyncGen
     const buffer = new Uint8Array(Math.min(CHUNK_BYTES, length - at))
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, offset + at)
     if (bytesRead === 0)
-      throw new Refusal('Malformed', 'upgrade file: it ended while it was read', { fix: 'pack or copy it again' })
+      throw new Refusal('Malformed', 'upgrade file: unexpected end of file', { fix: 'pack or copy it again' })
     yield buffer.subarray(0, bytesRead)
     at += bytesRead
   }
@@ -130,7 +130,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
     if (bundleLength !== table.length) {
       throw new Refusal(
         'WrongBundle',
-        `${path}: the bundle has ${bundleLength} bytes, and the entry names ${table.length}`,
+        `${path}: the bundle has ${bundleLength} bytes, but the entry specifies ${table.length}`,
         { fix: 'pack it again' }
       )
     }
@@ -163,7 +163,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
           found.pieceLength !== table.pieceLength ||
           found.pieces.some((one, at) => one !== table.pieces[at])
         ) {
-          throw new Refusal('WrongBundle', `${path}: the bundle is damaged, or not the one that the entry names`, {
+          throw new Refusal('WrongBundle', `${path}: the bundle is damaged, or does not match the entry`, {
             fix: 'pack or copy it again'
           })
         }

@@ -154,7 +154,7 @@ export class CallClient {
       this.#waiting.add(pending)
       this.#waitingBytes += pending.cost
     } else {
-      const why = `${this.#waiting.size} calls wait for this peer already`
+      const why = `${this.#waiting.size} calls are already waiting for this peer`
       this.#fault(pending, 'Unavailable', why, { retryAfterMs: WAITING_RETRY_MS })
     }
   }
@@ -194,8 +194,7 @@ export class CallClient {
     }
     const pending = this.#sent.get(frame.id)
     // The callee is faulty, so its responses to other calls cannot be trusted either.
-    if (pending === undefined)
-      throw new CallError('OutcomeUnknown', `an answer to call ${frame.id}, which was not made`)
+    if (pending === undefined) throw new CallError('OutcomeUnknown', `received a response to unknown call ${frame.id}`)
     this.#sent.delete(pending.id)
     this.#usedCredit -= pending.cost
     if (this.#end(pending)) {

@@ -85,7 +85,7 @@ export class Calls {
   async close(): Promise<void> {
     this.#isClosed = true
     this.#endSweeps()
-    for (const client of [...this.#clients.values(), ...this.#replaced]) client.abort('this peer stops')
+    for (const client of [...this.#clients.values(), ...this.#replaced]) client.abort('this peer is stopping')
     await Promise.all([...this.#servers].map((server) => server.close()))
   }
 
@@ -97,7 +97,7 @@ export class Calls {
     // The server is imported lazily because programs that only make calls do not need it.
     const { CallerQueue, CallServer } = await import('./server.ts')
     await this.#init.wires.serve(CALL_PROTOCOL, (wire) => {
-      if (this.#isClosed) return wire.abort('this peer stops')
+      if (this.#isClosed) return wire.abort('this peer is stopping')
       const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
       this.#queues.set(wire.peer, queue)
       const server = new CallServer({
@@ -118,7 +118,7 @@ export class Calls {
    * deadline or cancellation.
    */
   async #connected(peer: string, addresses: string[], { timeoutMs, signal }: Call): Promise<CallClient> {
-    if (this.#isClosed) throw new CallError('Unavailable', 'this peer stops')
+    if (this.#isClosed) throw new CallError('Unavailable', 'this peer is stopping')
     let connecting = this.#connecting.get(peer)
     if (connecting === undefined) {
       connecting = this.#connect(peer, addresses).finally(() => this.#connecting.delete(peer))
@@ -149,7 +149,7 @@ export class Calls {
       this.#init.unreached?.(peer)
       throw new CallError('Unavailable', (error as Error).message, { retryAfterMs: UNREACHED_RETRY_MS, cause: error })
     }
-    if (this.#isClosed) wire.abort('this peer stops')
+    if (this.#isClosed) wire.abort('this peer is stopping')
     const client = new CallClient(wire, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {
       if (this.#clients.get(peer) === client) this.#clients.delete(peer)
       this.#replaced.delete(client)

@@ -90,7 +90,7 @@ function readCall(payload: Uint8Array): CallFrame {
     (fields.length === REQUIRED_FIELDS || fields.length === ALL_FIELDS) &&
     isWithin(frame.id, 1, Number.MAX_SAFE_INTEGER) &&
     isWithin(flags, 0, HELD + OBSERVERS_ONLY)
-  const fault = isFrame ? faultIn(frame) : 'its number, its flags or the number of its fields'
+  const fault = isFrame ? faultIn(frame) : 'its id, flags or number of fields is invalid'
   if (fault !== undefined) throw new Refusal('Malformed', `malformed call: ${fault}`)
   return frame
 }
@@ -100,7 +100,7 @@ function readReply(payload: Uint8Array): ReplyFrame {
   const fields = value as number[]
   const id = fields[0]!
   if (fields.length !== 1 || !isWithin(id, 1, Number.MAX_SAFE_INTEGER))
-    throw new Refusal('Malformed', 'malformed result: its one field is the number of its call')
+    throw new Refusal('Malformed', 'malformed result: expected a single field with the id of the call')
   return { kind: 'reply', id, value: Encoded.from(payload.subarray(end)) }
 }
 

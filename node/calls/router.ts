@@ -94,11 +94,11 @@ interface Attempts {
   readonly to: Target
   readonly deadline: number
   /** Whether the call may be retried after an unknown outcome. */
-  readonly isRepeatable: boolean
+  readonly isRetryable: boolean
   /** How many times the object's process has crashed during the call. */
   crashes: number
   /** Whether the current attempt is a retry on the same peer as the previous attempt. */
-  isRepetition: boolean
+  isSamePeerRetry: boolean
   /** The error of the last attempt that may have been executed. Once it is set, no later failure can make the outcome known. */
   unknown: CallError | undefined
   /** Why the last attempt was not executed. */
@@ -184,7 +184,7 @@ export class Router {
             this.count(call, this.#init.isFailure?.(call, value) === true ? 'ApplicationError' : 'ok')
             return value
           } catch (error) {
-            if (this.#after(attempts, error) === 'next candidate') index += 1
+            if (this.#afterFailure(attempts, error) === 'next candidate') index += 1
           }
         }
         this.#checkPresence(attempts)
@@ -205,14 +205,14 @@ export class Router {
     checkCall(call)
     checkTarget(call, to)
     const deadline = performance.now() + timeoutMs
-    const isRepeatable = hasOwnId || idempotent?.(className, version, method) === true
+    const isRetryable = hasOwnId || idempotent?.(className, version, method) === true
     return {
       call,
       to,
       deadline,
-      isRepeatable,
+      isRetryable,
       crashes: 0,
-      isRepetition: false,
+      isSamePeerRetry: false,
       unknown: undefined,
       refusal: undefined,
       retryMs: Number.POSITIVE_INFINITY,
@@ -221,12 +221,12 @@ export class Router {
   }
 
   /** Decides how to continue after a failed attempt. Throws if the error is final. */
-  #after(attempts: Attempts, error: unknown): 'next candidate' | 'same candidate' {
+  #afterFailure(attempts: Attempts, error: unknown): 'next candidate' | 'same candidate' {
     if (!(error instanceof CallError)) throw error
     // Do not retry here. Only the process that simulates the version can recover from this error.
     if (error.name === 'Misplaced' && attempts.call.simulates !== undefined) throw finalError(attempts, error)
     if (error.name === 'Unavailable' || error.name === 'Misplaced') {
-      attempts.isRepetition = false
+      attempts.isSamePeerRetry = false
       attempts.refusal = error
       attempts.retryMs = Math.min(attempts.retryMs, error.retryAfterMs ?? 0)
       this.#refusals += 1
@@ -236,10 +236,10 @@ export class Router {
     attempts.unknown = error
     if (error.crash !== undefined) attempts.crashes += 1
     // A call that exhausted the memory would do so again, and other calls would fail with it.
-    if (!attempts.isRepeatable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
+    if (!attempts.isRetryable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
     // Retry once on the same peer, because only that peer can recognise the call's id.
-    attempts.isRepetition = !attempts.isRepetition
-    return attempts.isRepetition ? 'same candidate' : 'next candidate'
+    attempts.isSamePeerRetry = !attempts.isSamePeerRetry
+    return attempts.isSamePeerRetry ? 'same candidate' : 'next candidate'
   }
 
   /** Fails immediately if the class does not exist in the fleet (SPEC N13). @throws CallError */
@@ -295,8 +295,8 @@ export class Router {
     if (known?.disputed === false) return { peer: memberOf(key, known.members) }
     const reason =
       known === undefined
-        ? `is not known here; if "upstart history" does not have it, state it: upstart roster --group ${group} --number ${roster}`
-        : 'is disputed, since two statements name different members; name another roster'
+        ? `is not known here; if "upstart history" does not list it, publish it with: upstart roster --group ${group} --number ${roster}`
+        : 'is disputed, since two statements name different members; use another roster'
     attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: roster ${roster} of group ${group} ${reason}`)
     return undefined
   }
@@ -330,9 +330,9 @@ const isPinned = (to: Target): to is PinnedTarget => typeof to === 'object' && '
 function checkTarget(call: Call, to: Target): void {
   if (!isPinned(to)) return
   const fault = !isWithin(to.roster, 1, Number.MAX_SAFE_INTEGER)
-    ? 'the number of a roster is a whole number from 1 on'
+    ? 'the roster number must be a positive integer'
     : to.key === undefined
-      ? 'a roster is given without the key that chooses one of its members'
+      ? 'a roster was given without a key to select one of its members'
       : undefined
   if (fault !== undefined) throw new CallError('ApplicationError', `${nameOf(call)}: ${fault}; not sent`)
 }
@@ -379,12 +379,12 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
   if (unknown !== undefined) return unknown
   const { timeoutMs } = call
   if (refusal === undefined)
-    return notExecuted('DeadlineExceeded', `${nameOf(call)}: ${exactDuration(timeoutMs)} were over; not executed`)
+    return notExecuted('DeadlineExceeded', `${nameOf(call)}: timed out after ${exactDuration(timeoutMs)}; not executed`)
   const { message, retryAfterMs } = refusal
   const options = { cause: refusal, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) }
   const pinned =
     hasMember && isPinned(to)
-      ? `; roster ${to.roster} of group ${to.group} sends this key to no other member: start that one, or move its data and name a newer roster`
+      ? `; roster ${to.roster} of group ${to.group} sends this key to no other member: start that member, or move its data and use a newer roster`
       : ''
   return new CallError('Unavailable', `${message} (tried for ${exactDuration(timeoutMs)})${pinned}`, options)
 }

@@ -200,7 +200,7 @@ export class CallServer {
     const { id, timeoutMs } = frame
     const refusal = this.#init.admit(this.#wire.peer, this.#ticket)
     if (refusal !== undefined) return this.#refuse(id, refusal)
-    if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is in flight already`)
+    if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is already in flight`)
     if (this.#usedCredit + cost > WINDOW_BYTES) throw new Refusal('Oversize', 'more was sent than the window allows')
     const signal = new ReceivedCallSignal()
     // Reuse the frame object as the call, to avoid a copy.
@@ -220,7 +220,7 @@ export class CallServer {
 
   /** Refuses a queued call shortly before its deadline, so that the caller still learns the reason and can try another peer. */
   #refuseWaiting(running: RunningCall): void {
-    const text = 'too many calls of this caller wait here; not executed'
+    const text = 'too many calls from this caller are queued; not executed'
     this.#stop(running, new CallError('Unavailable', text, { retryAfterMs: RETRY_AFTER_MS }))
   }
 
@@ -233,7 +233,9 @@ export class CallServer {
   async #execute(running: RunningCall): Promise<void> {
     running.isStarted = true
     try {
-      const value = await this.#init.serve(running.endsAt === running.deadline ? running.call : this.#late(running))
+      const value = await this.#init.serve(
+        running.endsAt === running.deadline ? running.call : this.#withRemainingTime(running)
+      )
       if (this.#isOpen(running)) this.#answer(running, writeReply(running.call, value))
     } catch (error) {
       // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
@@ -243,7 +245,7 @@ export class CallServer {
   }
 
   /** Returns a call that had to wait in the queue, with its timeout reduced to the remaining time. */
-  #late(running: RunningCall): Received {
+  #withRemainingTime(running: RunningCall): Received {
     running.endsAt = running.deadline
     return { ...running.call, timeoutMs: Math.max(1, running.deadline - performance.now()) }
   }
@@ -275,7 +277,8 @@ export class CallServer {
   #answer(running: RunningCall, frame: Parts): void {
     this.#forget(running)
     this.#batch.push(frame)
-    if (this.#batch.bytes > MAX_UNREAD_BYTES) this.#wire.abort(`${this.#batch.bytes} bytes of answers are not read`)
+    if (this.#batch.bytes > MAX_UNREAD_BYTES)
+      this.#wire.abort(`${this.#batch.bytes} bytes of responses have not been read`)
     // Stop reading calls from a caller that is not reading its responses.
     else if (!this.#batch.isWritable) this.#wire.pause()
   }

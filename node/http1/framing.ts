@@ -119,7 +119,7 @@ function note(fields: Fields, name: string, value: string): boolean {
       fields.host = value
       return true
     case 'content-length': {
-      if (!/^0*\d{1,15}$/.test(value)) throw new FramingError('its "Content-Length" is no number')
+      if (!/^0*\d{1,15}$/.test(value)) throw new FramingError('its "Content-Length" is not a number')
       const isFirst = fields.length === undefined
       if (!isFirst && (fields.isStrict || fields.length !== Number(value)))
         throw new FramingError('it has two "Content-Length" headers')
@@ -329,7 +329,7 @@ export function readResponseHead(
   const text = bytes.toString('latin1', from, from + MAX_HEAD_BYTES + 1)
   // Fail early if the service does not speak HTTP, instead of waiting for the end of a head that never comes.
   if (!text.startsWith('HTTP/1.') && !'HTTP/1.'.startsWith(text))
-    throw new FramingError('it does not begin as HTTP/1 does')
+    throw new FramingError('it does not start with an HTTP/1 status line')
   const found = LOOSE_END.exec(text)
   if (found !== null) {
     const response = responseOf(looseParts(text.slice(0, found.index)), method)

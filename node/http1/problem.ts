@@ -130,6 +130,6 @@ export function untranslatable(method: string, hasBody: boolean, upgrade: string
   }
   // Servers may ignore other protocol upgrades, but a WebSocket client cannot handle an ordinary response.
   if (upgrade === undefined || !tokensIn(upgrade).includes('websocket')) return undefined
-  const detail = 'WebSockets are passed on only while this peer runs the version of the listener; use its listener'
+  const detail = 'WebSockets cannot be translated between versions; use the listener of the version that this peer runs'
   return { status: 501, title: 'Usage', detail }
 }

@@ -69,7 +69,7 @@ export function parseRequests(text: string, path: string): RecordedRequest[] {
     try {
       value = JSON.parse(line)
     } catch {
-      throw malformed('it is no JSON')
+      throw malformed('it is not valid JSON')
     }
     const parsed = requestSchema.safeParse(value)
     if (!parsed.success) throw malformed(explain(parsed.error))

@@ -86,7 +86,7 @@ export class ServiceConnection {
   request(request: HttpRequest, keepsOpen = false): Promise<HttpResponse> {
     const { method, target, headers, body } = request
     const isChunked = body !== null && (body.length === undefined || body.trailers !== undefined)
-    const head = headOf(method, target, isChunked ? headers : withoutTrailer(headers))
+    const head = formatHead(method, target, isChunked ? headers : withoutTrailer(headers))
     const framing: Headers = isChunked ? [['Transfer-Encoding', 'chunked']] : lengthOf(method, body)
     const own = framing.map(([name, value]) => `${name}: ${value}\r\n`).join('')
     const text = `${head}${own}Connection: ${keepsOpen ? 'keep-alive' : 'close'}\r\n\r\n`
@@ -130,7 +130,7 @@ export class ServiceConnection {
         if (socket.writableNeedDrain) await drained(socket)
       }
       if (this.#sending !== body) return
-      if (isChunked) socket.write(`0\r\n${linesOf(body.trailers ?? [])}\r\n`, 'latin1')
+      if (isChunked) socket.write(`0\r\n${formatHeaders(body.trailers ?? [])}\r\n`, 'latin1')
       this.#sending = null
       if (this.#answered === null && this.#reader === null) this.#free()
     } catch (error) {
@@ -206,23 +206,21 @@ export class ServiceConnection {
   #free(): void {
     const isFree = this.#keepsAlive && this.#owner.free !== undefined
     // Create the error only when it is needed, because that costs more than the rest of this function.
-    if (this.#sending !== null) this.#stopSending(new Error('the service needs no more of the body'))
+    if (this.#sending !== null) this.#stopSending(new Error('the service stopped reading the body'))
     if (isFree) this.#owner.free!()
     else this.#socket.destroy()
   }
 }
 
-const linesOf = (headers: Headers): string => headers.map(([name, value]) => `${name}: ${value}\r\n`).join('')
+const formatHeaders = (headers: Headers): string => headers.map(([name, value]) => `${name}: ${value}\r\n`).join('')
 
 /** Formats the request line and headers. @throws Error if they contain invalid characters, such as line breaks. */
-function headOf(method: string, target: string, headers: Headers): string {
-  if (!METHOD.test(method) || !TARGET.test(target))
-    throw new Error('its method or target has characters that no request may have')
+function formatHead(method: string, target: string, headers: Headers): string {
+  if (!METHOD.test(method) || !TARGET.test(target)) throw new Error('its method or target contains invalid characters')
   let text = `${method} ${target} HTTP/1.1\r\n`
   let hasHost = false
   for (const [name, value] of endToEndHeaders(headers)) {
-    if (!METHOD.test(name) || !VALUE.test(value))
-      throw new Error(`its header ${name} has characters that no header may have`)
+    if (!METHOD.test(name) || !VALUE.test(value)) throw new Error(`its header ${name} contains invalid characters`)
     text += `${name}: ${value}\r\n`
     hasHost ||= name.length === 4 && name.toLowerCase() === 'host'
   }

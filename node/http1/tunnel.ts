@@ -150,7 +150,7 @@ async function writeRest(sent: BodyChunks, write: (piece: BodyChunk) => Promise<
     const piece = await sent.next(Number.POSITIVE_INFINITY)
     const wanted = await write(piece)
     more = piece.more && wanted === true
-    if (piece.more && !more) sent.cancel(new Error('the service needs no more of the body'))
+    if (piece.more && !more) sent.cancel(new Error('the service stopped reading the body'))
   }
 }
 
@@ -216,7 +216,7 @@ export class HttpTunnels {
 
   #drain(): Promise<undefined> {
     this.#drained ??= Promise.withResolvers()
-    for (const answer of this.#endless.values()) answer.cancel(new Error('the object stops'))
+    for (const answer of this.#endless.values()) answer.cancel(new Error('the object is stopping'))
     for (const [id, exchange] of this.#open) this.#restartTimer(id, exchange)
     this.#resolveDrain()
     return this.#drained.promise
@@ -282,7 +282,7 @@ export class HttpTunnels {
       // Create the error only when it is needed, because that costs more than the rest of this function.
       else if (exchange !== undefined) this.#end(id, new Error('the response has ended'))
       if (first.more && isEndless(response.headers)) this.#endless.set(id, pieces)
-      if (this.#drained !== undefined) this.#endless.get(id)?.cancel(new Error('the object stops'))
+      if (this.#drained !== undefined) this.#endless.get(id)?.cancel(new Error('the object is stopping'))
       const passed = endToEndHeaders(response.headers, method)
       const opened: Opened = { peer: this.#peer, status, reason, headers: passed, body: first.body, more: first.more }
       if (response.body?.length !== undefined) opened.length = response.body.length
@@ -342,7 +342,7 @@ export class HttpTunnels {
 
   #cutIdle(id: string, { isInner }: Exchange): void {
     this.#countCut(id, isInner)
-    const text = 'the object stopped for an upgrade while the client was idle; repeat the request'
+    const text = 'the object stopped for an upgrade while the client was idle; retry the request'
     const reason = new CallError('OutcomeUnknown', text)
     this.#unanswered.get(id)?.disconnected.abort(reason)
     this.#end(id, reason)
@@ -362,7 +362,7 @@ export class HttpTunnels {
 
 /** The error for a request that was lost in a restart. The request may already have had effects. */
 const lost = (): Error =>
-  new CallError('OutcomeUnknown', 'the object was restarted and no longer knows this request; repeat it')
+  new CallError('OutcomeUnknown', 'the object was restarted and no longer knows this request; retry it')
 
 /** Writes a piece of the request body, and resolves with whether the service is still reading it. */
 async function write(exchange: Exchange, piece: BodyChunk): Promise<boolean> {

@@ -108,7 +108,7 @@ export function peerOfAddress(address: string): string {
   if (named === undefined)
     throw new Refusal(
       'Usage',
-      `"${address}" names no peer: end it with /p2p/ and its id, which it prints when it starts (and "upstart-peer --peer-id")`
+      `"${address}" has no peer id: append /p2p/ and the id, which the peer prints when it starts (or run "upstart-peer --peer-id")`
     )
   return named
 }

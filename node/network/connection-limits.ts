@@ -44,7 +44,7 @@ export class ConnectionLimits {
     const slot: SlotHolder = {
       holder: networkOf(raw.remoteAddr),
       value: () => 0,
-      evict: () => raw.abort(new Error('too many connections, and its handshake was not over'))
+      evict: () => raw.abort(new Error('too many connections are waiting for a handshake'))
     }
     const release = (): void => {
       this.#pending.delete(raw)

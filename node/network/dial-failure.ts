@@ -90,39 +90,39 @@ export function dialFailureText(error: unknown, addresses: readonly string[]): s
   const failed = failedAddresses(error, addresses)
   const fix = failed.every(({ cause }) => cause === 'other-peer')
     ? 'correct the address, which ends in /p2p/⟨peer⟩'
-    : 'start that peer, or give the address of another; a peer that was started just now needs some seconds'
+    : 'start that peer, or give the address of another peer; a peer takes a few seconds to start'
   return `${failed.map(({ text }) => text).join(', ')}; ${fix}`
 }
 
 function failedAddress(address: string, error: unknown): FailedAddress {
-  const cause = causeOf(error)
+  const cause = classifyError(error)
   const answering = OTHER_KEY.exec(errorMessage(error))?.[1] ?? null
-  return { address, cause, answering, text: textOf(cause, hostAndPort(address), answering, error) }
+  return { address, cause, answering, text: describeCause(cause, hostAndPort(address), answering, error) }
 }
 
-function textOf(cause: DialCause, where: string, answering: string | null, error: unknown): string {
+function describeCause(cause: DialCause, where: string, answering: string | null, error: unknown): string {
   switch (cause) {
     case 'other-peer':
       return `another peer, ${answering}, answers at ${where}`
     case 'other-fleet':
       return `the peer at ${where} belongs to another fleet`
     case 'no-peer':
-      return `what accepts connections at ${where} does not answer as a peer`
+      return `${where} accepts connections but does not respond as a peer`
     case 'silent':
-      return `no answer from ${where}: packets are dropped on the way, or that host is off`
+      return `no answer from ${where}: packets are being dropped, or the host is down`
     case 'refused':
       return `${where} refuses connections: nothing listens there`
     case 'no-route':
       // A firewall that rejects packets causes the same error.
-      return `there is no way to ${where}: a firewall rejects connections, or no route leads there`
+      return `${where} is unreachable: a firewall rejects connections, or there is no route to the host`
     case 'unknown-name':
-      return `the name of ${where} is not found`
+      return `the host name of ${where} cannot be resolved`
     default:
       return `${where}: ${obstacle(error)}`
   }
 }
 
-function causeOf(error: unknown): DialCause {
+function classifyError(error: unknown): DialCause {
   const { name, code } = error as NodeJS.ErrnoException
   if (error instanceof Refusal && error.code === 'WrongFleet') return 'other-fleet'
   // Noise is the first protocol to be negotiated, so a program that is not a peer fails here.

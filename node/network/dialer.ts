@@ -69,7 +69,7 @@ export class Dialer {
   }
 
   close(): void {
-    for (const dial of this.#dials.values()) dial.cancel(new Error('this peer stops'))
+    for (const dial of this.#dials.values()) dial.cancel(new Error('this peer is stopping'))
   }
 
   #start(peer: string, addresses: readonly Multiaddr[]): PeerDial {
@@ -177,7 +177,7 @@ class PeerDial {
     } finally {
       signal?.removeEventListener('abort', abort)
       this.#waiting -= 1
-      if (this.#waiting === 0) this.cancel(new Error('no caller waits for it'))
+      if (this.#waiting === 0) this.cancel(new Error('no caller is waiting for the connection'))
     }
   }
 
@@ -255,4 +255,6 @@ class PeerDial {
 const noAnswer = (): Error => Object.assign(new Error('no answer'), { name: 'TimeoutError' })
 /** The error for a host that accepts the connection but does not complete the handshake. */
 const noHandshake = (): Error =>
-  Object.assign(new Error('the connection is accepted, and no peer answers'), { name: 'HandshakeTimeoutError' })
+  Object.assign(new Error('the connection was accepted, but the handshake timed out'), {
+    name: 'HandshakeTimeoutError'
+  })

@@ -134,24 +134,24 @@ export function restingGossipsub(options: Partial<GossipsubOpts>): (components: 
     // Stay active for as long as a message is cached, which covers the time during which it is advertised.
     const activeMs = made.opts.mcacheLength * BEAT_MS
     let activeUntil = 0
-    let roused: NodeJS.Timeout | undefined
+    let wakeTimer: NodeJS.Timeout | undefined
     const isActive = (): boolean => performance.now() < activeUntil
     Object.defineProperty(made.opts, 'heartbeatInterval', { get: () => (isActive() ? BEAT_MS : RESTING_BEAT_MS) })
-    const rouse = (forMs = activeMs): void => {
+    const wake = (forMs = activeMs): void => {
       if (!isActive()) {
-        clearTimeout(roused)
-        roused = setTimeout(() => made.isStarted() && made.runHeartbeat(), BEAT_MS).unref()
+        clearTimeout(wakeTimer)
+        wakeTimer = setTimeout(() => made.isStarted() && made.runHeartbeat(), BEAT_MS).unref()
       }
       activeUntil = Math.max(activeUntil, performance.now() + forMs)
     }
     for (const event of ['gossipsub:message', 'gossipsub:graft', 'subscription-change'] as const)
-      made.addEventListener(event, () => rouse())
+      made.addEventListener(event, () => wake())
     for (const event of ['peer:connect', 'peer:disconnect'] as const)
-      components.events.addEventListener(event, () => rouse())
-    made.addEventListener('gossipsub:prune', () => rouse(made.opts.pruneBackoff + FORGOTTEN_BEATS * BEAT_MS))
+      components.events.addEventListener(event, () => wake())
+    made.addEventListener('gossipsub:prune', () => wake(made.opts.pruneBackoff + FORGOTTEN_BEATS * BEAT_MS))
     const publish = made.publish.bind(made)
     made.publish = (...message) => {
-      rouse()
+      wake()
       return publish(...message)
     }
     let decayedAt = performance.now()

@@ -91,7 +91,7 @@ export class StreamWire implements Wire {
   }
 
   release(chunk: Uint8Array): void {
-    if (isAlone(chunk)) free(chunk.buffer)
+    if (ownsLargeBuffer(chunk)) free(chunk.buffer)
   }
 
   pause(): void {
@@ -107,7 +107,7 @@ export class StreamWire implements Wire {
       await this.#stream.close({ signal: AbortSignal.timeout(CLOSE_TIMEOUT_MS) })
     } catch (error) {
       // The stream broke in the meantime, or the remote end is not reading.
-      this.#stream.abort(error instanceof Error ? error : new Error('it ended before all was sent'))
+      this.#stream.abort(error instanceof Error ? error : new Error('the stream closed before all data was sent'))
     }
   }
 
@@ -216,7 +216,7 @@ const FREED_BYTES = 16 * 1024
  * Whether the bytes are large and occupy their entire buffer. This holds for the large buffers that noise or a socket allocates
  * for a single message or read.
  */
-const isAlone = ({ buffer, byteLength }: Uint8Array): boolean =>
+const ownsLargeBuffer = ({ buffer, byteLength }: Uint8Array): boolean =>
   byteLength >= FREED_BYTES && byteLength === buffer.byteLength
 
 /** Frees an unused buffer immediately. Otherwise, transferring a bundle would trigger frequent garbage collections. */
@@ -246,7 +246,7 @@ function coalesceWrites(socket: Pick<Socket, 'write' | 'cork' | 'uncork' | 'writ
       process.nextTick(uncork)
     }
     const isWritable =
-      rest.length === 0 && isAlone(bytes) ? write(bytes, () => free(bytes.buffer)) : write(bytes, ...rest)
+      rest.length === 0 && ownsLargeBuffer(bytes) ? write(bytes, () => free(bytes.buffer)) : write(bytes, ...rest)
     return isWritable || socket.writableLength < QUEUED_BYTES
   }
 }
@@ -279,7 +279,7 @@ const NO_LENGTH = new RangeError('the length of a message is not complete')
  * Makes the decoder throw a preallocated error. By default, noise creates a new error whenever it runs out of input, and
  * capturing the stack trace costs more than decrypting a call.
  */
-function readLengthsQuietly({ decoder }: Decoding): void {
+function preallocateLengthError({ decoder }: Decoding): void {
   if (decoder === undefined) return
   decoder.lengthDecoder = (received) => {
     if (received.byteLength < 2) throw NO_LENGTH
@@ -325,7 +325,7 @@ export function coalescingNoise(): ReturnType<typeof noise> {
       (async (connection: MultiaddrConnection & { socket?: Socket }, ...rest: Rest) => {
         if (connection.socket !== undefined) coalesceWrites(connection.socket)
         const secured = await secure.call(made, connection as never, ...rest)
-        readLengthsQuietly(secured.connection as Decoding)
+        preallocateLengthError(secured.connection as Decoding)
         freeSpent(secured.connection as Parameters<typeof freeSpent>[0])
         // Skip relayed connections, whose buffers are shared with other streams.
         if (connection.socket !== undefined) decryptWithoutCopy(secured.connection as Decoding)

@@ -178,7 +178,7 @@ export class Network implements Wires {
       admits: (peer) => handlers.admits?.(peer) ?? true,
       validate: (topic, bytes, from) => handlers.validate(topic, bytes, from),
       deliver: (from, topic, bytes) => handlers.published(from, topic, bytes),
-      rejected: (from, topic) => this.disconnect(from, `it forwarded a ${topic} that does not verify`, true)
+      rejected: (from, topic) => this.disconnect(from, `it forwarded an invalid ${topic}`, true)
     })
     this.#endSweeps = repeat(this.#sweepMs, () => this.#closeUnused())
     this.relays?.start({
@@ -234,7 +234,7 @@ export class Network implements Wires {
       case 'stranger':
         throw new Refusal(
           'WrongFleet',
-          `peer ${peer} does not belong to this fleet: another root.json, or no peer at all`
+          `peer ${peer} does not belong to this fleet: it uses a different root.json, or it is a client`
         )
       case 'gone':
         throw ended()
@@ -273,7 +273,7 @@ export class Network implements Wires {
 
   publish(topic: GossipTopic, bytes: Uint8Array): void {
     if (bytes.byteLength > MAX_BYTES[topic]) {
-      throw new Refusal('Oversize', `a ${topic} of ${bytes.byteLength} bytes; at most ${MAX_BYTES[topic]} are gossiped`)
+      throw new Refusal('Oversize', `the ${topic} has ${bytes.byteLength} bytes, but the limit is ${MAX_BYTES[topic]}`)
     }
     this.#gossip.publish(topic, bytes)
   }
@@ -282,7 +282,8 @@ export class Network implements Wires {
     this.#checkNotWithdrawn(peer)
     await this.#transport.dial(peer, addresses, signal)
     const wire = await this.#transport.open(peer, protocolOf(this.fleet, name), signal)
-    if (wire === undefined) throw new Refusal('WrongFleet', `peer ${peer} does not speak ${name} of this fleet`)
+    if (wire === undefined)
+      throw new Refusal('WrongFleet', `peer ${peer} does not support this fleet's ${name} protocol`)
     return wire
   }
 
@@ -315,7 +316,7 @@ export class Network implements Wires {
     this.#endSweeps()
     this.#discovery?.close()
     this.#gossip.close()
-    for (const session of this.#sessions.values()) session.outbound.end('this peer stops', false)
+    for (const session of this.#sessions.values()) session.outbound.end('this peer is stopping', false)
     await this.#transport.close()
   }
 
@@ -476,7 +477,7 @@ export class Network implements Wires {
       if (session.unusedSweeps < MAX_UNUSED_SWEEPS) continue
       this.disconnect(
         session.peer,
-        session.member ? 'connected, but without gossip: connect again' : 'it uses no protocol'
+        session.member ? 'the connection no longer carries gossip and has to be reopened' : 'the connection is unused'
       )
     }
   }

@@ -87,7 +87,7 @@ const MAX_TEXT = 2_000
 /** The maximum number of items in a response. It keeps the response within 4 MiB. */
 const MAX_SIGNED = 1_024
 const CONTROL = 'control'
-const OTHER_RELEASE = "use the tool of the peer's release"
+const OTHER_RELEASE = 'use the same release of upstart as the peer'
 
 const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
@@ -143,13 +143,13 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
     const timer = new RequestTimer(wire, limits.requestMs ?? 30_000)
     if (!slots.acquire(timer)) {
       timer.stop()
-      wire.abort(`the peer handles requests of ${max} other operators; try again`)
+      wire.abort(`the peer is busy with requests from ${max} other operators; try again`)
       return
     }
     const client: ControlClient = { peer: wire.peer }
     const respond = async (payload: Uint8Array): Promise<Uint8Array> => {
       timer.stop()
-      const answer = await answered(payload, handlers, client)
+      const answer = await handleRequest(payload, handlers, client)
       // The timer runs while the response is sent, too: a client that does not read must not hold a slot.
       timer.start()
       return answer
@@ -184,7 +184,7 @@ class RequestTimer implements SlotHolder {
   }
 
   evict(): void {
-    this.#wire.abort('it was idle, and others wait')
+    this.#wire.abort('the connection was idle while other clients were waiting')
   }
 
   onData(): void {
@@ -205,7 +205,11 @@ class RequestTimer implements SlotHolder {
   }
 }
 
-async function answered(payload: Uint8Array, handlers: ControlHandlers, client: ControlClient): Promise<Uint8Array> {
+async function handleRequest(
+  payload: Uint8Array,
+  handlers: ControlHandlers,
+  client: ControlClient
+): Promise<Uint8Array> {
   try {
     return frameOf(await answerTo(requestOf(payload), handlers, client), MAX_REPLY_BYTES)
   } catch (error) {
@@ -273,7 +277,7 @@ export async function openControl(
 /** The client that operators use to send control requests. */
 export class Control extends RequestWire<Reply> {
   constructor(wire: Wire, answerMs: number) {
-    const fix = 'run this again: what it acknowledged is stored'
+    const fix = 'run the command again; the peer has stored everything that it acknowledged'
     super(wire, { maxRequestBytes: MAX_REQUEST_BYTES, maxReplyBytes: MAX_REPLY_BYTES, replySchema, answerMs, fix })
   }
 

@@ -138,7 +138,7 @@ export class Outbound {
 
   #hasRoom(length: number): boolean {
     if (this.#queuedBytes + length <= MAX_QUEUED_BYTES) return true
-    this.#overflow(`it reads too slowly: ${this.#queuedBytes} bytes wait for it`)
+    this.#overflow(`it reads too slowly: ${this.#queuedBytes} bytes are queued for it`)
     return false
   }
 

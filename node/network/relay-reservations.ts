@@ -220,7 +220,7 @@ export class RelayClient {
           protocol,
           (stream, connection) => {
             if (this.#reservations!.hasReservation(connection.remotePeer)) return handler(stream, connection)
-            stream.abort(new Error('this peer has no reservation there'))
+            stream.abort(new Error('this peer has no reservation on that relay'))
           },
           options
         ),

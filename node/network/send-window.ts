@@ -7,8 +7,8 @@
 /** The target queueing delay. On a busy link, messages wait behind pieces for about this long plus twice the shortest round trip. */
 const DELAY_MS = 100
 /** The initial and minimum size of the window. */
-const LEAST_BYTES = 16 * 1024
-const MOST_BYTES = 4 * 1024 * 1024
+const MIN_WINDOW_BYTES = 16 * 1024
+const MAX_WINDOW_BYTES = 4 * 1024 * 1024
 /** The number of parts in a full window. Within this process, a message waits behind at most one part. */
 const PARTS = 4
 /** A lower bound on measured durations, which may be shorter than the clock's resolution. */
@@ -52,9 +52,9 @@ export class SendWindow {
   /** The window size. It exceeds twice the bandwidth-delay product, so that an increase in bandwidth can be detected. */
   get #limit(): number {
     const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
-    if (bytesPerMs === 0) return LEAST_BYTES
+    if (bytesPerMs === 0) return MIN_WINDOW_BYTES
     const leastMs = Math.min(this.#current.leastMs, this.#previous.leastMs)
-    return Math.max(LEAST_BYTES, Math.min(MOST_BYTES, bytesPerMs * (2 * leastMs + DELAY_MS)))
+    return Math.max(MIN_WINDOW_BYTES, Math.min(MAX_WINDOW_BYTES, bytesPerMs * (2 * leastMs + DELAY_MS)))
   }
 
   /** The size of the next part, or 0 if the sender must wait for an acknowledgement. */

@@ -74,7 +74,7 @@ interface Components extends AddressComponents {
  * Creates the dialer. Only /dnsaddr addresses go through the connection manager, which is needed to resolve them. Other
  * addresses bypass it because it dials sequentially.
  */
-const dialerOf = ({ transportManager, connectionManager }: Components): Dialer =>
+const createDialer = ({ transportManager, connectionManager }: Components): Dialer =>
   new Dialer(async (address, signal) => {
     const isList = address.getComponents()[0]?.name === 'dnsaddr'
     return await (isList
@@ -124,7 +124,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
     connectionMonitor: { enabled: false },
     services: {
       dialer: (components: Components) => {
-        dialer = dialerOf(components)
+        dialer = createDialer(components)
         return dialer
       },
       addresses: (components: Components) => new OwnAddresses(init.key.peer, announce, components),
@@ -151,12 +151,12 @@ function cannotListen(listen: readonly string[], cause: Error): never {
 }
 
 function listenFix(where: string, message: string): string {
-  if (message.includes('EADDRINUSE')) return 'stop that program, or give another port (0: any that is free)'
+  if (message.includes('EADDRINUSE')) return 'stop that program, or give another port (0 picks a free port)'
   if (!message.includes('EADDRNOTAVAIL')) return 'correct the address'
   const port = /\/tcp\/\d+/.exec(where)?.[0] ?? ''
   const own = hostAddresses().map((address) => `--listen ${address}${port}`)
-  const inner = own.length > 0 ? own.join(' or ') : '--listen with one of its own'
-  return `start the peer again when it has come, or, if a router or another host has it, give ${inner}, and --announce ${where}`
+  const inner = own.length > 0 ? own.join(' or ') : '--listen with an address of this host'
+  return `start the peer again once the address is assigned; if it belongs to a router or another host, use ${inner}, and --announce ${where}`
 }
 
 export class Libp2pTransport implements Transport {

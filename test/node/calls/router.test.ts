@@ -319,7 +319,7 @@ describe('calls: router', () => {
     const away = scripted(answers, options(names.filter((name) => name !== owner)))
     for (const [roster, message] of [
       [3, new RegExp(`no peer ${owner} is known`)],
-      [4, /roster 4 of group g is disputed, [^;]*; name another roster \(tried for 100ms\)$/],
+      [4, /roster 4 of group g is disputed, [^;]*; [^;]* \(tried for 100ms\)$/],
       [5, /roster 5 of group g is not known here; if [^;]* \(tried for 100ms\)$/]
     ] as const)
       await assert.rejects(away.router.call({ ...REQUEST, to: { ...to, roster }, timeoutMs: 100 }), {

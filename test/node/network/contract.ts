@@ -258,7 +258,7 @@ export function networkContract(form: Form): void {
       evil.network.publish('entry', Buffer.from('unsure: I do not know its parent'))
       evil.network.publish('entry', Buffer.from('bad'))
       await until('the sender is left', () => a.disconnected.length === 1)
-      assert.match(a.disconnected[0]![1], /does not verify/)
+      assert.match(a.disconnected[0]![1], /invalid (entry|statement)/)
       b.network.publish('statement', Buffer.from('still there'))
       await until('the others go on', () => a.published.some(([, , text]) => text === 'still there'))
       assert.ok(b.published.every(([, , text]) => !/bad|unsure/.test(text)))

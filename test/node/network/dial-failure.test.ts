@@ -63,7 +63,7 @@ describe('why a dial fails (SPEC J8)', function () {
     const cases: [cause: DialCause, address: string, text: RegExp, peer?: string][] = [
       ['other-peer', placeOf(other), /another peer, 12D3\w+, answers at 127\.0\.0\.1 port \d+$/],
       ['other-fleet', placeOf(stranger), /belongs to another fleet/, stranger.peer],
-      ['no-peer', closing, /does not answer as a peer/],
+      ['no-peer', closing, /does not respond as a peer/],
       ['refused', '/ip4/127.0.0.1/tcp/9', /^127\.0\.0\.1 port 9 refuses connections/],
       ['unknown-name', '/dns4/nowhere.invalid/tcp/4001', /nowhere\.invalid/]
     ]

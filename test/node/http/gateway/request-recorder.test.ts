@@ -160,6 +160,6 @@ describe('recorded requests', () => {
   it('that are no such file are refused, with the line', () => {
     const line = JSON.stringify({ id: '1', class: 'A' })
     assert.throws(() => parseRequests(`${line}\n`, 'file'), { message: /^file, line 1: .*--record-requests/ })
-    assert.throws(() => parseRequests('hello\n', 'file'), { message: /^file, line 1: it is no JSON/ })
+    assert.throws(() => parseRequests('hello\n', 'file'), { message: /^file, line 1: .*JSON/ })
   })
 })
