@@ -116,9 +116,9 @@ export function faultIn(call: Call): string | undefined {
   if (!isWithin(call.version, 1, MAX_VERSION)) return 'its version is not valid'
   if (!isName(call.method)) return 'its method is not a valid name'
   if (typeof call.callId !== 'string' || !isWithin(call.callId.length, 1, MAX_CALL_ID_LENGTH))
-    return `its id is not a text of 1 to ${MAX_CALL_ID_LENGTH} characters`
+    return `its ID is not a string of 1 to ${MAX_CALL_ID_LENGTH} characters`
   if (!isWithin(call.timeoutMs, 0, MAX_TIMEOUT_MS))
-    return `its time-out is not within 0 and ${exactDuration(MAX_TIMEOUT_MS)}`
+    return `its timeout is not between 0 and ${exactDuration(MAX_TIMEOUT_MS)}`
   if (call.entry !== undefined && !(typeof call.entry === 'string' && ENTRY.test(call.entry)))
     return 'its entry is not a hash'
   if (call.object !== undefined && !isName(call.object)) return 'its object is not a valid name'
@@ -126,7 +126,7 @@ export function faultIn(call: Call): string | undefined {
   if (call.simulates !== undefined && !isWithin(call.simulates, 1, MAX_VERSION))
     return 'the version that it simulates is not valid'
   if (!isWithin(call.args.items, 0, MAX_ARGUMENTS))
-    return `it has more than ${MAX_ARGUMENTS} arguments, or no list of them`
+    return `it has more than ${MAX_ARGUMENTS} arguments, or its arguments are not an array`
   return undefined
 }
 

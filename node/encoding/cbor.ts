@@ -105,7 +105,7 @@ function decodeWithMarks(bytes: Uint8Array): unknown {
  */
 export function check(bytes: Uint8Array, checksUtf8 = false): void {
   if (walk.run(bytes, checksUtf8) !== bytes.byteLength)
-    throw new Refusal('Malformed', 'not a plain value: bytes after its end')
+    throw new Refusal('Malformed', 'not a plain value: unexpected trailing bytes')
 }
 
 /** Decodes the first of several values, and returns it with the position of its end. Throws Refusal `Malformed`. */
@@ -234,7 +234,7 @@ class Walk {
 
   #simple(short: number): void {
     if (short >= 20 && short <= 23) return
-    if (short < 25 || short > 27) this.#refuse('a simple value that is not known')
+    if (short < 25 || short > 27) this.#refuse('an unknown simple value')
     this.#skip(1 << (short - 24))
   }
 

@@ -199,5 +199,5 @@ export class FrameReader {
 }
 
 export function oversize(length: number, limit: number): Refusal {
-  return new Refusal('Oversize', `a frame of ${length} bytes; at most ${limit} are allowed`)
+  return new Refusal('Oversize', `a frame of ${length} bytes is too large; at most ${limit} are allowed`)
 }

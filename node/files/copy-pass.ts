@@ -207,7 +207,7 @@ export class Pass {
         lchownSync(directory.at(''), parent.status.uid, parent.status.gid)
         directory.unlock()
       } catch (cause) {
-        const why = hasCode(cause, 'ENOTDIR') ? 'it is a link or a file' : obstacle(cause)
+        const why = hasCode(cause, 'ENOTDIR') ? 'it is a symlink or a file' : obstacle(cause)
         throw new Refusal('Usage', `${shownPath(parent.pathOf(name))}: ${why}; a directory is expected`, { cause })
       }
     }
@@ -245,8 +245,8 @@ export class Pass {
     try {
       path = realpathSync(from.directory.at(from.name), { encoding: 'latin1' })
     } catch (cause) {
-      throw new Refusal('DiskFailure', `${shownPath(pathOf(from))} leads nowhere`, {
-        fix: 'is its disk mounted?',
+      throw new Refusal('DiskFailure', `${shownPath(pathOf(from))} is a broken symlink`, {
+        fix: 'check that its disk is mounted',
         cause
       })
     }
@@ -255,8 +255,10 @@ export class Pass {
     const owner = directory.statusOf(name)?.uid
     // Otherwise another user could make root copy a file that only root may read.
     if (this.#isRoot && link.uid !== 0 && owner !== undefined && owner !== link.uid) {
-      const text = `${shownPath(pathOf(from))} is a link of user ${link.uid} to ${shownPath(path)}, which belongs to user ${owner}`
-      throw new Refusal('Usage', text, { fix: 'give both to the user of the peer, or run the command as that user' })
+      const text = `${shownPath(pathOf(from))} is a symlink owned by user ${link.uid} that points to ${shownPath(path)}, which belongs to user ${owner}`
+      throw new Refusal('Usage', text, {
+        fix: 'make the user of the peer the owner of both, or run the command as that user'
+      })
     }
     yield* this.#copyEntry({ directory, name }, to, present)
   }
@@ -388,7 +390,7 @@ export class Pass {
       withPlace(first.path, (place) => linkSync(place, to.directory.at(to.name)))
     } catch (error) {
       if (!hasCode(error, ...WITHOUT_LINKS)) throw error
-      noteUnkept(this.#unkept, 'the link to its other name', pathOf(from), error)
+      noteUnkept(this.#unkept, 'a hard link', pathOf(from), error)
       return false
     }
     this.#wroteName(to)
@@ -504,10 +506,10 @@ function refusalOf(error: NodeJS.ErrnoException, from: Place, to: Place): Refusa
   if (lacksSpace(error)) return new Refusal('NoSpace', problem, { fix: 'free some space', cause: error })
   const fix = hasCode(error, 'EACCES', 'EPERM')
     ? process.geteuid?.() === 0
-      ? 'not even root may do this: see how the disk is mounted, and what "lsattr" says of the file'
-      : 'run the command as a user that may read the data of both, such as root'
+      ? 'even root is denied access, so check the mount options of the disk and run "lsattr" on the file'
+      : 'run the command as a user that can access both the source and the target, such as root'
     : isTarget
-      ? 'remove the obstacle, or copy to another file system'
-      : 'remove the obstacle'
+      ? 'fix the cause, or copy to another file system'
+      : 'fix the cause and try again'
   return new Refusal('Usage', problem, { fix, cause: error })
 }

@@ -87,12 +87,13 @@ function copyUserAttributes(
     attempt(what, () => calls.setAttribute(copy, name, value))
   }
   for (const name of held)
-    if (!wanted.includes(name)) attempt(`the lack of ${name}`, () => calls.removeAttribute(copy, name))
+    if (!wanted.includes(name)) attempt(`the absence of the attribute ${name}`, () => calls.removeAttribute(copy, name))
 }
 
 /** Records metadata that could not be preserved. Each kind is recorded once, because the same failure usually affects every file. */
 export function noteUnkept(unkept: Map<string, string>, what: string, path: string, cause: unknown): void {
-  if (!unkept.has(what)) unkept.set(what, `${shownPath(path)}: not kept in the copy: ${what} (${obstacle(cause)})`)
+  if (!unkept.has(what))
+    unkept.set(what, `${shownPath(path)}: the copy could not preserve ${what} (${obstacle(cause)})`)
 }
 
 /** Sets the times of an entry by its path, without following a symlink. */

@@ -36,7 +36,7 @@ const FICLONE = 0x40049409
 const { ENODATA, ENOTSUP, ENXIO, EINVAL } = constants.errno
 
 /** The reason to report when these calls are unavailable. */
-export const MISSING_LIBRARY = 'it takes the optional package koffi, or node 26.1 and newer'
+export const MISSING_LIBRARY = 'this requires the optional package koffi, or Node.js 26.1 or later'
 
 /** The signatures of the C library functions. Files are passed as descriptors, and strings are NUL-terminated. */
 const FUNCTIONS = {

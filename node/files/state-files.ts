@@ -60,8 +60,8 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
   if (free >= needed) return
   throw new Refusal(
     'NoSpace',
-    `the transform needs ${needed} bytes for its copy of the state and its output (${reserveBytes} of them in reserve), ` +
-      `${free} are free at ${directory}`,
+    `the migration needs ${needed} bytes for its copy of the state and its output (including a reserve of ${reserveBytes}), ` +
+      `but only ${free} are free at ${directory}`,
     { fix: 'free some space' }
   )
 }

@@ -81,7 +81,7 @@ export class IpcChannel {
         for (let frame = reader.next(); frame !== undefined; frame = reader.next())
           this.#receive(messageOf(frame), frame.byteLength)
       } catch (error) {
-        this.end(`the other end broke the protocol: ${(error as Error).message}`, true)
+        this.end(`the other end violated the protocol: ${(error as Error).message}`, true)
       }
     })
     stream.on('error', (error) => this.end(error.message))
@@ -263,12 +263,13 @@ export class IpcChannel {
   #receive(message: unknown[], bytes: number): void {
     if (this.#closed !== null) return
     const [id, kind, value] = message
-    if (typeof id !== 'number' || typeof kind !== 'string') throw new Refusal('Malformed', 'a message is [id, kind, …]')
+    if (typeof id !== 'number' || typeof kind !== 'string')
+      throw new Refusal('Malformed', 'a message must have the form [id, kind, …]')
     if (kind === 'answer' || kind === 'fail') {
       const pending = this.#pending.get(id)
       // The result of a call must be encoded, because it is forwarded to other peers without being decoded.
       if (kind === 'answer' && pending !== undefined && CALLS.has(pending.kind) && !(value instanceof Encoded))
-        throw new Refusal('Malformed', `the answer to a ${pending.kind} is an encoded value`)
+        throw new Refusal('Malformed', `the response to "${pending.kind}" must be an encoded value`)
       this.#pending.delete(id)
       pending?.stop?.()
       if (kind === 'answer') pending?.resolve(value)
@@ -319,7 +320,7 @@ function messageOf(frame: Uint8Array): unknown[] {
 }
 
 function tooMany(): CallError {
-  return new CallError('Unavailable', 'too many calls of or at this object are in flight', { retryAfterMs: 100 })
+  return new CallError('Unavailable', 'too many calls to or from this object are in flight', { retryAfterMs: 100 })
 }
 
 function failure(id: number, error: unknown): unknown[] {
@@ -340,9 +341,13 @@ export function encoded(value: Value, method?: string): Encoded {
     return Encoded.of(value)
   } catch (error) {
     const { message } = error as Error
-    throw new CallError('ApplicationError', method === undefined ? message : `${method} answers ${message}`, {
-      cause: error
-    })
+    throw new CallError(
+      'ApplicationError',
+      method === undefined ? message : `the return value of ${method} is invalid: ${message}`,
+      {
+        cause: error
+      }
+    )
   }
 }
 

@@ -58,7 +58,7 @@ export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINE
   return (message, fields) => {
     if (!limit.allows()) return
     const { refused } = limit
-    if (refused > 0) log('lines were dropped: too many', { count: refused })
+    if (refused > 0) log('lines were dropped because of the rate limit', { count: refused })
     log(message.slice(0, MAX_LINE_LENGTH), bounded(fields))
   }
 }

@@ -198,7 +198,7 @@ export class CallLane {
   #overload(): CallError {
     const drainedMs = this.#rate === 0 ? 0 : this.#waiting / this.#rate
     const retryAfterMs = Math.round(Math.min(MOST_RETRY_MS, Math.max(LEAST_RETRY_MS, drainedMs)))
-    const text = `${this.#object} is overloaded: ${this.#waiting} calls wait for it; not executed`
+    const text = `${this.#object} is overloaded: ${this.#waiting} calls are waiting for it; not executed`
     return new CallError('Unavailable', text, { retryAfterMs })
   }
 

@@ -159,7 +159,8 @@ export class HostedProcess {
     const id = this.#lastConnection
     const connecting = Promise.withResolvers<Socket>()
     this.#connecting.set(id, connecting)
-    const late = () => new Error('the connection was lost on its way here: this process may open no more files')
+    const late = () =>
+      new Error('the connection could not be passed to the peer, which has reached its open file limit')
     try {
       const sent = this.conversation.request('connect', id, version)
       // The socket and the response use different pipes. The socket usually arrives first.
@@ -175,7 +176,7 @@ export class HostedProcess {
     socket?.destroy()
     // A socket that arrives after its request has timed out is not a protocol violation.
     if (socket === undefined || typeof id !== 'number' || id > this.#lastConnection)
-      this.#end('it sent something other than the connections that it was asked for')
+      this.#end('it sent an unexpected message instead of a requested connection')
   }
 
   /** Returns the PIDs of this process and all of its descendants. Linux only. */
@@ -209,7 +210,7 @@ export class HostedProcess {
   async #endFamily(): Promise<void> {
     const { mark, before } = this.#launched
     const denied = (pid: number): void =>
-      this.#log('a process of another user, which the object has started, runs on', { pid })
+      this.#log('a process that the object started could not be killed, because it belongs to another user', { pid })
     for (;;) {
       try {
         await endProcesses(denied, mark, [this.pid], before)
@@ -264,7 +265,7 @@ export class HostedProcess {
       await this.#forget()
     } catch (error) {
       // The next daemon removes the directory and the record.
-      this.#log('a working directory is left behind', { workDirectory, reason: obstacle(error) })
+      this.#log('a working directory could not be removed', { workDirectory, reason: obstacle(error) })
     }
     return reason
   }
@@ -292,7 +293,8 @@ export class HostedProcess {
       this.#end(`${PHRASES.outOfMemory(Math.round(bytes / MIB))}; ${Math.round(maxBytes / MIB)} are allowed`)
     }
     const blind = (error: unknown): void => {
-      if (!isBlind) this.#log('its use of memory cannot be measured at present', { reason: obstacle(error) })
+      if (!isBlind)
+        this.#log('the memory usage of the process cannot currently be measured', { reason: obstacle(error) })
       isBlind = true
     }
     this.#lookOften = () => watch(WATCH_MS)
@@ -311,7 +313,7 @@ export class HostedProcess {
       endTurn()
     }
     throttle(processes, maxProcessors, () => this.#isOver, resume).catch(async (error) => {
-      if (!isAtLimit(error)) return this.#end(`its use of processors cannot be measured: ${error.message}`)
+      if (!isAtLimit(error)) return this.#end(`its CPU usage cannot be measured: ${error.message}`)
       await delay(WATCH_MS, undefined, { ref: false })
       this.#throttle(processes, settings)
     })
@@ -362,7 +364,7 @@ function lost(
   { interrupted, lackedSpace, neverRan, crash }: HostedProcess
 ): Error {
   if (kind !== 'call' && kind !== 'visit') {
-    const text = `the hosted process ended: ${reason}`
+    const text = `the hosted process exited: ${reason}`
     if (lackedSpace) return new Refusal('NoSpace', text)
     if (neverRan) return new NotStarted(text)
     return interrupted ? new Interrupted(text) : new Error(text)

@@ -109,8 +109,8 @@ async function recordOf(file: string): Promise<FoundRecord> {
   try {
     return { ...recordSchema.parse(JSON.parse(text)), file, user }
   } catch (cause) {
-    const fix = 'end the hosted processes of this data directory, then remove the file'
-    throw new Refusal('DamagedStore', `${file} names no process`, { fix, cause })
+    const fix = 'kill the hosted processes of this data directory, then remove the file'
+    throw new Refusal('DamagedStore', `${file} is not a valid process record`, { fix, cause })
   }
 }
 
@@ -120,7 +120,7 @@ async function endOne(record: FoundRecord): Promise<number> {
   killGroup(pid)
   for (let waitedMs = 0; await isLeft(record); waitedMs += POLL_MS) {
     if (waitedMs >= GONE_TIMEOUT_MS) {
-      throw new Error(`process ${pid} of an earlier daemon does not end; end it, then start the peer`)
+      throw new Error(`process ${pid} from an earlier run of the peer does not exit; kill it, then start the peer`)
     }
     await delay(POLL_MS)
   }
@@ -139,7 +139,7 @@ async function isLeft({ pid, started, file, user }: FoundRecord): Promise<boolea
     return started.startsWith(`${bootId()}/`) && hasGroup(pid, user)
   if (now !== started) return false
   if (user === undefined || [user, null].includes(userOf(pid))) return true
-  throw new Refusal('DamagedStore', `${file} names process ${pid}, which is not of user ${user}`, {
+  throw new Refusal('DamagedStore', `${file} refers to process ${pid}, which does not belong to user ${user}`, {
     fix: 'remove the file'
   })
 }
@@ -233,7 +233,9 @@ export async function endSurvivors(directory: string, stateDirectory?: string): 
   // skipped.
   const left = (await readdir(directory)).filter((name) => name.startsWith(WORK_PREFIX))
   const denied = (pid: number): never => {
-    throw new Error(`process ${pid} of an earlier daemon belongs to another user; end it, then start the peer`)
+    throw new Error(
+      `process ${pid} from an earlier run of the peer belongs to another user; kill it, then start the peer`
+    )
   }
   // Releases that did not mark their processes may have left some running, even after a clean shutdown. Find those by the files
   // that they have open for writing.

@@ -91,7 +91,7 @@ class OutputFile {
     const { lines: lost, reason } = this.#lost
     if (lost > 0)
       lines.unshift(
-        encodedLine({ at: new Date().toISOString(), by: 'peer', text: `${lost} lines were not kept: ${reason}` })
+        encodedLine({ at: new Date().toISOString(), by: 'peer', text: `${lost} lines were dropped: ${reason}` })
       )
     try {
       await this.#write(Buffer.concat(lines))

@@ -69,7 +69,7 @@ async function connect(child: ChildProcess): Promise<void> {
   child.once('exit', () => lives.destroy())
   const ended = once(slirp, 'exit')
   const isReady = await Promise.race([once(connected, 'data').then(() => true), ended.then(() => false)])
-  if (!isReady) throw new Error(`slirp4netns makes no network: ${(await said).trim().split('\n').at(-1)}`)
+  if (!isReady) throw new Error(`slirp4netns could not set up the network: ${(await said).trim().split('\n').at(-1)}`)
   ready.end('1')
 }
 
@@ -80,5 +80,5 @@ async function processIn(info: Readable): Promise<number> {
     said += String(chunk)
     if (said.trimEnd().endsWith('}')) return (JSON.parse(said) as { 'child-pid': number })['child-pid']
   }
-  throw new Error('bubblewrap makes no network of its own')
+  throw new Error('bubblewrap could not create a network namespace')
 }

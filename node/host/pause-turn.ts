@@ -19,5 +19,7 @@ export async function takeTurn(directory: string): Promise<() => void> {
     if (lock !== undefined) return () => lock.close()
     await delay(TURN_POLL_MS)
   }
-  throw new Refusal('Locked', 'another backup of the peer does not end', { fix: 'try again when it has' })
+  throw new Refusal('Locked', 'timed out waiting for another backup of this peer', {
+    fix: 'try again when that backup has finished'
+  })
 }

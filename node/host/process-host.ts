@@ -202,9 +202,10 @@ export class ProcessHost implements ServerHost {
           const unkept: string[] = await step(progress, 'transform', hasStore)
           if (unkept.length > 0) await this.#completeCopy(plan, unkept, said)
         } finally {
-          const ended = hosted.halt('the transform is over')
+          const ended = hosted.halt('the migration has finished')
           if (hasOwnProcesses) await ended
-          else ended.catch((error: Error) => said('a process has not ended', { reason: error.message }))
+          else
+            ended.catch((error: Error) => said('the migration process could not be killed', { reason: error.message }))
         }
       },
       kill: () => hosted.kill('the daemon ended it')
@@ -224,7 +225,7 @@ export class ProcessHost implements ServerHost {
     const [from, to] = [filesOf(oldDirectory, ''), filesOf(newDirectory, '')]
     // Files written by a transform function keep the permissions that the function gave them.
     const left = module === null ? await copyForeignRights(from, to) : unkept
-    if (left.length > 0) log('files of the state have lost something in the copy', { unkept: left })
+    if (left.length > 0) log('some file metadata could not be preserved when the state was copied', { unkept: left })
   }
 
   async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {
@@ -271,10 +272,10 @@ export class ProcessHost implements ServerHost {
     const places = { writable: [], readable: [dirname(module)] }
     const hosted = await this.#start(['schedule'], places, () => undefined, {}, settings)
     try {
-      const late = () => new Error(`no answer within ${exactDuration(askTimeoutMs)}`)
+      const late = () => new Error(`no response within ${exactDuration(askTimeoutMs)}`)
       return await within(hosted.conversation.request('ask', module, facts), askTimeoutMs, late)
     } finally {
-      await hosted.kill('the question is over')
+      await hosted.kill('the schedule has been evaluated')
     }
   }
 
@@ -502,7 +503,9 @@ class ChildObject implements ObjectProcess {
   }
 
   #stopped(): CallError {
-    return new CallError('Unavailable', `${this.#plan.object} does not serve now`, { retryAfterMs: RETRY_AFTER_MS })
+    return new CallError('Unavailable', `${this.#plan.object} is not serving right now`, {
+      retryAfterMs: RETRY_AFTER_MS
+    })
   }
 
   #refuseWaiting(): void {
@@ -590,7 +593,7 @@ class ChildObject implements ObjectProcess {
   }
 
   async #ask(timeoutMs: number, kind: string, ...args: unknown[]): Promise<unknown> {
-    const late = () => new Error(`${this.#plan.object}: no answer to ${kind} within ${exactDuration(timeoutMs)}`)
+    const late = () => new Error(`${this.#plan.object}: no response to ${kind} within ${exactDuration(timeoutMs)}`)
     return await within(this.#hosted.conversation.request(kind, ...args), timeoutMs, late)
   }
 

@@ -77,7 +77,12 @@ const withoutCapabilities = new Set<string>()
  */
 export async function sandboxOf(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {
   if (setting === 'none')
-    return { bwrap: null, isInstalled: false, reason: '--sandbox none', fix: 'give --sandbox auto, or leave it out' }
+    return {
+      bwrap: null,
+      isInstalled: false,
+      reason: '--sandbox none',
+      fix: 'use --sandbox auto, which is the default'
+    }
   const sandbox = await trySandbox()
   if (setting === 'bwrap' && sandbox.bwrap === null)
     throw new Refusal('Usage', `--sandbox bwrap: ${sandbox.reason}`, { fix: sandbox.fix })
@@ -130,7 +135,7 @@ function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
         if (isAtLimit(error)) return reject(error)
         const why =
           said.trim().split('\n').at(-1) ||
-          (error.killed ? `no end within ${exactDuration(TRIAL_MS)}` : obstacle(error))
+          (error.killed ? `it did not exit within ${exactDuration(TRIAL_MS)}` : obstacle(error))
         resolve({ bwrap: null, isInstalled: true, reason: `bubblewrap does not work here (${why})`, fix: fixOf(why) })
       }
     )
@@ -142,11 +147,11 @@ const OF_UNIT = /mount proc|not implemented/i
 
 function fixOf(why: string): string {
   if (OF_UNIT.test(why) && process.env['INVOCATION_ID'] !== undefined)
-    return 'install the systemd unit of this release (docs/deploying.md): an older one hinders bubblewrap'
+    return 'install the systemd unit of this release (docs/deploying.md): the settings of older units block bubblewrap'
   const isRestricted = existsSync(APPARMOR) && readFileSync(APPARMOR, 'latin1').trim() === '1'
   return isRestricted
     ? 'give it an AppArmor profile that allows user namespaces (see "AppArmor" in docs/deploying.md)'
-    : 'allow this user to create user namespaces; in a container, which confines the whole peer, give --sandbox none'
+    : 'allow this user to create user namespaces; in a container, which already isolates the whole peer, use --sandbox none'
 }
 
 /** @param bwrap the path of bubblewrap, or null to run without a sandbox @param nodeFlags additional flags for Node.js */
@@ -164,7 +169,7 @@ export function commandLine(
   if (network !== 'outside') return { command: bwrap, args: [...flags, '--chdir', workDirectory, '--', ...node] }
   if (!addsCapabilities)
     throw new Error(
-      `--allow outside-network needs nested sandboxes, which ${bwrap} refuses; install a bubblewrap that is not setuid, or give --allow network`
+      `--allow outside-network needs nested sandboxes, which ${bwrap} refuses; install a bubblewrap that is not setuid, or use --allow network`
     )
   const names = nameServerFlags(workDirectory)
   return { command: bwrap, args: [...OUTER_FLAGS, bwrap, ...flags, ...names, '--chdir', workDirectory, '--', ...node] }

@@ -9,17 +9,17 @@ const WORDS: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file or directory',
   EISDIR: 'it is a directory',
   ENOTDIR: 'a part of the path is not a directory',
-  EEXIST: 'it exists already',
+  EEXIST: 'it already exists',
   EACCES: 'permission denied',
   EPERM: 'permission denied',
   EROFS: 'the file system is read-only',
   ENOSPC: 'the disk is full',
-  EDQUOT: 'the disk quota is used up',
-  EADDRINUSE: 'another program listens there',
-  EADDRNOTAVAIL: 'this host does not have that address, or not yet',
-  EAGAIN: 'this user may have no more processes (see ulimit -u, and TasksMax under systemd)',
-  EMFILE: 'this process may open no more files (see ulimit -n)',
-  ENFILE: 'this host may open no more files',
+  EDQUOT: 'the disk quota is exceeded',
+  EADDRINUSE: 'another program is already listening there',
+  EADDRNOTAVAIL: 'that address is not currently assigned to this host',
+  EAGAIN: 'this user has reached the process limit (see ulimit -u, and TasksMax under systemd)',
+  EMFILE: 'this process has reached its open file limit (see ulimit -n)',
+  ENFILE: 'this host has reached its open file limit',
   ENOMEM: 'this host has no memory left',
   ECONNREFUSED: 'connection refused',
   EHOSTUNREACH: 'no route to that host',
@@ -67,7 +67,7 @@ export function blamingDisk(error: unknown): unknown {
   if (!(error instanceof Refusal) || error.code !== 'Usage') return error
   const { problem, cause } = error
   if (lacksSpace(cause)) return new Refusal('NoSpace', problem, { fix: 'free space on that disk and try again', cause })
-  const fix = "mount the disk for writing, or see the system's log for its fault, and try again"
+  const fix = 'mount the disk read-write or check the system log for disk errors, then try again'
   return isDiskFailure(cause) ? new Refusal('DiskFailure', problem, { fix, cause }) : error
 }
 
@@ -80,8 +80,8 @@ export function namingFullDisk(cause: unknown): never {
 /** Returns a `catch` handler that throws a Refusal for a file that cannot be read. */
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {
-    const usual = obstacle(cause) === WORDS['EACCES'] ? 'let the user that runs this program read it' : remedy
-    const fix = path.startsWith('~/') ? `only shells replace "~"; write ${homedir()}${path.slice(1)}` : usual
+    const usual = obstacle(cause) === WORDS['EACCES'] ? 'make it readable by the user that runs this program' : remedy
+    const fix = path.startsWith('~/') ? `"~" is only expanded by a shell; write ${homedir()}${path.slice(1)}` : usual
     throw new Refusal('Usage', `${path}: cannot be read: ${obstacle(cause)}`, { fix, cause })
   }
 }
@@ -92,7 +92,7 @@ export function unwritable(path: string): (cause: unknown) => never {
     // For a new file this code means that its directory is missing.
     const isLost = hasCode(cause, 'ENOENT')
     const why = isLost ? `there is no directory ${dirname(path)}` : obstacle(cause)
-    const fix = isLost ? 'create it, or give another name' : 'give another name, or remove the obstacle'
+    const fix = isLost ? 'create it, or choose another path' : 'fix the cause, or choose another path'
     throw new Refusal('Usage', `${path}: cannot be written: ${why}`, { fix, cause })
   }
 }

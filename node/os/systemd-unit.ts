@@ -16,7 +16,7 @@ export async function showUnit<Name extends string>(
   const { stdout } = await run('systemctl', ['show', `--property=LoadState,${properties.join()}`, '--', unit]).catch(
     (cause: NodeJS.ErrnoException & { stderr?: string }) => {
       const why =
-        cause.code === 'ENOENT' ? 'there is no systemctl here' : (cause.stderr ?? cause.message).split('\n', 1)[0]
+        cause.code === 'ENOENT' ? 'systemctl is not installed' : (cause.stderr ?? cause.message).split('\n', 1)[0]
       throw new Refusal('Usage', `unit ${unit} cannot be read: ${why}`, {
         fix: 'run the command on the host of the service',
         cause
@@ -28,7 +28,7 @@ export async function showUnit<Name extends string>(
   for (const [, name = '', value = ''] of stdout.matchAll(/^(\w+)=(.*)$/gm))
     found[name] = found[name] === undefined ? value : `${found[name]}\n${value}`
   if (found['LoadState'] === 'not-found')
-    throw new Refusal('Usage', `systemd knows no unit ${unit}`, { fix: 'see "systemctl list-units --all"' })
+    throw new Refusal('Usage', `systemd has no unit named ${unit}`, { fix: 'see "systemctl list-units --all"' })
   return found as Partial<Record<Name, string>>
 }
 

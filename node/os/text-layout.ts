@@ -42,7 +42,9 @@ export function heightCut(text: string, rows: number): string {
   const lines = text.split('\n')
   if (lines.length <= rows) return text
   const kept = Math.max(1, rows - 1)
-  return [...lines.slice(0, kept), `… and ${lines.length - kept} more lines, in a taller window`].join('\n')
+  return [...lines.slice(0, kept), `… and ${lines.length - kept} more lines (enlarge the window to see them)`].join(
+    '\n'
+  )
 }
 
 export const oneLine = (text: string): string => text.replace(/\s*[\r\n\u2028\u2029]+\s*/g, ' ').trim()

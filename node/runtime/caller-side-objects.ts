@@ -112,7 +112,7 @@ export class CallerSideObjects {
   /** Sends the single delegate call of a run to the callee of the original call. */
   async #delegate({ run: number, method, args, timeoutMs }: DelegateCall): Promise<Value> {
     const run = this.#runs.get(number)
-    if (run === undefined) throw new CallError('Cancelled', 'the call that made this one has ended')
+    if (run === undefined) throw new CallError('Cancelled', 'the call that made this nested call has already finished')
     const { call, delegate } = run
     run.sent = true
     try {

@@ -85,7 +85,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     ...callHandlers(runtime, { threw, begun: (ids) => conversation.notify('begun', ids) }),
     simulate: ([link]: [LinkPlan]) => {
       modules.push(link)
-      return reported(`the simulation object of version ${link.version} did not start`, runtime().simulate(link))
+      return reported(`the adapter for version ${link.version} did not start`, runtime().simulate(link))
     },
     connect: async ([id, version]: [number, number]) => sendSocket(id, await runtime().connect(version)),
     remove: ([versions]: [number[]]) => runtime().remove(versions),
@@ -112,7 +112,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       flushCompileCache()
     },
     visit: async ([run, method, callId, held, timeoutMs, passed]: VisitArguments) => {
-      if (guest === null) throw new Error('no guest is warm')
+      if (guest === null) throw new Error('no adapter has been loaded in this process')
       const args = passed.value as Value[]
       const answer = guest.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
       return encoded(await reported(`${method} threw`, answer, { callId, args }))
@@ -224,16 +224,16 @@ async function ahead(run: () => Promise<void>): Promise<void> {
   try {
     await run()
   } catch (error) {
-    outward.log('the code could not be run in advance; the first calls will take longer', { reason: String(error) })
+    outward.log('the warm-up run failed, so the first calls will be slower', { reason: String(error) })
   }
 }
 
 function warmed(): Transform {
-  if (transform === null) throw new Error('no transform is warm')
+  if (transform === null) throw new Error('no migration has been loaded in this process')
   return transform
 }
 
 function runtime(): ObjectRuntime {
-  if (object === null) throw new Error('no object is warm')
+  if (object === null) throw new Error('no object has been loaded in this process')
   return object
 }

@@ -231,7 +231,7 @@ export class ObjectRuntime {
   /** Calls a method. Returns a plain value rather than a promise if the method is synchronous. */
   call(call: ChainCall): Promise<Value> | Value {
     if (call.method === HTTP_METHOD && isAboutRequests(call))
-      throw new CallError('Forbidden', 'only the host of an object ends its requests')
+      throw new CallError('Forbidden', "only the object's host may drain or abort its HTTP requests")
     return this.#started.answer(call)
   }
 
@@ -283,7 +283,7 @@ export class ObjectRuntime {
 
   /** Keeps one call open until all raw HTTP requests have finished, so that draining waits for them (SPEC Y9). */
   #awaitRequests(version: number): void {
-    // If this call is aborted, the calls of the unfinished requests report it, so the error can be ignored here.
+    // The error can be ignored here, because an abort is reported by the calls of the unfinished requests.
     this.#started.call(aboutRequests(version, 'drain')).catch(() => undefined)
   }
 
@@ -292,7 +292,7 @@ export class ObjectRuntime {
    * defines its own `http` method.
    */
   async #cutRequests(version: number): Promise<Value[] | undefined> {
-    // A link that is not being served has no requests. If there is no response in time, the caller counts aborted calls
+    // A link that is not being served has no requests. After a timeout, aborted requests are reported by counting calls
     // instead.
     const answer = this.#started.call(aboutRequests(version, 'cut')).catch(() => [])
     const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no answer')).catch(() => undefined)
@@ -387,7 +387,7 @@ const MAX_ANSWER_BYTES = MAX_VALUE_BYTES - 1024
 function checkAnswer(answer: Value): void {
   const { byteLength } = encodeValueToScratch(answer)
   if (byteLength > MAX_ANSWER_BYTES)
-    throw new Refusal('Oversize', `an answer of ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
+    throw new Refusal('Oversize', `the return value is ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
 }
 
 /** Constructs the simulation objects that run on behalf of callers on this peer (SPEC G8). */
@@ -436,7 +436,7 @@ export async function runSchedule(module: string, facts: ScheduleFacts): Promise
 export async function importDefault(module: string): Promise<any> {
   const { default: exported } = await import(pathToFileURL(module).href)
   if (typeof exported === 'function') return exported
-  throw new Error(`${module} has no default export that is a class or function; export one`)
+  throw new Error(`${module} has no default export that is a class or function; add one with "export default"`)
 }
 
 type CallArguments = [

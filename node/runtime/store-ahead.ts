@@ -164,7 +164,7 @@ export class ConvertedAhead {
       const workMs = performance.now() - begun
       if (workMs < TURN_MS) continue
       await pause(workMs)
-      if (this.#isEnded) throw new Error('the conversion was ended')
+      if (this.#isEnded) throw new Error('the conversion was cancelled')
       begun = performance.now()
     }
   }

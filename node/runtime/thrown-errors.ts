@@ -54,7 +54,7 @@ export class ThrownErrors {
     const thrown = thrownBy(error)
     if (thrown === undefined || !this.#limit.allows()) return
     const { refused } = this.#limit
-    if (refused > 0) this.#log('further errors were not logged: too many', { count: refused })
+    if (refused > 0) this.#log('some errors were not logged because of the rate limit', { count: refused })
     this.#log(what, { ...this.#fieldsOf(call), stack: stackOf(thrown, this.#modules()) })
   }
 

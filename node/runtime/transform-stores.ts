@@ -109,7 +109,7 @@ export class TransformStores {
       past: this.#linkState(this.fresh, simulationSpace(from)),
       skipped,
       progress: (fraction) => {
-        if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`progress is from 0 to 1, got ${fraction}`)
+        if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`progress must be between 0 and 1, got ${fraction}`)
         if (fraction - shown < PROGRESS_STEP && fraction !== 1) return
         shown = fraction
         this.#outward.progress(fraction)
@@ -150,7 +150,7 @@ export class TransformStores {
 export const missedCalls = (version: number, reason: string): Refusal =>
   new Refusal(
     'Quarantined',
-    `the future SO of version ${version} missed calls (${reason}); a retry that discards it is needed`
+    `the adapter for future version ${version} missed calls (${reason}); retry the upgrade and discard that adapter's state`
   )
 
 /**

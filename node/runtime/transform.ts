@@ -219,7 +219,9 @@ export class Transform {
       return await this.#complete(ahead)
     } catch (error) {
       const reason = (error as Error).message
-      this.#outward.log('the state is converted as a whole, which takes longer', { reason })
+      this.#outward.log('the incremental migration failed, so the whole state is migrated during the downtime', {
+        reason
+      })
       return undefined
     }
   }
@@ -361,7 +363,7 @@ export class Transform {
       await run()
     } catch (error) {
       const details = await detailsOf(error, this.#plan.module!).catch(() => ({}))
-      this.#outward.log('the transform failed', { ...details, 'last entry read': stores.lastRead })
+      this.#outward.log('the migration failed', { ...details, 'last entry read': stores.lastRead })
       // The error alone does not show which of many entries caused it.
       const key = error instanceof Refusal || lacksSpace(error) ? null : stores.reading
       throw key === null ? error : namingEntry(error, key, 'after reading the entry')

@@ -150,7 +150,7 @@ export class HeldPorts {
       this.#fail(`a connection to port ${port} was closed, because ${why}`)
       client.resetAndDestroy()
     }
-    if (this.#waiting.size >= this.#init.maxWaiting) return refuse('too many connections wait for the server')
+    if (this.#waiting.size >= this.#init.maxWaiting) return refuse('too many connections are waiting for the server')
     const timer = setTimeout(refuse, this.#init.waitMs, 'the server did not start in time')
     this.#waiting.set(client, { port, timer })
     client.once('close', () => {

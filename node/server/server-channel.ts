@@ -108,7 +108,7 @@ export async function openInspection(
     await channel.inspect(staged)
     return channel
   } catch (error) {
-    await channel.hosted.kill('its view could not be made')
+    await channel.hosted.kill('its read-only view of the data could not be created')
     throw error
   }
 }

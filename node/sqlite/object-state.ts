@@ -242,7 +242,7 @@ export class ObjectState implements ChainStore {
    */
   changes(): StateChanges {
     const changed = this.#changed
-    if (changed === undefined) throw new Error('no changes are listed')
+    if (changed === undefined) throw new Error('changes are not being tracked')
     // The last transaction may have been rolled back, in which case `commit` has not released its keys.
     if (!this.#db.isTransaction) changed.settle()
     const entries: StateChanges['entries'] = []
@@ -337,7 +337,7 @@ export class ObjectState implements ChainStore {
    * once, as part of an operation that has failed.
    */
   #checkOpen(): void {
-    if (!this.#db.isTransaction) throw this.#failure ?? new Error('nothing is written outside of a transaction')
+    if (!this.#db.isTransaction) throw this.#failure ?? new Error('the store cannot be written outside a transaction')
   }
 
   #write(statement: StatementSync, ...values: (string | Uint8Array)[]): void {
@@ -354,8 +354,8 @@ export class ObjectState implements ChainStore {
 
   #refused(cause: unknown): Error {
     const hasRoom = !foundNoRoom(cause, this.#directory)
-    const why = hasRoom ? (cause as Error).message : 'it is full, or a quota is used up'
-    const fix = hasRoom ? "see the system's log for its fault" : 'free some space'
+    const why = hasRoom ? (cause as Error).message : 'it is full, or a quota is exceeded'
+    const fix = hasRoom ? 'check the system log for disk errors' : 'free some space'
     const text = `the disk refused a write (${why}); ${fix}`
     this.#failure = hasRoom ? new Error(text, { cause }) : noSpace(text, this.#bulk, cause)
     return this.#failure
@@ -428,9 +428,13 @@ function open(file: string, bulk: boolean): DatabaseSync {
     if (id === 0) create(db)
     const { user_version: format } = db.prepare('PRAGMA user_version').get() as { user_version: number }
     if (format !== FORMAT) {
-      throw new Refusal('DamagedStore', `${file} has format ${format}, this release knows ${FORMAT}`, {
-        fix: 'install the release that wrote it'
-      })
+      throw new Refusal(
+        'DamagedStore',
+        `${file} has format ${format}, but this release supports only format ${FORMAT}`,
+        {
+          fix: 'install the release that wrote it'
+        }
+      )
     }
     return db
   } catch (cause) {
@@ -439,7 +443,11 @@ function open(file: string, bulk: boolean): DatabaseSync {
     const { errcode, message } = cause as Error & { errcode?: number }
     if (errcode === SQLITE_BUSY) throw new Refusal('Locked', `${file} is open in another process`, { cause })
     if (foundNoRoom(cause, dirname(file)))
-      throw noSpace(`${file} cannot be opened, since the disk is full or a quota used up; free some space`, bulk, cause)
+      throw noSpace(
+        `${file} cannot be opened, because the disk is full or a quota is exceeded; free some space`,
+        bulk,
+        cause
+      )
     throw new Refusal('DamagedStore', `${file} cannot be opened (${message})`, {
       fix: 'restore it from a backup',
       cause
@@ -470,7 +478,7 @@ function checkedValue(key: string, value: Value): Uint8Array {
   if (bytes.length <= MAX_VALUE_BYTES) return bytes
   throw new CallError(
     'PayloadTooLarge',
-    `the value of ${key} has ${bytes.length} bytes; at most ${MAX_VALUE_BYTES} are kept under one key`
+    `the value of ${key} is ${bytes.length} bytes; at most ${MAX_VALUE_BYTES} can be stored under one key`
   )
 }
 

@@ -46,7 +46,7 @@ export const restoreOrReplace = (directory: string): string =>
 export function checkPeerExists(directory: string): void {
   if (existsSync(storeFile(directory))) return
   throw new Refusal('Usage', `no peer was ever started in ${directory}`, {
-    fix: 'name the --data directory of the peer'
+    fix: 'pass the data directory of the peer with --data'
   })
 }
 
@@ -60,7 +60,7 @@ function makeDirectory(directory: string): void {
     // Another process may have created it first.
     if (existsSync(directory)) return
     throw new Refusal('Usage', `${directory} cannot be created: ${obstacle(cause)}`, {
-      fix: 'name another directory',
+      fix: 'choose another directory',
       cause
     })
   }
@@ -76,15 +76,15 @@ export function ownDirectory(directory: string, user = process.geteuid?.()): voi
   makeDirectory(resolve(directory))
   const { mode, uid } = statSync(directory)
   if (!statSync(directory).isDirectory())
-    throw new Refusal('Usage', `${directory} is not a directory`, { fix: 'name another for the peer' })
+    throw new Refusal('Usage', `${directory} is not a directory`, { fix: 'choose another data directory' })
   if (uid !== user && user !== undefined) {
     throw new Refusal('Usage', `${directory} belongs to user ${uid}`, {
-      fix: 'run the peer as that user, or name another directory'
+      fix: 'run the peer as that user, or choose another directory'
     })
   }
   if ((mode & 0o077) !== 0) {
     const shown = (mode & 0o777).toString(8)
-    throw new Refusal('Usage', `${directory} is open to other users (mode ${shown})`, {
+    throw new Refusal('Usage', `${directory} is accessible to other users (mode ${shown})`, {
       fix: `run: chmod 700 ${directory}`
     })
   }
@@ -161,7 +161,9 @@ export function lockRestore(directory: string): () => void {
   const file = join(directory, RESTORING)
   const lock = tryLock(file, statSync(directory), directory)
   if (lock === undefined)
-    throw new Refusal('Locked', `a backup is being restored to ${directory}`, { fix: 'try again when that has ended' })
+    throw new Refusal('Locked', `a backup is being restored to ${directory}`, {
+      fix: 'try again when the restore has finished'
+    })
   return () => {
     removeFile(file)
     lock.close()
@@ -182,7 +184,7 @@ export function restoredText(directory: string): string | undefined {
   if (!existsSync(file)) return undefined
   const { at, restored } = JSON.parse(readFileSync(file, 'utf8')) as { at: string; restored: string }
   if (Date.now() - Date.parse(restored) > NOTICE_MS) return undefined
-  return `the data of this peer is from a backup of ${at.slice(0, 19)}Z: what its objects wrote between then and ${restored.slice(0, 19)}Z is lost, unless their group keeps it`
+  return `this peer was restored from a backup taken at ${at.slice(0, 19)}Z: anything that its objects wrote between then and ${restored.slice(0, 19)}Z is lost, unless other members of their group have it`
 }
 
 /** Replaces the current data with the draft, which must be complete and durable. If this is interrupted, the next start finishes it. */

@@ -156,7 +156,7 @@ class SqliteStore implements Store {
       throw new Refusal('DamagedStore', text, { fix: 'restart the peer', cause: this.#failure })
     }
     const encoded = change.put.map(([key, value]): Row => {
-      if (!KEY.test(key)) throw new TypeError(`not a key of the store: ${JSON.stringify(key)}`)
+      if (!KEY.test(key)) throw new TypeError(`invalid store key: ${JSON.stringify(key)}`)
       const bytes = encode(value)
       return { key, value: bytes, sum: checksum(key, bytes) }
     })
@@ -203,7 +203,7 @@ class SqliteStore implements Store {
     if (application !== STORE_APPLICATION) throw this.#damaged('was written by another program')
     const format = this.#pragma('user_version')
     if (format > FORMAT) {
-      const text = `${this.#file} has format ${format}, this release knows up to ${FORMAT}`
+      const text = `${this.#file} has format ${format}, but this release supports only formats up to ${FORMAT}`
       throw new Refusal('NewerFormat', text, { fix: 'start the release that wrote it, or a newer one' })
     }
     // With these settings, the main file holds all data between commits, and each commit is synced before it returns.
@@ -214,7 +214,7 @@ class SqliteStore implements Store {
     if (found !== 'ok') throw this.#damaged(`is damaged (${String(found)})`)
     for (const { key, value, sum } of this.#rows()) {
       if (checksum(key, value) !== sum) {
-        if (!isReplaceable(key)) throw this.#damaged(`is damaged (the value of ${key} has another checksum)`)
+        if (!isReplaceable(key)) throw this.#damaged(`is damaged (the value of ${key} does not match its checksum)`)
         this.damaged.add(key)
       }
       // Include the stored checksums of damaged values, so that the overall checksum can still prove that nothing else is
@@ -245,7 +245,7 @@ class SqliteStore implements Store {
 
   /** Creates the error for an I/O failure. Unlike `#damaged`, it does not suggest replacing the file, which may be intact. */
   #unread(what: string, cause?: unknown): Refusal {
-    const fix = "see the system's log for the fault of the disk, repair it, and start again"
+    const fix = 'check the system log for disk errors, repair the disk, and start the peer again'
     return new Refusal('DiskFailure', `${this.#file}: the disk failed to read or write (${what})`, { fix, cause })
   }
 
@@ -285,7 +285,7 @@ class SqliteStore implements Store {
 }
 
 const noSpace = (file: string, cause: unknown): Refusal =>
-  new Refusal('NoSpace', `no space left for ${file}`, { fix: 'free some and try again', cause })
+  new Refusal('NoSpace', `no space left for ${file}`, { fix: 'free some space and try again', cause })
 
 const checksum = (key: string, value: Uint8Array): number => crc32(value, crc32(key))
 

@@ -103,7 +103,7 @@ export class InlineHost implements Host {
     return within(
       runSchedule(module, facts),
       askTimeoutMs,
-      () => new Error(`no answer within ${exactDuration(askTimeoutMs)}`)
+      () => new Error(`no response within ${exactDuration(askTimeoutMs)}`)
     )
   }
 
@@ -187,7 +187,7 @@ class InlineObject implements ObjectProcess {
   async call(call: HostCall): Promise<Encoded> {
     const { version, method, callId, held, timeoutMs, simulates, continues = false } = call
     if (!this.#serving && !continues)
-      throw new CallError('Unavailable', 'the object does not serve now', { retryAfterMs: 500 })
+      throw new CallError('Unavailable', 'the object is not serving right now', { retryAfterMs: 500 })
     checkAwaited(call)
     const ticket = { cancelled: false }
     const { maxFrameBytes } = this.#settings
@@ -230,7 +230,7 @@ class InlineObject implements ObjectProcess {
   }
 
   #bounded<T>(what: string, timeoutMs: number, work: Promise<T>): Promise<T> {
-    return within(work, timeoutMs, () => new Error(`no answer to ${what} within ${exactDuration(timeoutMs)}`))
+    return within(work, timeoutMs, () => new Error(`no response to ${what} within ${exactDuration(timeoutMs)}`))
   }
 }
 

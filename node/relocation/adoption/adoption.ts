@@ -168,10 +168,12 @@ export class ServiceAdoption {
     if (isServer) return trial === 'none' ? undefined : await this.#try()
     const { trial: last, isConfined = false } = await this.#ask('look')
     const obstacle = trialObstacle(trial, last === undefined, isConfined)
-    if (obstacle !== undefined) say(`note: ${name} is not tried beside the service: ${obstacle}`)
+    if (obstacle !== undefined) say(`note: ${name} gets no trial start: ${obstacle}`)
     if (trial === 'none' || obstacle !== undefined) return
     if (!isConfined)
-      say(`note: without a sandbox ${name} could change the data of the service while it is tried, if it has its path`)
+      say(
+        `note: without a sandbox, the trial start of ${name} could modify the live data of the service if it uses that path`
+      )
     await this.#try()
   }
 
@@ -189,9 +191,9 @@ export class ServiceAdoption {
     if (lost.length > 0)
       throw new Refusal(
         'Usage',
-        `the service listens on ${lost.map(formatAddress).join(', ')}, and the peer would not; nothing was stopped`,
+        `the service listens on ${lost.map(formatAddress).join(', ')}, but the peer would not; nothing was stopped`,
         {
-          fix: `restart the peer with ${lost.map((one) => `--proxy ${name}@1=${formatAddress(one)}`).join(' ')}, or install this release there`
+          fix: `restart the peer with ${lost.map((one) => `--proxy ${name}@1=${formatAddress(one)}`).join(' ')}, or upgrade the peer to this release`
         }
       )
     if (addresses.length > 0) say(`the peer will listen at ${values.join(', ')}`)
@@ -201,7 +203,7 @@ export class ServiceAdoption {
   async #try(): Promise<void> {
     const { name, trial, isServer, say } = this.#init
     let { changedBytes } = await this.#copyAhead(() => this.#copyForth())
-    say(isServer ? describeServerTrial(name) : `${name} starts on the copy, to see whether it can`)
+    say(isServer ? describeServerTrial(name) : `starting ${name} on the copy as a trial`)
     for (let trials = 1; ; trials++) {
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
       const failure = await this.#untilTried()
@@ -209,7 +211,7 @@ export class ServiceAdoption {
       this.#copied = undefined
       if (failure === undefined) return
       if (changedBytes === 0 || trials === MAX_TRIALS) {
-        const fix = `"upstart logs ${name}" may say more${isServer ? '' : '; a program that needs other hosts to start: --trial network'}`
+        const fix = `"upstart logs ${name}" may have details${isServer ? '' : '; if the program needs the network to start, add --trial network'}`
         const problem = `${name} ${isServer ? 'fails its check' : 'does not start'} on a copy of the data: ${failure}`
         throw new Refusal('Usage', `${problem}; nothing was stopped`, { fix })
       }
@@ -222,14 +224,14 @@ export class ServiceAdoption {
   async #untilTried(): Promise<string | undefined> {
     let { trial } = await this.#ask('look')
     for (; trial?.state === 'running'; { trial } = await this.#ask('look')) await pause(POLL_MS)
-    if (trial === null) return 'the peer has ended meanwhile'
+    if (trial === null) return 'the peer exited during the trial'
     return trial?.state === 'failed' ? trial.failure : undefined
   }
 
   /** Has the peer install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
   async complete(copied?: Mirrored, begun = performance.now()): Promise<Outcome> {
     const { name, say } = this.#init
-    say(`the peer installs ${name} on it`)
+    say(`the peer is installing ${name} on the copy`)
     try {
       for (let view = await this.#ask('install'); view.version === 0; view = await this.#ask('look')) {
         if (view.step === 'awaited') throw new Refusal('Usage', `${name} did not start: ${view.failure}`)
@@ -266,12 +268,12 @@ export class ServiceAdoption {
     }
     if (server.hasCrashed && !server.isReady)
       throw new Refusal('Usage', `${name} has the data, but does not run: ${server.reason}`, {
-        fix: `correct that ("upstart logs ${name}" may say more), or return the data with --undo`
+        fix: `correct that ("upstart logs ${name}" may have details), or return the data with --undo`
       })
     const [opened] = openFilesBelow(this.#paths, true)
     if (opened !== undefined)
       throw new Refusal('Usage', `${name} has a copy of the data, but ${openFileText(opened)} in the old place`, {
-        fix: 'stop that process if it is the old service; otherwise make the recipe name the data by a relative path'
+        fix: 'stop that process if it is the old service; otherwise change the recipe to refer to the data by a relative path'
       })
     // A server that is not ready may not listen yet.
     const addresses = server.isReady ? await probeAddresses(this.#init.plan.addresses ?? [], false) : []
@@ -286,7 +288,9 @@ export class ServiceAdoption {
     const { name, say } = this.#init
     const [opened] = openFilesBelow(this.#paths)
     if (opened !== undefined)
-      throw new Refusal('Usage', `${openFileText(opened)}, where the data is to go`, { fix: 'end that process' })
+      throw new Refusal('Usage', `${openFileText(opened)}, but the data has to be copied back to that location`, {
+        fix: 'stop that process'
+      })
     checkMounts(this.#paths)
     if (this.#untouchedSince !== undefined) checkUntouched(name, this.#paths, this.#untouchedSince)
     if (view.directory !== null) await checkSpace(this.#pairsToService(view.directory))
@@ -313,7 +317,7 @@ export class ServiceAdoption {
       await this.#ask('release')
     }
     this.#enter('restarting')
-    say('the service starts again')
+    say('restarting the service')
     const backAt = await this.restartService(isHeld)
     return this.#outcome(copied, backAt - begun)
   }
@@ -412,7 +416,10 @@ export class ServiceAdoption {
     const { data, name } = this.#init
     const place = told.split(`/objects/${name}/`).at(-1)!
     if (!/^\d+\/files\/[\w.-]+$/.test(place))
-      throw new Refusal('Usage', `the peer says that the data of ${name} is in ${told}, where no peer keeps it`)
+      throw new Refusal(
+        'Usage',
+        `the peer says that the data of ${name} is in ${told}, which is not a valid state directory`
+      )
     const directory = join(data, 'objects', name, place)
     return this.#init.plan.sources.flatMap((one) =>
       withCompanions({ from: placeIn(directory, one), to: one.path, owner: this.#owner ?? ownerOf(one.path) })
@@ -422,8 +429,8 @@ export class ServiceAdoption {
   /** Fails if the data has become empty. Stopping a service may also unmount its disk, which leaves an empty directory. */
   #checkWhole({ bytes }: Mirrored): void {
     if (bytes > 0 || this.#bytes === 0) return
-    throw new Refusal('Usage', `${this.#paths.join(', ')} was empty when the service had stopped`, {
-      fix: 'is its disk still mounted?'
+    throw new Refusal('Usage', `${this.#paths.join(', ')} was empty after the service stopped`, {
+      fix: 'check that its disk is still mounted'
     })
   }
 
@@ -456,7 +463,7 @@ export class ServiceAdoption {
     say(`copied ${sayBytes(first.bytes)} in ${timeText(first.ms)}`)
     const last = await catchUp(first, async () => {
       const next = await copy()
-      say(`${sayBytes(next.changedBytes)} of it changed meanwhile, copied in ${timeText(next.ms)}`)
+      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${timeText(next.ms)}`)
       return next
     })
     this.#bytes = last.bytes
@@ -465,11 +472,11 @@ export class ServiceAdoption {
 
   #checkPause({ ms }: Mirrored): void {
     const { atMostMs, say } = this.#init
-    const text = `the pause will take about ${timeText(ms)} for the rest of the copy, and the time to stop and to start`
+    const text = `the pause will take about ${timeText(ms)} for the final copy, plus the time to stop and start`
     say(text)
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `${text}, longer than --at-most ${timeText(atMostMs)}; nothing was stopped`, {
-      fix: 'allow more, or try at a quieter time'
+    throw new Refusal('Usage', `${text}, which exceeds --at-most ${timeText(atMostMs)}; nothing was stopped`, {
+      fix: 'increase --at-most, or try again when there is less load'
     })
   }
 
@@ -478,7 +485,7 @@ export class ServiceAdoption {
     const ms = performance.now() - begun
     if (atMostMs === null || ms <= atMostMs) return
     throw new Refusal('Usage', `the copy was not complete within --at-most ${timeText(atMostMs)}`, {
-      fix: 'allow more, or try at a quieter time'
+      fix: 'increase --at-most, or try again when there is less load'
     })
   }
 
@@ -500,7 +507,7 @@ export class ServiceAdoption {
     const { commands, unit } = this.#init.plan
     const failure = await this.#run('disable', commands.disable)
     if (failure !== undefined && unit !== undefined)
-      throw new Refusal('Usage', `${unit} could not be kept from starting (${failure})`, {
+      throw new Refusal('Usage', `${unit} could not be disabled (${failure})`, {
         fix: 'run the command as root'
       })
     // The service must stay disabled after a power failure. Otherwise it would run in addition to the object.
@@ -510,17 +517,17 @@ export class ServiceAdoption {
   async #holdClients(): Promise<void> {
     const { hold, say } = this.#init
     if (hold === undefined) return
-    say('clients wait, and the service finishes its work')
+    say('holding back clients while the service finishes its work')
     const open = await hold.clients.holdAll(hold.ms)
     if (open > 0)
       this.#notes.add(
-        `clients kept ${open} of their connections open, which ended with the service: requests on these failed, and were not executed`
+        `clients kept ${open} of their connections open until the service stopped; requests on those connections failed and were not executed`
       )
   }
 
   async #stopService(): Promise<void> {
     const { plan, isServer, say } = this.#init
-    say('the service stops')
+    say('stopping the service')
     // Ignore PID 1, which may hold the port for a systemd socket unit.
     if (isServer && plan.port !== null)
       this.#listeners = holdersOf(plan.port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
@@ -543,8 +550,12 @@ export class ServiceAdoption {
       if (held !== undefined) return [held]
       const left = unit === undefined ? [] : processesOfUnit(unit)
       const opened = isUnitEnough ? [] : openFilesBelow(this.#paths)
-      const saving = this.#listeners.filter((pid) => !isEnding(pid)).map((pid) => `process ${pid} still runs`)
-      return [...left.map((pid) => `process ${pid} of ${unit} still runs`), ...opened.map(openFileText), ...saving]
+      const saving = this.#listeners.filter((pid) => !isEnding(pid)).map((pid) => `process ${pid} is still running`)
+      return [
+        ...left.map((pid) => `process ${pid} of ${unit} is still running`),
+        ...opened.map(openFileText),
+        ...saving
+      ]
     }, boundMs)
   }
 
@@ -580,7 +591,7 @@ export class ServiceAdoption {
       if (serves && closed === undefined) return
       if (performance.now() < end) continue
       const cause = closed === undefined || !serves ? reason : `--proxy ${closed.value}: ${closed.obstacle}`
-      throw new Refusal('Usage', `${name} has the data, and does not serve (${cause})`, {
+      throw new Refusal('Usage', `${name} has the data, but is not serving (${cause})`, {
         fix: 'fix that, or return the data with --undo'
       })
     }
@@ -590,10 +601,10 @@ export class ServiceAdoption {
   async #goBack(error: unknown): Promise<never> {
     const { say } = this.#init
     const cause = errorMessage(error)
-    say(`${cause}; the service starts again`)
+    say(`${cause}; restarting the service`)
     await this.cancel()
     const problem = error instanceof Refusal ? error.problem : cause
-    throw new Refusal('Usage', `${problem}; the service runs again, with its data as it was`, { cause: error })
+    throw new Refusal('Usage', `${problem}; the service is running again with its data unchanged`, { cause: error })
   }
 
   /** Makes sure that the peer does not install the object. If the peer is unreachable, the copy is moved out of its reach instead. */
@@ -605,7 +616,7 @@ export class ServiceAdoption {
     } catch (error) {
       if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
       if (asPeer(data, (at) => moveDirectory(copyOf(at, name), withdrawnCopyOf(at, name)))) return
-      throw new Refusal('Unreachable', `the peer of ${data} does not answer, and has the data`, {
+      throw new Refusal('Unreachable', `the peer of ${data} has the data but is not responding`, {
         fix: 'start it, and repeat the command'
       })
     }
@@ -621,15 +632,15 @@ export class ServiceAdoption {
 
   #outcome(copied: Mirrored | undefined, pauseMs: number): Outcome {
     const { bytes = 0, changedBytes = 0, leftOut = [], links = [], unkept = [] } = copied ?? {}
-    for (const path of leftOut) this.#notes.add(`${path} is no file, and was not copied`)
-    for (const path of links) this.#notes.add(`${path} leads to what was not copied`)
+    for (const path of leftOut) this.#notes.add(`${path} is not a regular file and was not copied`)
+    for (const path of links) this.#notes.add(`${path} is a symlink to a path that was not copied`)
     for (const text of unkept) this.#notes.add(text)
     return { pauseMs, bytes, changedBytes, notes: [...this.#notes] }
   }
 }
 
 export const describeServerTrial = (name: string): string =>
-  `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not tried, because a second copy must never meet the other members`
+  `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not started, because a second instance must never contact the other members`
 
 /** Returns why a requested trial start is not possible, or undefined if it is possible or was not requested. */
 function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {
@@ -638,7 +649,7 @@ function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolea
   // Without a sandbox the trial would have network access, and might bind the service's port.
   return isConfined || reach === 'network'
     ? undefined
-    : 'its peer does not confine it (see "upstart doctor"); --trial network'
+    : 'its peer has no sandbox (see "upstart doctor"); add --trial network to try it anyway'
 }
 
 const portOf = (listener: string): number | undefined => {

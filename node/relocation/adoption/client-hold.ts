@@ -33,7 +33,7 @@ export class ClientHold {
     this.#failure = new Promise((resolve) => {
       nft.once('error', ({ message }) => resolve(message))
       nft.stderr.once('data', (text: Buffer) => resolve(text.toString().split('\n')[0]!))
-      nft.once('close', () => resolve('it has ended'))
+      nft.once('close', () => resolve('nft has exited'))
     })
     // Ignore write errors. If nft has exited, the next command reports that.
     nft.stdin.on('error', () => undefined)
@@ -108,7 +108,7 @@ export class ClientHold {
     if (failure === undefined) return
     await this.release()
     throw new Refusal('Usage', `--hold: nft cannot hold the clients of port ${this.#port} (${failure})`, {
-      fix: 'it needs root, nftables and Linux 5.12; or leave it out'
+      fix: 'run as root with nftables on Linux 5.12 or later, or omit --hold'
     })
   }
 }

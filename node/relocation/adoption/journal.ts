@@ -101,11 +101,13 @@ export function readJournal(data: string, name: string): KnownJournal | undefine
 
 function checked(journal: Journal | Pointer, file: string): Journal {
   if ('records' in journal)
-    throw new Refusal('Usage', `root has begun this adoption, and keeps its journal in ${journal.records}`, {
+    throw new Refusal('Usage', `this adoption was started by root, and its journal is in ${journal.records}`, {
       fix: 'run the command as root'
     })
   if (journal.format === 1) return journal
-  throw new Refusal('NewerFormat', `${file} is of a later release`, { fix: 'run the command of that release' })
+  throw new Refusal('NewerFormat', `${file} was written by a later release`, {
+    fix: 'run the command with that release'
+  })
 }
 
 /** Records the start of a step. The journal is durable on return. */
@@ -157,14 +159,14 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
     statSync(directoryOf(data, name))
   } catch (cause) {
     if (!hasCode(cause, 'ENOENT')) throw strange(data, cause)
-    throw new Refusal('Usage', `the peer of ${data} does not wait for the data of ${name}`, {
-      fix: `start one that has no state of it with --adopt ${name}`
+    throw new Refusal('Usage', `the peer of ${data} is not waiting for the data of ${name}`, {
+      fix: `start a peer that has no state for ${name} with --adopt ${name}`
     })
   }
   // Wait briefly, because the peer takes the lock for an instant to check whether a command is running.
   const lock = tryLock(lockOf(data, name), statSync(data), data, 500)
   if (lock !== undefined) return lock
-  throw new Refusal('Locked', `another "upstart adopt ${name}" is at work`, { fix: 'wait until it has ended' })
+  throw new Refusal('Locked', `another "upstart adopt ${name}" is running`, { fix: 'wait until it has finished' })
 }
 
 /** Creates the error for a user who cannot access the peer's data directory. */

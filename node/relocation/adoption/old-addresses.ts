@@ -38,9 +38,9 @@ export function readAddresses(port: number): { addresses: ListeningAddress[]; no
   const others = addressesOf(processes).filter((one) => one.port !== port)
   const notes = [
     others.length > 0 &&
-      `the service also listens on ${others.map(formatAddress).join(', ')}, where nothing will listen after the adoption; a server keeps all of its ports`,
+      `the service also listens on ${others.map(formatAddress).join(', ')}, where nothing will listen after the adoption; adopt it as a server to keep all of its ports`,
     addresses.some(({ address }) => isOwnHost({ host: address, port })) &&
-      'on a loopback address the peer refuses requests for host names other than localhost; if a reverse proxy passes such names on, give them to the peer with --proxy-name'
+      'on a loopback address the peer refuses requests for host names other than localhost; if a reverse proxy forwards other names, allow them with the --proxy-name option of the peer'
   ].filter((note) => note !== false)
   return { addresses, notes }
 }

@@ -38,7 +38,7 @@ export function hiddenProcesses(paths: readonly string[]): string | undefined {
   if (process.platform !== 'linux') return 'this system does not show which processes have files open'
   const user = process.getuid?.()
   if (user === 0 || paths.every((path) => statSync(path).uid === user)) return undefined
-  return 'the data belongs to another user, whose processes only root can look into'
+  return 'the data belongs to another user, whose processes only root can inspect'
 }
 
 export const openFileText = ({ pid, name, file }: OpenFile): string => `process ${pid} (${name}) has ${file} open`
@@ -81,7 +81,7 @@ export async function untilStopped(remains: () => Promise<string[]>, boundMs: nu
     if (first === undefined) return
     if (performance.now() > end)
       throw new Refusal('Usage', `the service has not stopped: ${first}`, {
-        fix: 'correct --stop, or end that process'
+        fix: 'correct --stop, or stop that process'
       })
     await pause(POLL_MS)
   }

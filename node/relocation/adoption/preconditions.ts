@@ -27,7 +27,7 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
     const free = freeBytes(place)
     const needed = bytes + HOST_DEFAULTS.reserveBytes
     if (bytes <= 0 || free >= needed) continue
-    const text = `the copy needs ${sayBytes(needed)}, and ${sayBytes(free)} are free at ${place}`
+    const text = `the copy needs ${sayBytes(needed)}, but only ${sayBytes(free)} are free at ${place}`
     throw new Refusal('NoSpace', text, { fix: 'free some space, and repeat the command' })
   }
 }
@@ -76,7 +76,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
     throw new Refusal(
       'Usage',
       `port ${port} belongs to ${socket}, which ${unit === undefined ? '--stop' : `stopping ${unit}`} does not stop`,
-      { fix: 'give --unit with the service that it starts' }
+      { fix: 'use --unit with the service that this socket unit starts' }
     )
   }
   if (unit === undefined) return
@@ -86,8 +86,8 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
     if (other === unit || !existsSync(`/proc/${pid}`)) continue
     const [whose, fix] =
       other === undefined ? ['', '--port with the port of that unit'] : [` of ${other}`, `--unit ${other}`]
-    throw new Refusal('Usage', `port ${port} belongs to process ${pid} (${name})${whose}, and not to ${unit}`, {
-      fix: `give ${fix}`
+    throw new Refusal('Usage', `port ${port} belongs to process ${pid} (${name})${whose}, not to ${unit}`, {
+      fix: `use ${fix}`
     })
   }
 }

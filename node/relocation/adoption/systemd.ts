@@ -42,7 +42,7 @@ export interface UnitPlan {
 /** @throws Refusal if the unit could not be started again */
 export async function planUnit(name: string): Promise<UnitPlan> {
   if (!/^[\w@.:\\-]+$/.test(name))
-    throw new Refusal('Usage', `--unit ${name}: write the name of a systemd unit, like notes.service`)
+    throw new Refusal('Usage', `--unit ${name}: expected the name of a systemd unit, such as notes.service`)
   const unit = await readUnit(name)
   const obstacle = obstacleTo(unit)
   if (obstacle !== undefined) throw new Refusal('Usage', `--unit ${name}: ${obstacle}`)
@@ -65,7 +65,8 @@ function obstacleTo({ LoadState, UnitFileState, Transient }: Unit): string | und
   if (LoadState === 'masked' || UnitFileState.startsWith('masked')) return 'it is masked; run "systemctl unmask" first'
   if (LoadState !== 'loaded') return `systemd cannot load it (${LoadState}); see "systemctl status"`
   // A transient unit disappears when it stops.
-  if (Transient === 'yes') return 'it was made by systemd-run and could not be started again; write a unit file for it'
+  if (Transient === 'yes')
+    return 'it was created by systemd-run, so it could not be restarted; write a unit file for it'
   return undefined
 }
 
@@ -96,6 +97,10 @@ export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
       start: `systemctl start ${names(started.toReversed())}`
     },
     notes:
-      bound.length === 0 ? [] : [`${bound.join(', ')} will end with it (BindsTo=); start them when the peer serves`]
+      bound.length === 0
+        ? []
+        : [
+            `${bound.join(', ')} will stop together with the service (BindsTo=); start them again once the peer is serving`
+          ]
   }
 }

@@ -3,4 +3,4 @@
  * consensus protocol, so it always warns.
  */
 export const describeAmnesia = (name: string, since: 'the backup' | 'the export'): string =>
-  `the server ${name} has forgotten every vote and write since ${since}. If it is a member of a consensus cluster, such as etcd, running it like this can make the cluster lose acknowledged writes. While the other members have a quorum, replace the member by the vendor's procedure instead`
+  `the server ${name} has forgotten every vote and write since ${since}. If it is a member of a consensus cluster, such as etcd, running it like this can make the cluster lose acknowledged writes. While the other members have a quorum, follow the vendor's procedure for replacing a member instead`

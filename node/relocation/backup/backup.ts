@@ -80,21 +80,21 @@ export async function backUp(init: BackupInit): Promise<Backup> {
 export function checkPlace(data: string, to: string): void {
   checkPeerExists(data)
   if (existsSync(to))
-    throw new Refusal('Usage', `${to} exists already, and is not replaced`, { fix: 'give another name' })
+    throw new Refusal('Usage', `${to} already exists and will not be replaced`, { fix: 'choose another path' })
   if (!existsSync(dirname(resolve(to))))
     throw new Refusal('Usage', `${to}: there is no directory ${dirname(resolve(to))}`, {
-      fix: 'create it, or give another name'
+      fix: 'create it, or choose another path'
     })
   if (!relative(realpathSync(data), realpathSync(dirname(resolve(to)))).startsWith('..'))
     throw new Refusal('Usage', `${to} is in the data directory itself`, {
-      fix: 'choose a place elsewhere, best on another disk'
+      fix: 'choose a path outside it, preferably on another disk'
     })
 }
 
 async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   const { data, release, say } = init
   const copier = new DataCopier(data, draft, await CopiedFiles.in(data))
-  say('copying while the objects serve')
+  say('copying while the objects keep serving')
   const spareBundles = await copier.leaveOutSpareBundles()
   const first = await copier.copy(COPIED)
   // Notify the objects only after the long first pass, because their WALs keep growing while the notice is in effect.
@@ -140,7 +140,7 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
       throw new Refusal(
         'Usage',
         `the objects would be stopped for about ${Math.ceil(objects.ms / 1000)} s to compare all data`,
-        { fix: 'accept that with --at-most, or stop the peer first' }
+        { fix: 'allow a longer pause with --at-most, or stop the peer first' }
       )
     say('copying what has changed')
     const pause = await pauseObjects(data)
@@ -162,7 +162,9 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
     if (isWhole) return { at, pauseMs: pause.isEmpty ? 0 : performance.now() - begun, store, objects }
     await delay(RETRY_MS)
   }
-  throw new Refusal('Usage', `${data}: an upgrade is under way`, { fix: 'make the backup when it has ended' })
+  throw new Refusal('Usage', `${data}: an upgrade is under way`, {
+    fix: 'run the backup again when the upgrade has finished'
+  })
 }
 
 /** Brings the draft of a backup up to date with a data directory. It does not sync, because the whole draft is synced after the pause. */

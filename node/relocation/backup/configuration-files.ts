@@ -71,7 +71,7 @@ export function planConfiguration(backup: string, directory: string, replace: bo
   for (const [path, contents] of files)
     if (!replace && existsSync(path) && !readFileSync(path).equals(contents))
       throw new Refusal('Usage', `${path} differs from the file in the backup, and would be replaced`, {
-        fix: 'give --replace if it is not needed, or leave --configuration out'
+        fix: 'add --replace to overwrite it, or omit --configuration'
       })
   return files
 }

@@ -74,18 +74,22 @@ export function readAbout(backup: string): About {
   try {
     text = readFileSync(join(backup, ABOUT), 'utf8')
   } catch (error) {
-    return unreadable(join(backup, ABOUT), 'name a directory that "upstart backup" wrote')(error)
+    return unreadable(join(backup, ABOUT), 'specify a directory that "upstart backup" created')(error)
   }
   const parsed = aboutSchema.safeParse(jsonIn(text))
   if (!parsed.success)
-    throw new Refusal('Malformed', `${join(backup, ABOUT)}: it is damaged, or of another program`, {
+    throw new Refusal('Malformed', `${join(backup, ABOUT)}: the file is damaged or was written by another program`, {
       fix: 'copy the backup again'
     })
   const { format } = parsed.data
   if (format <= FORMAT) return parsed.data
-  throw new Refusal('NewerFormat', `${backup} has format ${format}, this release knows up to ${FORMAT}`, {
-    fix: 'restore it with the release that wrote it'
-  })
+  throw new Refusal(
+    'NewerFormat',
+    `${backup} has format ${format}, but this release supports only formats up to ${FORMAT}`,
+    {
+      fix: 'restore it with the release that wrote it'
+    }
+  )
 }
 
 /**
@@ -100,7 +104,7 @@ const isReadEarlier = (path: string): boolean => isUtf8(systemPath(path)) && !/\
  * @throws Refusal DamagedStore, naming the file
  */
 export async function verify(backup: string, copy: string): Promise<void> {
-  const fix = 'copy the backup again, or take an earlier one'
+  const fix = 'copy the backup again, or use an earlier backup'
   const { files, links } = entriesIn(copy)
   const found = new Set(files.map(({ path }) => path))
   const shown = (path: string): string => join(backup, shownPath(path))
@@ -108,13 +112,13 @@ export async function verify(backup: string, copy: string): Promise<void> {
     for (const [path, hash] of fieldsIn(backup, list)) {
       if (!found.delete(path)) throw new Refusal('DamagedStore', `${shown(path)} is missing`, { fix })
       if ((await hashOf(copy, path, list === DATA_SUMS)) !== hash)
-        throw new Refusal('DamagedStore', `${shown(path)} is damaged: it has another checksum`, { fix })
+        throw new Refusal('DamagedStore', `${shown(path)} is damaged: it does not match its checksum`, { fix })
     }
   for (const stranger of found)
     throw new Refusal('DamagedStore', `${shown(stranger)} is not part of the backup`, { fix: `remove it, or ${fix}` })
   const { links: wanted = links } = readAbout(backup)
   if (links !== wanted)
-    throw new Refusal('DamagedStore', `${backup} had ${wanted} symbolic links and has ${links}`, {
+    throw new Refusal('DamagedStore', `${backup} should contain ${wanted} symbolic links but contains ${links}`, {
       fix: 'copy the backup again, with a tool that keeps them (cp -a, rsync -a, tar)'
     })
 }

@@ -156,11 +156,11 @@ function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
   const own = { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0 }
   if (present !== undefined && wanted !== undefined && present.uid !== wanted.uid)
     throw new Refusal('Usage', `${data} belongs to user ${present.uid}`, {
-      fix: 'leave --owner out, or name another directory'
+      fix: 'omit --owner, or choose another directory'
     })
   if (present !== undefined) return isRoot ? present : own
   if (!isRoot && wanted !== undefined && wanted.uid !== own.uid)
-    throw new Refusal('Usage', '--owner: only root can give files to another user', {
+    throw new Refusal('Usage', '--owner: only root can assign files to another user', {
       fix: 'run the command as that user'
     })
   const owner = makeFor(data, isRoot ? wanted : own)
@@ -200,7 +200,7 @@ function checkReplaced(data: string, replace: boolean): void {
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
   throw new Refusal('Usage', `${data} holds the data of a peer, which would be deleted`, {
-    fix: 'give --replace if nothing in it is needed, or another --data'
+    fix: 'add --replace to overwrite it, or choose another directory with --data'
   })
 }
 
@@ -237,12 +237,12 @@ function checkMembers(own: About, members: readonly MemberCopy[]): void {
   const seen = new Set([own.peer])
   for (const { path, about } of members) {
     if (about.fleet !== own.fleet)
-      throw new Refusal('WrongFleet', `${path} is of a peer of another fleet`, {
-        fix: 'name the backups of the other members'
+      throw new Refusal('WrongFleet', `${path} is a backup of a peer in another fleet`, {
+        fix: 'specify backups of the other members of this group'
       })
     if (seen.has(about.peer))
-      throw new Refusal('Usage', `${path} is of peer ${about.peer}, which is named twice`, {
-        fix: 'name one backup of each member'
+      throw new Refusal('Usage', `${path} is a second backup of peer ${about.peer}`, {
+        fix: 'specify only one backup per member'
       })
     seen.add(about.peer)
   }

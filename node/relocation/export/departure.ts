@@ -31,7 +31,7 @@ export async function untilObjectsEnded(data: string): Promise<void> {
   for (; await hasObjects(data); await pause(POLL_MS / 5)) {
     if (performance.now() < end) continue
     if (isRunning(data))
-      throw new Refusal('Usage', `the peer of ${data} has left, and its objects still run`, {
+      throw new Refusal('Usage', `the peer of ${data} has left, but its objects are still running`, {
         fix: 'stop the peer, and repeat the command'
       })
     break

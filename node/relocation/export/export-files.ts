@@ -59,8 +59,8 @@ export const writeAbout = (directory: string, about: About): void => writeJson(j
 export function readAbout(directory: string): About {
   const parsed = aboutSchema.safeParse(readJson(join(directory, ABOUT)))
   if (parsed.success) return parsed.data
-  throw new Refusal('Usage', `${directory} is no directory that "upstart leave --export" of this release wrote`, {
-    fix: 'correct the path'
+  throw new Refusal('Usage', `${directory} is not an export that this release can read`, {
+    fix: 'specify a directory that "upstart leave --export" created'
   })
 }
 
@@ -85,7 +85,7 @@ export const removeMark = (data: string): void => asPeer(data, (at) => removeFil
 export function checkWhole(data: string): void {
   const found = readMark(data)
   if (found?.isHalfReturned !== true) return
-  throw new Refusal('Usage', `${data} has only a part of ${found.to}, since its copy was interrupted`, {
+  throw new Refusal('Usage', `${data} has only a part of ${found.to}, because the copy was interrupted`, {
     fix: `complete it: upstart return --data ${data} --from ${found.to}`
   })
 }
@@ -94,7 +94,7 @@ export function checkWhole(data: string): void {
 export function checkUnchanged(data: string): void {
   const { to, at, services, servers = [] } = readMark(data) ?? { services: [] }
   if (services.length === 0) return
-  throw new Refusal('Usage', `${services.join(', ')} may have written to ${to} since the export of ${at}`, {
-    fix: `add --from ${to}; or --discard-changes, to go on with the data as it was then${servers.length === 0 ? '' : ', which is unsafe for a member of a consensus cluster'}`
+  throw new Refusal('Usage', `${services.join(', ')} may have written to ${to} since the export at ${at}`, {
+    fix: `add --from ${to} to keep those changes, or --discard-changes to continue with the data from before the export${servers.length === 0 ? '' : ', which is unsafe for a member of a consensus cluster'}`
   })
 }

@@ -121,7 +121,7 @@ export class Export {
       incarnation: held.incarnation,
       objects: {}
     }
-    const notes = [...leftOut.map((path) => `${path} is no file, and was not copied`), ...unkept]
+    const notes = [...leftOut.map((path) => `${path} is not a regular file and was not copied`), ...unkept]
     const objects: ExportedObject[] = []
     for (const plan of plans) {
       await this.#completeFiles(plan)
@@ -275,7 +275,7 @@ export class Export {
 function describeEntries(className: string, written: WrittenEntries & { file: string }): string[] {
   const { groups, others, unreadable, file } = written
   return [
-    groups.length > 0 && `${className} is replicated: members that are left may have newer entries`,
+    groups.length > 0 && `${className} is replicated: the remaining members may have newer entries`,
     others > unreadable &&
       `${others - unreadable} entries that only callers of other versions of ${className} see are in ${file}`,
     unreadable > 0 &&
@@ -304,7 +304,9 @@ async function installProgram({ directory, owner }: Plan, { program, packed, bun
 /** @throws Refusal if the peer's objects may have run since `before` */
 function checkAway(data: string, before: HeldData, now: HeldData): void {
   if (!now.isAway || now.incarnation !== before.incarnation)
-    throw new Refusal('Usage', `the peer of ${data} was returned to its fleet meanwhile`, { fix: 'repeat the command' })
+    throw new Refusal('Usage', `the peer of ${data} rejoined its fleet during the export`, {
+      fix: 'repeat the command'
+    })
 }
 
 /** Returns the user name for a unit, or undefined if the owner is root or the export is not made by root. */

@@ -39,7 +39,7 @@ export async function readHeld(data: string): Promise<HeldData> {
 function locate(data: string, stored: StoredPeer, installed: InstalledObject): HeldObject {
   const { object, current } = installed
   if (stored.adoptions.get(object)?.step === 'returned')
-    throw new Refusal('Usage', `the data of ${object} is on its way back to the service that had it`, {
+    throw new Refusal('Usage', `the data of ${object} is being returned to its original service`, {
       fix: `complete that first: upstart adopt ${object} --data ${data} --undo`
     })
   const found = stored.findClass(installed)
@@ -56,6 +56,6 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
 }
 
 const lacksEntry = (object: string, version: number): Refusal =>
-  new Refusal('DamagedStore', `the store does not have the upgrade that brought version ${version} of ${object}`, {
+  new Refusal('DamagedStore', `the store does not have the upgrade that introduced version ${version} of ${object}`, {
     fix: 'start the peer, which fetches it from its neighbours, or restore a backup'
   })

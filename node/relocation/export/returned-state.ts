@@ -68,7 +68,7 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
     await checkCopy(pairs)
     // Take the peer out of its fleet, so that no object starts on half-copied data.
     if (!held.isAway && !takeOut(data))
-      throw new Refusal('Locked', `the peer of ${data} runs`, { fix: 'stop it, and repeat the command' })
+      throw new Refusal('Locked', `the peer of ${data} is running`, { fix: 'stop it, and repeat the command' })
     await copy(init, about, pairs)
     return omitted.map(({ message }) => message)
   })
@@ -84,7 +84,7 @@ export async function abandonExport(data: string): Promise<string[]> {
   if (to === undefined || services.length === 0) return []
   if (!existsSync(to))
     return [
-      `${to} is gone. If it was moved, disable its units, or they take the ports of ${services.join(', ')} at the next boot`
+      `${to} is gone. If it was moved, disable its units, or they will take the ports of ${services.join(', ')} at the next boot`
     ]
   const about = readAbout(to)
   checkStopped(about, to)
@@ -125,18 +125,21 @@ function checkStopped(about: About, from: string): void {
 const servicesOf = ({ objects }: About) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
 
 function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
-  if (!held.isAway)
-    throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'leave --from out' })
+  if (!held.isAway) throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'omit --from' })
   if (servicesOf(about).length > 0 && held.incarnation !== about.incarnation && !isReplaced)
-    throw new Refusal('Usage', `${from} is of ${about.at}, and lacks what the peer has stored since it returned`, {
-      fix: 'name its newest export, or leave --from out; --discard-changes loses what the peer has'
-    })
+    throw new Refusal(
+      'Usage',
+      `${from} was exported at ${about.at}, so it lacks what the peer has stored since it returned`,
+      {
+        fix: 'use the newest export, or omit --from, or add --discard-changes to overwrite the newer data of the peer'
+      }
+    )
   return servicesOf(about).map(([object, one]) => {
     const found = held.objects.find((other) => other.object === object)
     if (found?.version === one.version && found.attempt === one.attempt)
       return { from: join(from, one.data), to: filesOf(found.directory, OWN) }
-    const text = `${data} has version ${found?.version ?? 0} of ${one.class}, and ${from} version ${one.version}`
-    throw new Refusal('Usage', text, { fix: 'restore the backup of the peer that fits' })
+    const text = `${data} has version ${found?.version ?? 0} of ${one.class}, but ${from} has version ${one.version}`
+    throw new Refusal('Usage', text, { fix: 'restore a backup of the peer that matches the export' })
   })
 }
 
@@ -167,12 +170,12 @@ function otherPairs(
   const state = stateOf(exported, join(scratch, one.class))
   if (state === undefined)
     return new Refusal('Usage', `${one.class} is replicated, and its votes are those of the old group`, {
-      fix: `write the values of ${join(exported, 'entries.jsonl')} by its methods`
+      fix: `load the values from ${join(exported, 'entries.jsonl')} by calling its methods`
     })
   const found = held.objects.find(({ className }) => className === one.class)
   if (found === undefined)
     throw new Refusal('Usage', `the peer of ${data} has no class ${one.class}`, {
-      fix: `inject an upgrade that has it, with the code of its version ${one.version}; stop the peer when it runs`
+      fix: `inject an upgrade that adds the class with the code of its version ${one.version}, then stop the peer once the class is running`
     })
   if (isSameFormat !== true) checkFormat(one, found, about.fleet === held.fleet)
   const files = filesOf(found.directory, OWN)
@@ -183,7 +186,7 @@ function otherPairs(
   for (const [what, count] of Object.entries(present))
     if (count > 0 && !isReplaced)
       throw new Refusal('Usage', `${one.class} has ${count} ${what} on this peer, which would be deleted`, {
-        fix: 'add --discard-changes if nothing in them is needed'
+        fix: 'add --discard-changes if they are no longer needed'
       })
   return [
     { from: state, to: join(found.directory, STATE_FILE) },
@@ -205,12 +208,12 @@ function checkFormat(exported: About['objects'][string], found: HeldObject, isSa
     code === undefined ? version === 1 && found.version === 1 : code === digestOfClass(join(found.bundle, found.module))
   )
     return
-  const difference = code === undefined ? 'may have other code' : 'has other code'
+  const difference = code === undefined ? 'may have different code' : 'has different code'
   throw new Refusal(
     'Usage',
     `the export has the data of version ${version} of ${name}, and version ${found.version} on this peer ${difference}, which could misread it; nothing was copied`,
     {
-      fix: `import it into a peer that runs the code of the exported version, and upgrade that peer afterwards; or add --same-format if both versions store their data alike`
+      fix: `import it into a peer that runs the code of the exported version, and upgrade that peer afterwards; or add --same-format if both versions store their data in the same format`
     }
   )
 }
@@ -247,5 +250,5 @@ function userOf(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
   if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`
   const pid = processIds().find((one) => one !== process.pid && isWithin(readProcessLink(one, 'cwd'), directory))
-  return pid === undefined ? undefined : `process ${pid} runs`
+  return pid === undefined ? undefined : `process ${pid} is running`
 }

@@ -49,7 +49,7 @@ function checkReached(data: string): void {
     statSync(data)
   } catch (cause) {
     if (!hasCode(cause, 'EACCES')) throw cause
-    throw new Refusal('Usage', `the user of the peer cannot go through the directories above ${data}`, {
+    throw new Refusal('Usage', `the user of the peer cannot access the parent directories of ${data}`, {
       fix: 'run the command where the peer runs, such as in a container with this volume',
       cause
     })

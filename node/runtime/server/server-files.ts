@@ -78,7 +78,7 @@ export class ServerFiles {
       plan.directories.find((path) => plan.removed.includes(path)) ??
       plan.kept.find((path) => plan.removed.some((one) => one.startsWith(`${path}/`)))
     if (retyped !== undefined)
-      throw new Error(`${retyped} is a directory in only one of the two versions; give it another name in the new one`)
+      throw new Error(`${retyped} is a directory in only one of the two versions; rename it in the new version`)
     this.#staged = { unpacked, plan, status: this.#readStatus(plan) }
     return this.#staged
   }

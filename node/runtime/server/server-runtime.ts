@@ -98,9 +98,12 @@ export class ServerRuntime {
     const staged = await this.#files.stage()
     this.#findPrograms(staged)
     if (staged.kept.length > 0)
-      this.#outward.log('these files of the version are not installed, because the server has its own', {
-        files: staged.kept.slice(0, 10).join(', ')
-      })
+      this.#outward.log(
+        'some files of this version were not installed, because the server already has its own files at those paths',
+        {
+          files: staged.kept.slice(0, 10).join(', ')
+        }
+      )
     return staged
   }
 
@@ -171,7 +174,9 @@ export class ServerRuntime {
     })
     this.#files
       .removePrevious()
-      .catch((error: Error) => this.#outward.log('files of the previous version remain', { reason: error.message }))
+      .catch((error: Error) =>
+        this.#outward.log('the files of the previous version could not be removed', { reason: error.message })
+      )
   }
 
   async run(name: HookName, timeoutMs: number): Promise<HookResult> {

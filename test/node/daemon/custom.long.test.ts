@@ -47,7 +47,7 @@ describe('code as a schedule (SPEC S60 to S62; real peers)', function () {
     const looping = fleet.peers[MOODS.indexOf('loop')]!
     const insert = { class: 'IntSet', version: 1, method: 'insert', args: [7], to: { peer: looping.id } }
     await client.call(insert)
-    await says('loop', /^schedule\.js failed: no answer within 10s; it runs again after 10s$/)
+    await says('loop', /^schedule\.js failed: no response within 10s; it runs again after 10s$/)
     assert.equal(await client.call({ ...insert, method: 'contains' }), true)
     for (const mood of MOODS.slice(1)) assert.deepEqual([object(mood).version, object(mood).serving], [1, true], mood)
 

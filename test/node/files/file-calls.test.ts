@@ -65,6 +65,6 @@ describe('file calls', () => {
     const [from, to] = [join(place, 'from'), join(place, 'to')]
     mkdirSync(from)
     const said = copyWithoutKoffi(from, to, '--no-experimental-ffi')
-    assert.match(said, /not kept in the copy: extended attributes and access lists \(ACL\)/)
+    assert.match(said, /could not preserve extended attributes and access lists \(ACL\)/)
   })
 })

@@ -157,7 +157,7 @@ describe('Z4: mirror', () => {
     await mirror([{ from, to }])
     assert.equal(readFileSync(join(to, 'notes/b'), 'utf8'), 'new')
     assert.equal(statSync(join(to, 'notes/b')).mode & 0o777, 0o400)
-    await assert.rejects(mirror([{ from: join(place, 'nothing'), to }]), /is missing, and nothing was copied/)
+    await assert.rejects(mirror([{ from: join(place, 'nothing'), to }]), { name: 'DiskFailure', message: /\/nothing / })
     assert(existsSync(join(to, 'notes/b')))
   })
 

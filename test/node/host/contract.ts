@@ -221,7 +221,7 @@ function lifecycle(now: () => Surroundings): void {
     await caller(object)(1, 'sicken', 'ill')
     await assert.rejects(object.health(), /I am ill/)
     await caller(object)(1, 'sicken', 'hanging')
-    await assert.rejects(object.health(), /no answer to health within 1s/)
+    await assert.rejects(object.health(), /no response to health within 1s/)
     assert.equal(await caller(object)(1, 'free'), 'free')
   })
 }
@@ -249,7 +249,7 @@ function calls(now: () => Surroundings): void {
     const large = 9 * 1024 * 1024
     await assert.rejects(call(1, 'echo', new Uint8Array(large)), { name: 'PayloadTooLarge' })
     await assert.rejects(call(1, 'zeros', large), { name: 'PayloadTooLarge' })
-    await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /^odd answers not a plain value/ })
+    await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /\bodd\b.*not a plain value/ })
     assert.equal(await call(1, 'free'), 'free')
   })
 
@@ -450,7 +450,7 @@ function transforms(
       process.run(() => undefined),
       { message: 'after reading the entry "x": half way, at file://server/a:1:2' }
     )
-    const [, fields] = world.said.find(([message]) => message === 'the transform failed')!
+    const [, fields] = world.said.find(([message]) => message === 'the migration failed')!
     assert.match(String(fields['at']), /^failing-transform\.ts:\d+$/)
     assert.match(String(fields['code']), /^for \(const .*half way/)
     assert.equal(fields['last entry read'], 'x')

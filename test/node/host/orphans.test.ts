@@ -85,7 +85,7 @@ describe('root on the host of a peer of another user', () => {
       writeFileSync(file, JSON.stringify({ pid: own.pid, started: await startTimeOf(own.pid!) }))
       chownSync(file, USER, USER)
       const restoring = takeRightsOf({ uid: USER, gid: USER })
-      await assert.rejects(endSurvivors(host), /not of user 1234/).finally(restoring)
+      await assert.rejects(endSurvivors(host), { name: 'DamagedStore', message: /user 1234/ }).finally(restoring)
       assert.equal(own.signalCode, null)
     } finally {
       own.kill('SIGKILL')

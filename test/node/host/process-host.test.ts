@@ -104,14 +104,14 @@ describe('host, child process alone', () => {
     const { answers, stderr } = withFewFiles('connect-at-limit')
     const [first, code, second, third] = answers
     assert.deepEqual([first, code, third], ['connected', 'EMFILE', 'connected'], stderr)
-    assert.match(second, /may open no more files/)
+    assert.match(second, /open file limit/)
   })
 
   it('L20 at the limit on open files a start fails with that, and what runs is left alone @long', () => {
     const { answers, stderr } = withFewFiles('at-limit')
     const [first, code, second, third, left] = answers
     assert.deepEqual([first, code, third, left], ['started', 'EMFILE', 'started', '2 running'], stderr)
-    assert.match(second, /^NotStarted: .* could not be started: this process may open no more files/)
+    assert.match(second, /^NotStarted: .* could not be started: this process has reached its open file limit/)
   })
 
   it('H2 what is run ahead only saves time: where it cannot run, the upgrade goes on', async () => {
@@ -123,7 +123,7 @@ describe('host, child process alone', () => {
       said.push(text)
     )
     await transform.run(() => undefined)
-    assert.match(said.join('\n'), /the code could not be run in advance/)
+    assert.match(said.join('\n'), /warm-up run failed/)
   })
 
   it('H3 killed from outside under load: every acknowledged write is there, every other call says that it may not be', async () => {
@@ -230,7 +230,7 @@ describe('host, child process alone', () => {
     host = make({ stopGraceMs: 100 })
     const object = await serve()
     const spinning = assert.rejects(caller(object)(1, 'spin'), { name: 'OutcomeUnknown' })
-    await assert.rejects(object.health(), /no answer to health/)
+    await assert.rejects(object.health(), /no response to health/)
     assert.deepEqual(await object.stop(50), { cut: 1 })
     await spinning
   })
@@ -343,8 +343,8 @@ describe('host, child process alone', () => {
   })
 
   for (const [mood, message] of [
-    ['never', /no answer within 1500ms/],
-    ['loop', /no answer within 1500ms/],
+    ['never', /no response within 1500ms/],
+    ['loop', /no response within 1500ms/],
     ['exit', /exited with code 3/],
     ['long', /bytes/],
     ['function', /./]

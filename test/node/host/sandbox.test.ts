@@ -74,7 +74,7 @@ describe('host, sandbox', () => {
           mkdirSync(directory)
           writeFileSync(join(directory, 'bwrap'), `#!/bin/sh\necho "bwrap: ${text}" >&2; exit 1`, { mode: 0o755 })
           process.env['PATH'] = directory
-          await assert.rejects(sandboxOf('bwrap'), { message: /install the systemd unit of this release/ }, text)
+          await assert.rejects(sandboxOf('bwrap'), { name: 'Usage', fix: /systemd unit/ }, text)
         }
       } finally {
         if (before === undefined) delete process.env['INVOCATION_ID']

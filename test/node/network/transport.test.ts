@@ -34,7 +34,7 @@ describe('network: addresses and round trips', () => {
   it('N23: an address that this host does not have is one to announce', async () => {
     const outer = '/ip4/192.0.2.1/tcp/4001'
     const message =
-      /192\.0\.2\.1\/tcp\/4001: this host does not have that address, or not yet; start .* again .*--announce \/ip4\/192\.0\.2\.1\/tcp\/4001$/
+      /192\.0\.2\.1\/tcp\/4001: that address is not currently assigned to this host; start .* again .*--announce \/ip4\/192\.0\.2\.1\/tcp\/4001$/
     await assert.rejects(create([...LOOPBACK, outer]), { name: 'Usage', message })
   })
 

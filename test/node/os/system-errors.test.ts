@@ -12,6 +12,7 @@ describe('errors of the system in words (SPEC C11)', () => {
 
   it('C11: a file without rights is to be made readable, not to be made again', () => {
     assert.match(said('ENOENT'), /no such file or directory; make one$/)
-    for (const code of ['EACCES', 'EPERM']) assert.match(said(code), /permission denied; let the user .* read it$/)
+    for (const code of ['EACCES', 'EPERM'])
+      assert.match(said(code), /permission denied; make it readable by the user .*$/)
   })
 })

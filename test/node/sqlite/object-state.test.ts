@@ -107,7 +107,7 @@ describe('host: state', () => {
     await state.listChanges(false)
     state.commit()
     await assert.rejects(listed, /no copy needs/)
-    assert.throws(() => state.changes(), /no changes are listed/)
+    assert.throws(() => state.changes(), /not being tracked/)
     state.close()
   })
 

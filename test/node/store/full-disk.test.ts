@@ -65,7 +65,7 @@ describe('files on a disk that becomes full', function () {
     const lines = await lastLines(disk.directory, 'Cart', 10)
     assert.deepEqual(
       lines.map(({ text }) => text),
-      ['one', '1 lines were not kept: the disk is full', 'three']
+      ['one', '1 lines were dropped: the disk is full', 'three']
     )
   })
 

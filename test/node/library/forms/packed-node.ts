@@ -161,7 +161,7 @@ export class PackedNode {
       return true
     } catch (error) {
       // The object's process was killed in the meantime.
-      if ((error as Error).message === 'no changes are listed') return false
+      if ((error as Error).message === 'changes are not being tracked') return false
       throw error
     }
   }

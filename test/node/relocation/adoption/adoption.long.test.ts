@@ -57,7 +57,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       const [stop, start] = [flags.indexOf('--stop') + 1, flags.indexOf('--start') + 1]
       const unmount = `${flags[stop]}; sleep 0.2; mv ${data} ${data}.away; mkdir ${data}`
       const mount = `rmdir ${data}; mv ${data}.away ${data}; ${flags[start]}`
-      await host.checkRefused(/was empty when the service had stopped/, ...flags.with(stop, unmount).with(start, mount))
+      await host.checkRefused(/was empty after the service stopped/, ...flags.with(stop, unmount).with(start, mount))
     })
 
     it('Z8: a service that is one is adopted on one host', async () => {
@@ -66,7 +66,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       const { error } = await host.adoptAt('p1', ...host.service.flags)
       assert.match(error?.message, /has data for Notes; .*--each-host/)
       assert.equal((await host.adoptAt('p1', '--empty'))['state'], 'empty')
-      assert.match((await host.adoptAt('p1'))['error']?.message, /does not wait for the data of Notes/)
+      assert.match((await host.adoptAt('p1'))['error']?.message, /is not waiting for the data of Notes/)
       await host.check()
       await host.checkReturn()
       await host.fleet.processes.stop(second)
@@ -80,7 +80,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       const stop = flags.indexOf('--stop') + 1
       const mend = `rmdir ${join(data, 'notes', 'zzz')}; ${flags[flags.indexOf('--start') + 1]}`
       const spoiled = flags.with(stop, `${flags[stop]}; ${spoil}`).with(flags.indexOf('--start') + 1, mend)
-      await host.checkRefused(/did not start.*the service runs again/, ...spoiled)
+      await host.checkRefused(/did not start.*the service is running again/, ...spoiled)
       const adopted = await host.adopt(...flags)
       assert.equal(adopted['state'], 'adopted', JSON.stringify(adopted))
       await host.check()

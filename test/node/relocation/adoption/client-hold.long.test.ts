@@ -30,6 +30,6 @@ describe('adopt --hold', function () {
     const code = `await (await import('${module}')).ClientHold.prepare(3000).catch(({ message }) => console.log(message))`
     const without = ['setpriv', '--bounding-set=-net_admin', process.execPath, '--input-type=module', '-e', code]
     const { stdout } = await run('unshare', [...APART, ...without])
-    assert.match(stdout, /^--hold: nft cannot hold the clients of port 3000 \(.*not permitted.*\); it needs root/)
+    assert.match(stdout, /^--hold: nft cannot hold the clients of port 3000 \(.*not permitted.*\); run as root/)
   })
 })

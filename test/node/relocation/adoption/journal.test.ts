@@ -95,7 +95,11 @@ describe('Z6: the journal of an adoption', () => {
     it('a user who may not write there is told who may', () => {
       chmodSync(data, 0o700)
       withRightsOf({ uid: USER + 1, gid: USER + 1 }, () =>
-        assert.throws(() => lockAdoption(data, 'Notes'), /permission denied; run the command as root, or as the user/)
+        assert.throws(() => lockAdoption(data, 'Notes'), {
+          name: 'Usage',
+          message: /permission denied/,
+          fix: /as root/
+        })
       )
     })
 
@@ -105,7 +109,7 @@ describe('Z6: the journal of an adoption', () => {
       const { journal, isForeign } = readJournal(data, 'Notes')!
       assert.deepEqual([journal.step, journal.commands, isForeign], ['stopping', commands, false])
       withRightsOf({ uid: USER, gid: USER }, () =>
-        assert.throws(() => readJournal(data, 'Notes'), /root has begun this adoption.*run the command as root/)
+        assert.throws(() => readJournal(data, 'Notes'), { name: 'Usage', message: /upstart-adoptions/, fix: /as root/ })
       )
     })
 

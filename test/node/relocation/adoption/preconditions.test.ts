@@ -24,7 +24,7 @@ describe('Z10: preconditions of an adoption', () => {
     checkMounts(paths, table)
     checkMounts(paths, join(directory, 'missing'))
     writeFileSync(table, disk)
-    assert.throws(() => checkMounts(paths, table), /the notes\/data is on a disk that is not mounted/)
+    assert.throws(() => checkMounts(paths, table), { name: 'DiskFailure', message: /the notes\/data / })
     checkMounts(['/srv/the notes of others'], table)
   })
 })

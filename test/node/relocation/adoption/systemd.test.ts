@@ -33,6 +33,6 @@ describe('Z9: the commands for a systemd unit', () => {
   })
 
   it('units that end with it are named', () => {
-    assert.match(planOf(unit('a.service', { BoundBy: 'b.service' }), []).notes[0]!, /^b\.service will end with it/)
+    assert.match(planOf(unit('a.service', { BoundBy: 'b.service' }), []).notes[0]!, /^b\.service .*BindsTo=/)
   })
 })

@@ -147,13 +147,13 @@ describe('backup and restore', () => {
     // The copy would have a copy of itself, and so on.
     symlinkSync(join(data, 'objects'), at('link'))
     const refused: [Promise<unknown>, RegExp][] = [
-      [save(data, 'backup'), /exists already/],
+      [save(data, 'backup'), /already exists/],
       [save(data, 'p1/inside'), /in the data directory itself/],
       [save(data, 'link/inside'), /in the data directory itself/],
       [save(at('none'), 'other'), /no peer was ever started/],
       [save(data, 'no/where'), /there is no directory/],
-      [bring('p1', at('p2')), /a directory that "upstart backup" wrote/],
-      [bring('backup', at('p2'), { members: [at('backup')] }), /named twice/]
+      [bring('p1', at('p2')), /backup\.json.*"upstart backup"/],
+      [bring('backup', at('p2'), { members: [at('backup')] }), /second backup of peer/]
     ]
     for (const [asked, message] of refused) await assert.rejects(asked, { name: 'Usage', message })
     assert.deepEqual(readdirSync(directory).sort(), ['backup', 'link', 'p1'])
@@ -180,7 +180,10 @@ describe('backup and restore', () => {
     }
     assert.deepEqual([...new Set(seen)], [0], 'root lets nobody in before it is complete')
     symlinkSync(at('elsewhere'), at('of another user/restoring'))
-    await assert.rejects(bring('backup', at('of another user'), { replace: true }), /restoring is a link/)
+    await assert.rejects(bring('backup', at('of another user'), { replace: true }), {
+      name: 'Usage',
+      message: /restoring is a symlink/
+    })
     await bring('backup', at('of another user/new/data'))
     assert.deepEqual(ownersIn(at('of another user/new')), [1234], 'that of the directory above')
     await bring('backup', at('named'), { owner: { uid: 1235, gid: 1235 } })
@@ -200,7 +203,7 @@ describe('backup and restore', () => {
       await save(data, `backup ${count}`)
     }
     rmSync(at('disk 0'), { recursive: true })
-    await assert.rejects(save(data, 'late'), /\/3 leads nowhere; is its disk mounted/)
+    await assert.rejects(save(data, 'late'), { name: 'DiskFailure', message: /\/3 .*symlink/ })
     for (const count of [0, 1, 2]) {
       await bring(`backup ${count}`, at(`elsewhere ${count}`))
       assert.equal(textOf(at(`elsewhere ${count}`)), 'old')
@@ -214,7 +217,7 @@ describe('backup and restore', () => {
     renameSync(state, at('disk'))
     symlinkSync(at('disk'), state)
     lchownSync(state, 1234, 1234)
-    await assert.rejects(save(data, 'backup'), /is a link of user 1234 to .*disk, which belongs to user 0; /)
+    await assert.rejects(save(data, 'backup'), { name: 'Usage', message: /user 1234 .*disk, .*user 0; / })
     chownSync(at('disk'), 1234, 1234)
     await save(data, 'backup')
   })

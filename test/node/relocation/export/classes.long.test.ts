@@ -125,7 +125,7 @@ describe('upstart leave --export, of classes', function () {
     await caller(peer, 'BoxOffice', 1)('sell', 'A1', 3)
     await exportOf(peer)
     await (await peerOf(other, 'BoxOffice', sourceOf(other, 1, 'BoxOffice', 'box-office/v2/box-office.ts'))).close()
-    assert.match((await importOf('--discard-changes')).error, /version 1 on this peer has other code/)
+    assert.match((await importOf('--discard-changes')).error, /version 1 on this peer has different code/)
     assert.equal((await importOf('--same-format')).code, 0)
   })
 
@@ -169,7 +169,7 @@ describe('upstart leave --export, of classes', function () {
     await next.close()
     const { code, out } = await importOf()
     assert.equal(code, 0)
-    assert.match(out, /note: Seats is replicated, and its votes are those of the old group; write the values of/)
+    assert.match(out, /note: Seats is replicated, and its votes are those of the old group; load the values from/)
     assert.equal(await caller(await other.embed('p', null), 'OwnedSeats', 1)('book', 'B1', 'carl'), 'waiting')
   })
 
@@ -180,7 +180,7 @@ describe('upstart leave --export, of classes', function () {
     await until('it serves', () => peer.status().objects['Stock']?.serving === true, 120_000)
     await peer.close()
     execFileSync('chown', ['-R', 'nobody', at('p')])
-    await assert.rejects(exportOf(peer), /the user of the peer cannot go through the directories above/)
+    await assert.rejects(exportOf(peer), /cannot access the parent directories/)
     execFileSync('chmod', ['go+x', fleet.directory])
     await exportOf(peer)
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^User=nobody$/m)

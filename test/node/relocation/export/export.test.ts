@@ -125,7 +125,7 @@ describe('upstart leave --export, of a service', function () {
     await once(service!, 'exit')
     await interruptedReturn()
     for (const line of ['return --data p --discard-changes', 'leave --export again --data p'])
-      assert.match(await refused(line), /p has only a part of \S+out, since its copy was interrupted; complete it/)
+      assert.match(await refused(line), /p has only a part of \S+out, because the copy was interrupted; complete it/)
     await shelf.upstart('return --data p --from out')
     await assert.rejects(startUnit(shelf.at('out/shelf-exported.service')), /its condition does not hold/)
     await shelf.restart()
