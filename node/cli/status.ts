@@ -10,7 +10,7 @@ import { type KeyNames, keyNamesFor, NO_NAMES, signersText } from '../keys/key-n
 import type { HistoryItem } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../os/text-layout.ts'
-import { type Answer, Exit, failureOf, printable, type Terminal, withAction } from './command-output.ts'
+import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'
 import { statusText } from './status-text.ts'
@@ -51,8 +51,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
         throw error
       })
       if (!(found instanceof Refusal)) last = found
-      if (options.json)
-        terminal.out(`${JSON.stringify(found instanceof Refusal ? { error: failureOf(found) } : found)}\n`)
+      if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))
       else draw(printable(terminal, frameOf(last!, found, terminal, options.all, names)))
       await delay(options.interval)
     }
