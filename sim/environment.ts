@@ -1,63 +1,63 @@
 /**
- * What surrounds the peers of a scenario (SPEC M5, M8, M24, M25, M33, M60), as plain data: the network, the places that peers
- * are in, their disks, hosts and processors. Times are virtual milliseconds.
+ * Plain data that describes the environment of the simulated peers: the network, their locations, disks, hosts and CPUs (SPEC
+ * M5, M8, M24, M25, M33, M60). All times are in virtual milliseconds.
  */
 import type { HostCommandName } from '../src/overlay/protocol/events.ts'
 
-/** Least and most of a duration that is drawn evenly between them, ms. */
+/** The minimum and maximum of a uniformly distributed duration, in milliseconds. */
 export type Range = readonly [least: number, most: number]
 
 // ---- network
 
 export interface NetworkOptions {
-  /** One way, ms; each connection draws its own in delayMs·[0.5, 1.5]. @default 5 */
+  /** The mean one-way delay. Each connection gets a random delay between 0.5 and 1.5 times this value. @default 5 */
   delayMs: number
-  /** Added to each message, uniform in [0, jitterMs). @default 3 */
+  /** Each message is delayed by an additional random time below this value. @default 3 */
   jitterMs: number
-  /** Probability that a message breaks its connection (`raw`: that the message alone is lost); of gossip, that one copy is lost. @default 0 */
+  /** The probability that sending a message breaks its connection. In `raw` mode and for gossip, only the message is lost. @default 0 */
   loss: number
-  /** Lose, double and reorder single messages instead of breaking connections. @default false */
+  /** Whether to drop, duplicate and reorder individual messages instead of breaking connections. @default false */
   raw: boolean
-  /** Probability that a `raw` message arrives twice. @default 0 */
+  /** The probability that a message arrives twice in `raw` mode. @default 0 */
   duplication: number
-  /** Least and most time until one side notices that its connection broke, ms. @default 100, 5000 */
+  /** The minimum and maximum time that a peer takes to notice a broken connection. @default 100, 5000 */
   detectionMs: number
   detectionMaxMs: number
-  /** Time until a dial into a partition fails, ms. @default 3000 */
+  /** The time after which an attempt to connect across a partition fails. @default 3000 */
   dialTimeoutMs: number
-  /** Time that a peer takes to open a copy of a broadcast before it forwards it, ms. @default 1 */
+  /** The time that a peer takes to validate a broadcast before forwarding it. @default 1 */
   passMs: number
-  /** @default those of production peers */
+  /** @default the parameters of production peers */
   gossip: GossipParameters
 }
 
-/** Parameters of gossipsub, named as in the library; times in ms, caches in heartbeats. */
+/** The gossipsub parameters, named as in the library. Times are in milliseconds, and cache lengths are in heartbeats. */
 export interface GossipParameters {
-  /** Links that a mesh is filled up to, or pruned to; the bounds at which that happens. */
+  /** The target number of links in a mesh. A mesh is brought back to `D` when it falls below `Dlo` or exceeds `Dhi`. */
   D: number
   Dlo: number
   Dhi: number
-  /** Of a pruned mesh, how many of the oldest links stay (all scores are equal), and how many that this peer dialled. */
+  /** Pruning keeps the `Dscore` oldest links (all scores are equal) and at least `Dout` outbound links. */
   Dscore: number
   Dout: number
-  /** Neighbours outside of the mesh that receive IHAVE: this many, or this share of them if that is more. */
+  /** IHAVE is sent to `Dlazy` neighbours outside the mesh, or to the fraction `gossipFactor` of them if that is more. */
   Dlazy: number
   gossipFactor: number
   heartbeatInterval: number
-  /** Heartbeats for which a message can be requested (IWANT), and for which it is announced (IHAVE). */
+  /** The number of heartbeats during which a message can be requested (IWANT) and is announced (IHAVE), respectively. */
   mcacheLength: number
   mcacheGossip: number
   /** How long a message is recognised as a duplicate. */
   seenTTL: number
   /** How long a pruned link is not grafted again. */
   pruneBackoff: number
-  /** A publisher sends to all its neighbours, not to its mesh alone. */
+  /** Whether a publisher sends to all its neighbours instead of only to its mesh. */
   floodPublish: boolean
   /** A peer that has received a message of this many bytes or more declines further copies (IDONTWANT). */
   idontwantMinDataSize: number
 }
 
-/** What peers run with: `node/network/gossipsub.ts`, and the library's defaults for the rest. A test compares them. */
+/** The parameters of production peers: the values in `node/network/gossipsub.ts` plus the library's defaults. A test keeps them in sync. */
 export const productionGossip: GossipParameters = {
   D: 8,
   Dlo: 6,
@@ -90,55 +90,55 @@ export const calmNetwork: NetworkOptions = {
 
 // ---- places
 
-/** A selection of peers: those that have each of these labels, with one of the values. */
+/** A label selector. A peer matches if, for every listed label, it has one of the listed values. */
 export type Where = Record<string, string[]>
 
-/** Regions, or clusters behind thin links. */
+/** The locations of the peers: regions, or clusters that are connected by slow links. */
 export interface Places {
   names: string[]
-  /** Share of the fleet in each place; they sum up to 1. */
+  /** The fraction of the fleet in each place. The fractions add up to 1. */
   shares: number[]
-  /** One way between two places, ms; the diagonal is within a place. */
+  /** The one-way delay between each pair of places. The diagonal holds the delay within a place. */
   delaysMs: number[][]
-  /** Members of a group are in one place. */
+  /** Whether all members of a group are in the same place. */
   groupsTogether: boolean
-  /** What a place can send to, or receive from, all others together, bytes a ms; Infinity: no bound. */
+  /** The total bandwidth between a place and all other places, in each direction, or Infinity for no limit. */
   linkBytesPerMs: number
-  /** Share of a peer's bootstrap contacts that are in its own place. */
+  /** The fraction of a peer's bootstrap contacts that are in the same place as the peer. */
   localShare: number
 }
 
-/** How the bootstrap contacts of a peer are drawn: evenly, or in proportion to the contacts that a peer has already. */
+/** How bootstrap contacts are chosen: uniformly at random, or with a preference for peers that already have many contacts. */
 export type Topology = 'random' | 'scale-free'
 
-/** Bytes a ms of the selected peers' lines; Infinity: no bound. */
+/** The bandwidth of the peers that match `where`. Infinity means no limit. */
 export interface Bandwidth {
   where: Where
   upBytesPerMs: number
   downBytesPerMs: number
-  /** @default that of the scenario */
+  /** @default the scenario's price */
   price?: Price
 }
 
-/** Of a gigabyte (10⁹ bytes) that a peer sends, and that it receives, in any currency. */
+/** The price per gigabyte (10⁹ bytes) that a peer sends or receives, in any currency. */
 export interface Price {
   sent: number
   received: number
 }
 
-// ---- disks, hosts, processors
+// ---- disks, hosts and CPUs
 
 export interface DiskOptions {
-  /** Duration of a sync, ms. */
+  /** The duration of an fsync. */
   syncMs: Range
-  /** Duration of storing a piece or unpacking a bundle, ms. */
+  /** The time needed to store a piece or to unpack a bundle. */
   storeMs: Range
 }
 
 export interface HostOptions {
-  /** Duration of each command, ms. */
+  /** The duration of each host command. */
   durationsMs: Record<HostCommandName, Range>
-  /** Probability that a command fails; `abandon`, `clean` and `drain` never do. */
+  /** The probability that each command fails. `abandon`, `clean` and `drain` never fail. */
   failures: Partial<Record<'start' | 'copy' | 'warm' | 'transform' | 'prove' | 'serve' | 'simulate', number>>
 }
 
@@ -162,38 +162,38 @@ export const calmHost: HostOptions = {
   failures: {}
 }
 
-/** How the servers of a fleet behave, whatever their version. Leaders stay and hooks succeed once faults stop. */
+/** How the servers of a fleet behave, regardless of their version. Once faults stop, leaders are stable and hooks succeed. */
 export interface ServerOptions {
-  /** How long a server takes from its start until it can be ready, ms. */
+  /** The time that a server needs after starting before it can become ready. */
   catchUpMs: Range
-  /** Mean time after which leadership moves without a cause, ms. @default it does not */
+  /** The mean time between spontaneous changes of leader. @default the leader never changes spontaneously */
   leaderMovesMs?: number
-  /** Probabilities that a run of a hook responds "not yet", fails, or hangs. @default none */
+  /** The probabilities that a hook responds "not yet", fails or hangs. @default 0 */
   hooks?: { notYet?: number; fails?: number; hangs?: number }
 }
 
-/** Processors that peers share, and what each operation takes of one, ms. */
+/** The CPUs that the peers share, and the CPU time of each operation in milliseconds. */
 export interface ProcessorOptions {
-  /** Peer i runs on processor i modulo this. */
+  /** The number of CPUs. Peer i runs on CPU i modulo `count`. */
   count: number
-  /** To send and to receive a message of any length, and for each KiB of it. */
+  /** The cost of sending or receiving a message: a fixed part, plus a part per KiB. */
   sendMs: number
   receiveMs: number
   sendKibMs: number
   receiveKibMs: number
-  /** To receive one copy of a broadcast; to open a broadcast, once for each peer. */
+  /** `copyMs` is charged for every copy of a broadcast that a peer receives. `openMs` is charged once per peer, to validate it. */
   copyMs: number
   openMs: number
-  /** A step of the core, by its event (of a message as "message KIND"); and a step that is not listed. */
+  /** The cost of a step of the core by event type (messages use the key "message KIND"). Other steps cost `stepMs`. */
   steps: Readonly<Record<string, number>>
   stepMs: number
-  /** To commit what a step persists. */
+  /** The cost of committing the writes of a step. */
   commitMs: number
-  /** To verify and store a KiB of a piece; to unpack a KiB of a bundle. */
+  /** The cost per KiB of verifying and storing a piece, and of unpacking a bundle. */
   storeKibMs: number
   unpackKibMs: number
   host: Partial<Record<HostCommandName, number>>
-  /** Of each second, for each peer, even at rest: heartbeats of gossip, timers of the transport. */
+  /** The CPU time per second that even an idle peer spends on gossip heartbeats and transport timers. */
   restMs: number
 }
 
@@ -213,22 +213,22 @@ export const freeProcessors: Omit<ProcessorOptions, 'count'> = {
   restMs: 0
 }
 
-// ---- peers that are listed, and when peers are on
+// ---- inventories and online hours
 
-/** A peer without times is always on. */
+/** The daily period in which a peer is online. A peer that has no such period is always online. */
 export interface OnlineTimes {
-  /** Minutes since midnight; a time that ends before it begins ends on the next day. */
+  /** The start and end of the period in minutes since midnight. If the end is before the start, it falls on the next day. */
   fromMinute: number
   toMinute: number
-  /** Days on which it begins; 0 is Sunday. */
+  /** The days of the week on which the period starts, where 0 is Sunday. */
   days: readonly number[]
-  /** So long a peer is on within that time, at a random moment; null: all the time. */
+  /** The length of a session that starts at a random time within the period, or null to stay online for the whole period. */
   sessionMs: number | null
-  /** Each peer comes and goes later by a time of its own, up to this, ms. */
+  /** Each peer's period is delayed by a random offset of up to this many milliseconds. */
   spreadMs: number
 }
 
-/** The time zone of each peer by the value of a label (null: one zone for all); `otherwise` is that of the rest. */
+/** Assigns time zones to peers by the value of `label`. If `label` is null or its value is not in `zones`, `otherwise` applies. */
 export interface TimeZones {
   label: string | null
   zones: Readonly<Record<string, string>>
@@ -237,14 +237,14 @@ export interface TimeZones {
 
 export const UTC: TimeZones = { label: null, zones: {}, otherwise: 'UTC' }
 
-/** What a list says of a peer; null: what the scenario says. */
+/** One row of an inventory. Where a field is null, the scenario's setting applies. */
 export interface ListedPeer {
   name: string | null
   group: string | null
   labels: Readonly<Record<string, string>>
   upBytesPerMs: number | null
   downBytesPerMs: number | null
-  /** Calls a second that it can serve. */
+  /** The number of calls per second that the peer can serve. */
   capacity: number | null
   timezone: string | null
   online: OnlineTimes | null
@@ -252,10 +252,10 @@ export interface ListedPeer {
 
 export interface Inventory {
   rows: readonly ListedPeer[]
-  /** By peer: its row. Several peers may have the same one. */
+  /** The index of each peer's row. Several peers may share a row. */
   rowOf: readonly number[]
-  /** By peer: its group; −1: none. */
+  /** The index of each peer's group, or −1 if the peer has no group. */
   groupOf: readonly number[]
-  /** By group: its first member, and how many there are. They follow each other. */
+  /** The first member and the size of each group. The members of a group have consecutive indexes. */
   groups: readonly (readonly [first: number, members: number])[]
 }

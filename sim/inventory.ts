@@ -1,6 +1,6 @@
 /**
- * Peers that are listed one by one, and the groups of a fleet (SPEC M64), as plain data. Without a list the groups follow from the index
- * of a peer and their size.
+ * Looks up a peer's inventory row and its group (SPEC M64). Without an inventory, groups are computed from the peer's index and
+ * the group size.
  */
 import type { ListedPeer } from './environment.ts'
 import type { Scenario } from './scenario.ts'
@@ -10,7 +10,7 @@ type Grouped = Pick<Scenario, 'peers' | 'groupSize' | 'inventory'>
 export const listedPeer = ({ inventory }: Pick<Scenario, 'inventory'>, node: number): ListedPeer | undefined =>
   inventory?.rows[inventory.rowOf[node]!]
 
-/** Index of the group that a peer belongs to; −1: none. */
+/** Returns the index of a peer's group, or −1 if the peer has no group. */
 export function groupOf({ groupSize, inventory }: Grouped, node: number): number {
   if (inventory !== undefined) return inventory.groupOf[node]!
   return groupSize > 0 ? Math.floor(node / groupSize) : -1
@@ -21,7 +21,7 @@ export function groupCount({ peers, groupSize, inventory }: Grouped): number {
   return groupSize > 0 ? Math.ceil(peers / groupSize) : 0
 }
 
-/** Indexes of the members of a group; none of a group that does not exist. */
+/** Returns the indexes of a group's members, or an empty array if the group does not exist. */
 export function membersOf({ peers, groupSize, inventory }: Grouped, group: number): number[] {
   if (group < 0) return []
   const [first, members] =
@@ -31,7 +31,7 @@ export function membersOf({ peers, groupSize, inventory }: Grouped, group: numbe
   return Array.from({ length: Math.max(0, members) }, (_, member) => first + member)
 }
 
-/** Which member of its group a peer is, from 0 on, and of how many; undefined: it has none. */
+/** Returns a peer's group, its zero-based position in the group and the group's size, or undefined if it has no group. */
 export function seatOf(scenario: Grouped, node: number): { group: number; member: number; of: number } | undefined {
   const group = groupOf(scenario, node)
   if (group < 0) return undefined

@@ -1,14 +1,14 @@
 /**
- * Names of simulated peers, groups, addresses and contents, and the hashes that distribute them. A peer's name follows from its
- * index, so that a fleet of any size needs no table. The hashes are fast and protect nothing.
+ * Generates the names of simulated peers, groups, addresses and contents. A peer's name is derived from its index, so even a
+ * very large fleet needs no lookup table. The hash functions here are fast, not cryptographic.
  */
 
-/** `JSON.parse` interns short strings: equal names are then one string, which compares several times as fast. */
+/** Returns a peer's name. It goes through `JSON.parse`, which interns short strings and so makes comparisons several times faster. */
 export const peerName = (index: number): string => JSON.parse(`"P${String(index).padStart(7, '0')}"`)
 export const groupName = (group: number): string => `G${group}`
 export const addressOf = (index: number): string => `/sim/${index}`
 
-/** Index of the peer with this name; NaN if it is no peer's name. */
+/** Returns the index of the peer with this name, or NaN if the string is not a peer name. */
 export function indexOfPeer(name: string): number {
   if (name.charCodeAt(0) !== 0x50 || name.length < 8) return Number.NaN
   let index = 0
@@ -20,7 +20,7 @@ export function indexOfPeer(name: string): number {
   return index
 }
 
-/** cyrb53: 53 bits of a string, for orders and shares. */
+/** Computes the 53-bit cyrb53 hash of a string, which is used to order and sample peers. */
 export function hash53(text: string): number {
   let a = 0xdeadbeef
   let b = 0x41c6ce57
@@ -34,10 +34,10 @@ export function hash53(text: string): number {
   return 4294967296 * (2097151 & b) + (a >>> 0)
 }
 
-/** 64 hexadecimal digits, like a sha-256: names of entries, bundles and pieces, which have no bytes to hash. */
+/** Returns 64 hexadecimal digits that stand in for the SHA-256 of a simulated entry, bundle or piece, which has no real content. */
 export function hash64(text: string): string {
   let hash = ''
   for (let part = 0; part < 5; part++) hash += hash53(`${part}/${text}`).toString(16).padStart(14, '0')
-  // Names of properties are interned, like those of peers above. Each message about a piece is looked up by such a hash.
+  // Using the hash as a property name interns it. That speeds up the lookup that every message about a piece needs.
   return Object.keys({ [hash.slice(0, 64)]: true })[0]!
 }

@@ -1,6 +1,6 @@
 /**
- * A scenario: everything that a run depends on, as plain data (SPEC M1). Equal scenarios give equal runs. It says what the
- * operator does, which faults strike, and what surrounds the peers (`environment.ts`).
+ * Defines a scenario: all inputs of a simulation run, as plain data (SPEC M1). The same scenario always produces the same run.
+ * A scenario describes what the operator does, which faults occur, and the environment of the peers (`environment.ts`).
  */
 
 import type { HostCommandName } from '../src/overlay/protocol/events.ts'
@@ -28,30 +28,30 @@ import {
   type Where
 } from './environment.ts'
 
-/** When virtual time begins if the scenario does not say it, ms since 1970: 2027-01-15 08:00 UTC. */
+/** The default wall-clock time at which a run starts: 2027-01-15 08:00 UTC, in Unix milliseconds. */
 export const EPOCH_MS = 1_800_000_000_000
 
-/** A distribution by its quantiles: ⟨share, ms⟩ from share 0 to share 1, interpolated linearly. */
+/** A distribution of durations, given as quantiles from 0 to 1. Values between the quantiles are interpolated linearly. */
 export type Curve = readonly (readonly [share: number, ms: number])[]
 
-/** What the SOs of an upgrade do to calls. */
+/** How the simulation objects of an upgrade affect calls. */
 export interface SimulationEffort {
-  /** Added to a call, ms. */
+  /** The latency that a simulation object adds to each call. */
   costMs: number
-  /** Share of the calls that the SO refuses. */
+  /** The fraction of calls that a simulation object rejects. */
   disallows: number
 }
 
-/** What an upgrade costs, and where it fails. */
+/** How long an upgrade takes, and on which peers it fails. */
 export interface Effort {
-  /** Duration of commands to the host, where it differs from that of the scenario. */
+  /** Durations of host commands that override the scenario's durations. */
   times?: Partial<Record<HostCommandName, Curve>>
-  /** Share of the selected peers on which the version does not prove its health; the first selection that matches counts. */
+  /** The fraction of matching peers on which the version fails its health check. The first matching selector applies. */
   fails?: { share: number; where: Where }[]
   simulation?: SimulationEffort
 }
 
-/** A version that is a server: which hooks its recipe has, and what is wrong with it. */
+/** Describes a version that runs as a server: which hooks its recipe has, and which defect it has, if any. */
 export interface ServerVersion {
   leader?: boolean
   beforeStop?: boolean
@@ -59,220 +59,232 @@ export interface ServerVersion {
   undo?: 'never' | 'while-mixed'
   /** @default the data stays in place */
   migrates?: boolean
-  /** It is a rollback, which brings back the code from before the versions that it replaces. */
+  /** Whether the version is a rollback, which restores the code that ran before the versions it replaces. */
   downgrades?: boolean
-  /** `unready`: it never gets ready. `exits`: it exits soon after each start. `quorum`: no member is ready while a majority runs it. */
+  /**
+   * The defect of the version.
+   * - `unready`: the server never becomes ready.
+   * - `exits`: the server exits soon after every start.
+   * - `quorum`: no member is ready while a majority runs this version.
+   */
   fault?: 'unready' | 'exits' | 'quorum'
 }
 
-/** The code of custom schedules, by the module that a condition names. It must be pure, so that runs follow from their seeds. */
+/** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */
 export type ScheduleCode = Readonly<Record<string, (context: ScheduleContext) => unknown>>
 
 export type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
 
 export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
-/** The schedule of an upgrade and those of its single lineages. */
+/** Returns the default schedule of an upgrade, followed by its per-lineage schedules. */
 export const schedulesOf = ({ schedule, schedules }: UpgradeAction): Schedule[] => [
   schedule,
   ...Object.values(schedules ?? {})
 ]
 
-/** An action of the operator, who retries it at another peer until one accepts it. Actions refer to others by their index. */
+/** An operator action. The operator retries it on different peers until a peer accepts it. Actions refer to each other by index. */
 export type Action = { atMs: number } & (
   | {
       what: 'upgrade'
       schedule: Schedule
-      /** When future SOs start without a call. @default never */
+      /** The condition under which future simulation objects start without waiting for a call. @default never */
       simulate?: Condition
-      /** Schedules of single lineages. */
+      /** Schedules that override `schedule` for individual lineages. */
       schedules?: Record<string, Schedule>
-      /** Code of its custom conditions. @default none */
+      /** The code of the upgrade's custom conditions. @default none */
       code?: ScheduleCode
       pieces: number
-      /** @default the least that a bundle may have */
+      /** @default the smallest allowed piece size */
       pieceBytes?: number
       future: boolean
       past: boolean
-      /** Where it is injected: at one of the peers with these labels, or at the one that a list calls so. @default any */
+      /** The peer at which the upgrade is injected, given as a label selector or as a name in the inventory. @default any peer */
       from?: Where | string
-      /** The action whose upgrade it replaces, with the rival of that one and all that was chained on it since. */
+      /** The index of the upgrade that this upgrade replaces. Its rival and all later upgrades are replaced as well. */
       replaces?: number
-      /** A second signer makes another upgrade on the same parent, injected elsewhere at the same moment: a fork (T6). */
+      /** Whether a second signer forks the upgrade log by injecting another upgrade with the same parent at the same time (T6). */
       rival?: boolean
-      /** Share of the peers on which no object of it proves its health. */
+      /** The fraction of peers on which the version fails its health check. */
       broken?: number
-      /** Share of the calls that fail because of its objects. */
+      /** The fraction of calls that fail because of this version. */
       errors?: number
-      /** How many times longer its objects take for a request. @default 1 */
+      /** The factor by which this version makes requests slower. @default 1 */
       slowdown?: number
       effort?: Effort
-      /** Needs `servers` in the scenario. @default its classes are ordinary objects */
+      /** Makes the version a server, which requires `servers` in the scenario. @default its classes are ordinary objects */
       server?: ServerVersion
     }
-  /** Members by index. @default the whole group */
+  /** Issues a roster. `members` holds peer indexes and defaults to the whole group. */
   | { what: 'roster'; group: number; number: number; members?: number[] }
   /**
-   * Pauses one version (null: all) for `lastsMs`, on the peers that `of` selects. `equivocates`: it has the sequence number of
-   * the statement before it (T8).
+   * Pauses one version, or all versions if `version` is null, on the peers that `of` selects. If `equivocates` is set, the
+   * statement reuses the sequence number of the previous statement (T8).
    */
   | { what: 'pause'; version: number | null; lastsMs: number; of?: PausedOf; equivocates?: boolean }
-  /** Lifts the pause that action `pause` made. */
+  /** Lifts the pause that was created by the action with index `pause`. */
   | { what: 'resume'; pause: number }
-  /** An upgrade that replaces it must follow, or the fleet does not converge. */
+  /** Aborts an upgrade. The fleet converges only if a replacement upgrade follows. */
   | { what: 'abort'; upgrade: number }
   | { what: 'retire'; version: number }
   | { what: 'approve'; upgrade: number }
   | { what: 'hasten'; upgrade: number }
-  /** Lets the `finish` hook of a server run. */
+  /** Allows the `finish` hook of a server to run. */
   | { what: 'finish'; upgrade: number }
-  /** At one peer, or at all (null). */
+  /** Retries an upgrade on one peer, or on all peers if `peer` is null. */
   | { what: 'retry'; upgrade: number; peer: number | null; discardFuture: boolean }
-  /** The next root: new keys sign from now on, and it vouches for all that was signed before (T14). */
+  /** Rotates the signing keys. The new trust root vouches for everything that was signed before (T14). */
   | { what: 'rotate' }
-  /** Waits until all peers run that version or a later one. */
+  /** Forgets an upgrade. The operator first waits until all peers run that version or a later one. */
   | { what: 'forget'; upgrade: number }
-  /** Of a peer that is gone for good. A roster of its group without it must follow, or the group waits for one. */
+  /** Excludes a peer that is permanently gone. Its group waits until a new roster without the peer is issued. */
   | { what: 'exclude'; node: number; group: number; roster: number }
-  /** A roster of its group without the peer must follow, or the peer waits for one. */
+  /** Tells a peer to leave. The peer waits until its group has a new roster without it. */
   | { what: 'leave'; node: number }
-  /** Revokes the peer's first ticket; a fault "ticket" gives it the next one. */
+  /** Revokes the peer's first ticket. The fault "ticket" gives the peer a second ticket. */
   | { what: 'revoke'; node: number }
 )
 
-export type Fault = { atMs: number } /** The machine loses power, and what was not synced. */ & (
+export type Fault = { atMs: number } /** The machine loses power, and unsynced writes are lost. */ & (
   | { what: 'crash'; node: number; downMs: number }
-  /** The operator copies the machine's data directory, whether its process runs or not. */
+  /** The operator backs up the machine's data directory, whether or not the peer is running. */
   | { what: 'copy'; node: number }
-  /** The machine stops, and starts again with the last copy in place of its data directory. */
+  /** The machine stops, and then restarts from the latest backup of its data directory. */
   | { what: 'restore'; node: number; downMs: number }
-  /** The machine is gone for good, without a statement. */
+  /** The machine disappears permanently, and the fleet is not told. */
   | { what: 'depart'; node: number }
-  /** The object's process ends, the daemon lives. */
+  /** The object's process is killed, while the daemon keeps running. */
   | { what: 'kill'; node: number }
-  /** Peers of different cells cannot reach each other. */
+  /** Splits the network. `cells` assigns each peer to a cell, and peers in different cells cannot reach each other. */
   | { what: 'partition'; cells: number[] }
   | { what: 'heal' }
-  /** This share of the peer's connections break. */
+  /** Breaks a fraction of the peer's connections. */
   | { what: 'flap'; node: number; share: number }
-  /** Messages to the peer take `delayMs` longer; its disk and host are slower by `factor`. */
+  /** Delays messages to the peer by `delayMs`, and slows down its disk and host by `factor`. */
   | { what: 'slow'; node: number; delayMs: number; factor: number }
-  /** The clock of the machine is set: from now on it is ahead by so much, or behind. */
+  /** Sets the machine's clock ahead by `skewMs`, or behind if the value is negative. */
   | { what: 'skew'; node: number; skewMs: number }
-  /** Clients call the peer this often from now on. */
+  /** Sets the rate at which clients call the peer. */
   | { what: 'load'; node: number; perSecond: number }
   /** A program on the machine takes an upgrade lock, which times out after `forMs`. */
   | { what: 'lock'; node: number; forMs: number }
   | { what: 'unlock'; node: number }
   /** The peer of a private fleet receives its second ticket. */
   | { what: 'ticket'; node: number }
-  /** An attacker has the peer for so long: it forges, replays, offers pieces that it lacks, and lies about its clock. */
+  /** An attacker controls the peer for `forMs`. It forges and replays messages, offers pieces it lacks, and lies about its clock. */
   | { what: 'hostile'; node: number; forMs: number }
   /** `from` sends the peer forged entries, statements and records. */
   | { what: 'forge'; node: number; from: number }
-  /** From now on the pieces that the peer sends do not match their hashes. */
+  /** From now on, the peer sends corrupt pieces that do not match their hashes. */
   | { what: 'rot'; node: number }
-  /** A client calls the peer at the newest version that `from` knows, with its log head. */
+  /** A client calls the peer with the log head of the peer `from`, and at the newest version that `from` knows. */
   | { what: 'call'; node: number; from: number }
-  /** Faults of network, disk and host stop, slow peers recover, partitions heal. */
+  /** Stops all network, disk and host faults. Slow peers recover, and partitions heal. */
   | { what: 'stop' }
 )
 
 export interface CallOptions {
-  /** Over the whole fleet, where `overDay` says nothing else. @default 0 */
+  /** The number of calls per second across the fleet, before `overDay` is applied. @default 0 */
   perSecond: number
-  /** How long a call is retried, ms. @default 5000 */
+  /** How long a client keeps retrying a call. @default 5000 */
   deadlineMs: number
-  /** Programs outside of the fleet, or its peers. @default fleet */
+  /** Whether calls come from external clients or from the fleet's own peers. @default fleet */
   from?: 'clients' | 'fleet'
-  /** At which clients outside of the fleet call. @default they move on as the peers do */
+  /** The version at which external clients call. @default clients upgrade at the same pace as the peers */
   version?: number
-  /** ⟨ms since midnight in the scenario's time zone, factor⟩ in ascending order: `perSecond` is multiplied by it; between two times it changes evenly. */
+  /**
+   * The daily load profile: factors for `perSecond` by time of day, in milliseconds since midnight in the scenario's time zone.
+   * The points are in ascending order, and the factor is interpolated linearly between them.
+   */
   overDay?: readonly (readonly [timeMs: number, factor: number])[]
-  /** Calls a second that a peer can answer. @default any number */
+  /** The number of calls per second that one peer can serve. @default unlimited */
   capacity?: number
 }
 
-/** The traffic that guards and `minimumCalls` judge. */
+/** The request traffic that guards and `minimumCalls` evaluate. */
 export interface RequestOptions {
-  /** On each peer. */
+  /** The number of requests per second on each peer. */
   perSecond: number
-  /** The median duration. */
+  /** The median latency of a request. */
   latencyMs: number
-  /** Each peer's failure rate is multiplied by a new log-normal factor every five seconds. This is the standard deviation of its logarithm. */
+  /** The noise in failure rates. Every five seconds, each peer's failure rate is scaled by a new log-normal factor with this sigma. */
   noise: number
-  /** Times in which a dependency of all versions fails a share of the requests, or makes them slower by a factor. */
+  /** Outages of a dependency that all versions share. An outage fails a fraction of the requests, or slows them down by a factor. */
   outages: { atMs: number; forMs: number; errors: number; slowdown: number }[]
 }
 
 export interface Scenario {
   seed: number
-  /** Wall-clock time of virtual time 0, ms since 1970: windows, and what expires, go by it. @default EPOCH_MS */
+  /** The Unix time at virtual time 0. Maintenance windows and expiry times depend on it. @default EPOCH_MS */
   startsAtMs: number
   peers: number
-  /** Members of a group; 0: no groups. The last group may be smaller. Of an inventory the largest one. */
+  /** The size of each group, or 0 for no groups. The last group may be smaller. With an inventory, this is the largest size. */
   groupSize: number
-  /** Members of a group that may be down for an upgrade at once, by all its schedules; Infinity: not checked. */
+  /** The most members of a group that any schedule allows to be down for an upgrade at once. Infinity disables the check. */
   unavailable: number
-  /** Values of the label `region`, assigned in turn. @default none */
+  /** The values of the label `region`, which are assigned to the peers round-robin. @default none */
   regions: string[]
-  /** Other labels: each with its values and the share of peers that has each. @default none */
+  /** Further labels. Each label maps its values to the fraction of peers that have the value. @default none */
   labels: Record<string, Record<string, number>>
-  /** Peers that a list describes one by one. @default none */
+  /** A list that describes each peer individually. @default none */
   inventory?: Inventory
   /** @default UTC */
   timezones: TimeZones
-  /** The first whose labels match says when a peer is on. @default always */
+  /** When peers are online. The first rule that matches a peer's labels applies. @default always online */
   online: { where: Where; times: OnlineTimes }[]
-  /** Regions or clusters, which then give the label `region`; null: all peers are equally far from each other. */
+  /** The regions or clusters, which also set the label `region`. If null, all peers are the same distance apart. */
   places: Places | null
   /** @default random */
   topology: Topology
-  /** The first whose labels match bounds a peer's line. @default none */
+  /** Bandwidth limits. The first rule that matches a peer's labels applies. @default none */
   bandwidth: Bandwidth[]
-  /** Peers that share one line: the members of each `group`, those with the same value of a label, or so many each. @default none do */
+  /**
+   * Which peers share a network link: `group` for the members of each group, a label name for peers with the same value of that
+   * label, or a number of peers per link.
+   * @default each peer has its own link
+   */
   sites?: string | number
-  /** When peers send the bundles of upgrades. @default at any time */
+  /** The hours during which peers may upload bundles. @default any time */
   uploadHours?: DailyWindow
-  /** Of traffic on lines without a price of their own. @default none is known */
+  /** The price of traffic on links that have no price of their own. @default unknown */
   price?: Price
-  /** Objects of each peer, by the name of their lineage. */
+  /** The lineage names of the objects that each peer runs. */
   lineages: string[]
   limits: Partial<PeerLimits>
-  /** `formed`: peers know each other and run version 1 when the run begins (SPEC M32). @default empty */
+  /** With `formed`, the peers already know each other and run version 1 when the run begins (SPEC M32). @default empty */
   start: 'empty' | 'formed'
-  /** Contacts that a peer knows at its first start. */
+  /** The number of contacts that a peer knows when it first starts. */
   bootstrap: number
-  /** Peers start spread over this time, ms … */
+  /** The length of the period over which the starts of the peers are spread. */
   startMs: number
-  /** … but this share of them only at `lateMs`. */
+  /** The fraction of peers that join late. Their starts are delayed by `lateMs`. */
   lateShare: number
   lateMs: number
   network: NetworkOptions
   host: HostOptions
-  /** The fleet has to start empty if version 1 is a server. @default no version is a server */
+  /** If version 1 is a server, `start` must be `empty`. @default no version is a server */
   servers?: ServerOptions
-  /** Null: what peers compute takes no time. @default null */
+  /** The shared CPUs, or null if computation takes no virtual time. @default null */
   processors: ProcessorOptions | null
   disk: DiskOptions
   actions: Action[]
   faults: Fault[]
   calls: CallOptions
-  /** Writes of clients a second, over the whole fleet. */
+  /** The number of client writes per second across the fleet. */
   writesPerSecond: number
-  /** @default guards judge only the writes */
+  /** @default guards evaluate only the writes */
   requests?: RequestOptions
-  /** Virtual time after which a run that has not converged is given up, ms. Infinity: once no peer gets any further (SPEC M72). */
+  /** The time limit for convergence. With Infinity, the run is abandoned once no peer makes progress (SPEC M72). */
   durationMs: number
-  /** How long the run goes on after the fleet converged, ms. */
+  /** How long the run continues after the fleet has converged. */
   idleMs: number
-  /** Copy what peers hand over, so that a peer which changes it later is found. Costs time. */
+  /** Whether to copy the values that peers hand over, which detects a peer that mutates them later. This slows the run down. */
   strict: boolean
-  /** Every peer needs a ticket, and has one. @default false */
+  /** Whether the fleet is private. If so, every peer needs a ticket and starts with one. @default false */
   private?: boolean
-  /** Share of the durable steps at which a machine loses power, until faults stop. @default none */
+  /** The fraction of durable steps at which a machine loses power, until faults stop. @default none */
   powerCuts?: number
-  /** Last events of each peer that a report of a violation shows. */
+  /** The number of a peer's most recent events that are shown with a violation. */
   history: number
 }
 
@@ -282,7 +294,7 @@ export const rollingSchedule: Schedule = {
 }
 export const immediateSchedule: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 
-/** A calm fleet that installs version 1 and upgrades to version 2, rolling by group; fields may be replaced. */
+/** Builds a scenario from `fields`. By default, a fault-free fleet installs version 1 and then does a rolling upgrade to version 2. */
 export function scenario(fields: Partial<Scenario> & { seed: number; peers: number }): Scenario {
   const groupSize = fields.groupSize ?? 3
   const schedule = groupSize > 0 ? rollingSchedule : immediateSchedule

@@ -1,4 +1,7 @@
-/** A measured time in two units, rounded: 320ms, 4.8s, 5m, 1h 20m, 3d 4h. `formatDuration` rounds up, for what is still to come. */
+/**
+ * Formats an elapsed time in at most two units: 320ms, 4.8s, 5m, 1h 20m, 3d 4h. It rounds to the nearest value, unlike
+ * `formatDuration`, which is meant for remaining times and rounds up.
+ */
 export function spanOf(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`
   if (ms < 59_950) return `${Number((ms / 1000).toFixed(1))}s`
@@ -13,7 +16,7 @@ export function spanOf(ms: number): string {
   return `${Math.floor(parts / unit)}${names[0]}${rest === 0 ? '' : ` ${rest}${names[1]}`}`
 }
 
-/** Three digits and a unit: 1.25 GB. */
+/** Formats a byte count with three significant digits, such as 1.25 GB. */
 export const bytesOf = (count: number): string => {
   const units: [number, string][] = [
     [1e9, 'GB'],
@@ -24,5 +27,5 @@ export const bytesOf = (count: number): string => {
   return `${Number((count / length).toPrecision(3))} ${unit}`
 }
 
-/** Lines are sold by the bit: 2.5 Mbit/s. */
+/** Formats a bandwidth in bits per second, as providers quote it, such as 2.5 Mbit/s. */
 export const rateOf = (bytesPerSecond: number): string => bytesOf(bytesPerSecond * 8).replace(/B$/, 'bit/s')

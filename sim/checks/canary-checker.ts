@@ -1,7 +1,7 @@
 /**
- * Checks that canaries upgrade first (SPEC M41): while a version has served nowhere, no peer but its canaries begins it. Canaries follow
- * from a hash of entry and peer. A peer that knows only a part of the fleet may rightly take itself for one, so the checker decides by
- * the records that the peer holds.
+ * Checks that canaries upgrade first (SPEC M41): until a version has served somewhere, only its canaries may start upgrading to
+ * it. Canaries are chosen by a hash of the log entry and the peer id. A peer that knows only part of the fleet may legitimately
+ * consider itself a canary, so the checker uses the records that the peer holds.
  */
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -15,7 +15,7 @@ import { labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { NamedDomains } from './named-domains.ts'
 
-/** How many canaries a schedule has; `isStep`: a peer that has passed the condition does not evaluate it again. */
+/** The number or fraction of canaries. `isStep` marks a step of a sequence, which a peer does not re-evaluate once it has passed. */
 type Canaries = ({ count: number } | { perMillion: number }) & { isStep?: true }
 
 function canariesOf(when: Condition): Canaries | undefined {
@@ -36,7 +36,7 @@ function canariesOf(when: Condition): Canaries | undefined {
   }
 }
 
-/** The peers that a schedule lets go before all others, whatever share of them must succeed. */
+/** Returns the peers that a schedule upgrades first, regardless of how many of them must succeed. */
 function firstOf(when: Condition): Canaries | { label: string; values: readonly string[] } | undefined {
   switch (when.kind) {
     case 'canary':
@@ -58,16 +58,20 @@ function firstOf(when: Condition): Canaries | { label: string; values: readonly 
   }
 }
 
+/** Tracks which peers could have considered themselves canaries, and reports any other peer that upgrades too early. */
 export class CanaryChecker {
   readonly #world: SigningWorld
   readonly #domains: NamedDomains
   readonly #scenario: Scenario
   readonly #report: (rule: 'M41' | 'M50', machine: ObservedMachine, text: string) => void
-  /** Object → the highest version that ever served. */
+  /** The highest version of each object that has served on any machine. */
   readonly #served = new Map<string, number>()
-  /** Machine/entry/object → the process that was no canary when the entry came, by the records that it held; 0: it was one. */
+  /**
+   * Keyed by machine, entry and object. The value is the peer process that was not a canary, according to its own records, when
+   * the entry arrived. It is 0 if the peer was a canary.
+   */
   readonly #noCanaries = new Map<string, number>()
-  /** By machine: objects that wait at a step for canaries, and were none themselves so far. */
+  /** For each machine, the objects that are waiting at a canary step and have not been canaries so far. */
   readonly #atSteps = new Map<number, { entry: Entry; object: string; first: Canaries }[]>()
 
   constructor(
@@ -85,7 +89,7 @@ export class CanaryChecker {
     if (version > (this.#served.get(object) ?? 0)) this.#served.set(object, version)
   }
 
-  /** A machine has stored an entry. */
+  /** Called when a machine has stored a log entry. */
   onEntry(machine: ObservedMachine, entry: Entry | undefined): void {
     for (const [index, { schedule }] of (entry?.manifest.classes ?? []).entries()) {
       const first = canariesOf(schedule.when)
@@ -102,8 +106,8 @@ export class CanaryChecker {
   }
 
   /**
-   * While a canary is revoked or has left, the next peer is one in its place. It passes the step for good then, and the former canary
-   * may return before the upgrade begins.
+   * Notes peers that have become canaries. While a canary is revoked or has left, the next peer takes its place and passes the
+   * step permanently, even if the original canary returns before the upgrade begins.
    */
   onStep(machine: ObservedMachine): void {
     const waiting = this.#atSteps.get(machine.index)
@@ -118,7 +122,7 @@ export class CanaryChecker {
     else if (left.length < waiting.length) this.#atSteps.set(machine.index, left)
   }
 
-  /** Whether an object that is about to stop for an upgrade is among those that go first. */
+  /** Returns whether an object that is about to stop for an upgrade is among the first that its schedule upgrades. */
   isCanary(machine: ObservedMachine, { object, phase }: ObjectState): boolean {
     const entry = 'entry' in phase ? this.#world.entryOf(phase.entry) : undefined
     const upgrade = entry?.manifest.classes.find((_, index) => this.#objectOf(index) === object)
@@ -128,7 +132,7 @@ export class CanaryChecker {
     return !this.#isNoCanary(machine, entry!, object, first)
   }
 
-  /** An object is about to stop serving for an upgrade. */
+  /** Called when an object is about to stop serving for an upgrade. */
   onUpgradeBegins(machine: ObservedMachine, state: ObjectState): void {
     if (state.current === null || !('entry' in state.phase)) return
     const { entry: hash, target } = state.phase
@@ -144,7 +148,7 @@ export class CanaryChecker {
     const first = canariesOf(upgrade.schedule.when)
     if (first === undefined) return
     const process = this.#noCanaries.get(`${machine.index}/${hash}/${state.object}`) ?? 0
-    // A peer that has just started holds few records, and may pass a step of a sequence for good by that.
+    // A freshly started peer holds few records, so it may consider itself a canary and pass a step of a sequence permanently.
     const wasNoCanary = first.isStep ? process === machine.process : process > 0
     if (!wasNoCanary || !this.#isNoCanary(machine, entry, state.object, first)) return
     this.#report(
@@ -154,7 +158,7 @@ export class CanaryChecker {
     )
   }
 
-  /** Objects keep the name of the class that was installed first, and upgrades list their classes in one order. */
+  /** Returns the object for a class index. Objects are named after their first class, and all upgrades list classes in the same order. */
   #objectOf(index: number): string {
     return this.#world.entries[0]!.manifest.classes[index]!.to
   }
@@ -177,7 +181,7 @@ export class CanaryChecker {
     return missing === 0
   }
 
-  /** Whether the peer was excluded, or ordered to leave and has not answered since (O12): the next peer is a canary in its place. */
+  /** Returns whether a peer was excluded, or has an unacknowledged command to leave (O12). The next peer then replaces it as a canary. */
   #isGone({ peer, obeyed = 0 }: PeerRecord): boolean {
     const { made } = this.#world
     return made.about('exclude', peer).length > 0 || made.about('leave', peer).length > obeyed

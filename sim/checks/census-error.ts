@@ -1,20 +1,20 @@
-/** The error of the peers' census, measured against the whole fleet (SPEC M26). */
+/** Measures how far the peers' estimates of upgrade progress (the census) are from the true count (SPEC M26). */
 
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Machine } from '../machine/machine.ts'
 import type { Scenario } from '../scenario.ts'
 
-/** Peers whose census is read: more would not change the result. */
+/** The number of peers to sample. A larger sample would not change the result. */
 const SAMPLE = 1000
 
 export interface CensusError {
-  /** Root mean square error of the count of peers that run the last version or a later one, as a share of the true count. */
+  /** The relative root mean square error of the estimated number of peers that run the latest version or a later one. */
   rmsError: number
-  /** Peers that had a reading. */
+  /** The number of sampled peers that had an estimate. */
   readings: number
 }
 
-/** Undefined if no peer has a reading, or none runs the version. */
+/** Returns the error, or undefined if no peer has an estimate or no peer runs the version. */
 export function censusError(
   machines: readonly Machine[],
   { lineages }: Scenario,

@@ -1,6 +1,7 @@
 /**
- * Checks every step of every machine against the rules that must hold at all times (SPEC M12 to M16, M20 to M23, M40 to M49, M79, M80).
- * Checkers read effects, durable writes and host commands, and know what the fleet's signers made.
+ * Checks every step of every simulated machine against the safety invariants (SPEC M12 to M16, M20 to M23, M40 to M49, M79,
+ * M80). The checkers observe effects, durable writes and host commands, and they know everything that the fleet's keys have
+ * signed.
  */
 
 import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
@@ -21,15 +22,15 @@ import { RecordChecker } from './record-checker.ts'
 import { VersionHistory } from './version-history.ts'
 import { type Rule, type Violation, Violations } from './violations.ts'
 
-/** In these phases the host has nothing to do: one step may pass through several of them (L1). */
+/** The phases in which the host has nothing to do. A single step may pass through several of them (L1). */
 const PASSIVE: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
 
-/** An upgrade begins with these. */
+/** The phases with which an upgrade begins. */
 const BEGINS: ReadonlySet<PhaseName> = new Set(['warming', 'draining'])
 
 const NOTHING: ReadonlySet<string> = new Set()
 
-/** The durable phases to which one step may lead from another. */
+/** Returns the durable phases that can be reached from `from` in a single step. */
 function phasesAfter(from: PhaseName, isEmpty: boolean): ReadonlySet<PhaseName> {
   const found = new Set<PhaseName>()
   const open: PhaseName[] = [from]
@@ -46,14 +47,17 @@ const [AFTER, AFTER_EMPTY] = [false, true].map(
   (isEmpty) => new Map(PHASES.map((from) => [from, phasesAfter(from, isEmpty)]))
 ) as [Map<PhaseName, ReadonlySet<PhaseName>>, Map<PhaseName, ReadonlySet<PhaseName>>]
 
-/** Whether one step may lead from one durable phase to another. `isEmpty`: no version is installed, so `returning` needs no command. */
+/**
+ * Returns whether a single step may go from one durable phase to another.
+ * @param isEmpty whether no version is installed, in which case `returning` needs no host command
+ */
 export const mayLead = (from: PhaseName, to: PhaseName, isEmpty = false): boolean =>
   from === to || (isEmpty ? AFTER_EMPTY : AFTER).get(from)!.has(to)
 
 const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectState): string =>
   `${index} ${object} ${phase.name} ${attempts}`
 
-/** In a fleet that is not strict the records of one peer in so many are checked, and sizes at one step in so many. */
+/** Outside strict mode, records are checked for only one in this many peers, and size limits at only one in this many steps. */
 const SAMPLED = 16
 
 /** The checks that need to see whole clusters of servers (`sim/fleet/server-checker.ts`). */
@@ -67,8 +71,12 @@ export interface ServerChecks extends Pick<MachineObserver, 'onStep'> {
   isHalted(machine: ObservedMachine): boolean
 }
 
+/**
+ * Observes all machines and collects violations of the invariants. It keeps its own count of which objects are down for an
+ * upgrade, and does not rely on what the peers believe.
+ */
 export class Checkers implements MachineObserver {
-  /** Most members of any group that were down for the upgrade at once. */
+  /** The largest number of members of one group that were down for an upgrade at the same time. */
   groupDownMax = 0
   readonly history: VersionHistory
   /** Undefined in a fleet without servers. */
@@ -79,13 +87,13 @@ export class Checkers implements MachineObserver {
   readonly #canaries: CanaryChecker
   readonly #records: RecordChecker
   #steps = 0
-  /** Members down for the upgrade, by group. */
+  /** The number of members of each group that are down for an upgrade. */
   readonly #down: Int32Array
-  /** Objects down for the upgrade, by machine. */
+  /** The objects of each machine that are down for an upgrade. */
   readonly #downObjects = new Map<number, Set<string>>()
-  /** Machines that were down for the upgrade when another disk took the place of theirs: their peers may not know of it. */
+  /** Machines that were restored from a backup while down for an upgrade. Their peers may have forgotten about the upgrade. */
   readonly #restored = new Set<number>()
-  /** Step of an upgrade → the time of day by which the peer decided. The clock may be set before the step is on the disk. */
+  /** The peer's clock time when it decided on each upgrade step. The clock may be changed before the step reaches the disk. */
   readonly #decidedMs = new Map<string, number>()
 
   constructor(world: SigningWorld, scenario: Scenario, clock: { readonly now: number }) {
@@ -107,7 +115,7 @@ export class Checkers implements MachineObserver {
     this.#violations.add(rule, machine, text)
   }
 
-  /** @param event undefined: several events, taken as one step */
+  /** @param event the event, or undefined if several events were processed as one step */
   onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void {
     const { strict } = this.#scenario
     this.#canaries.onStep(machine)
@@ -129,7 +137,7 @@ export class Checkers implements MachineObserver {
       this.violation('M16', machine, `it keeps ${contacts} contacts; the bound is ${contactLimit}`)
   }
 
-  /** A pause that comes after the decision reaches the disk after it, too. */
+  /** Records when the peer decided to begin an upgrade. A pause that arrives later also reaches the disk later. */
   #noteDecisions(machine: ObservedMachine, put: readonly (readonly [string, unknown])[]): void {
     for (let at = 0; at < put.length; at++) {
       const [key, value] = put[at]!
@@ -144,11 +152,11 @@ export class Checkers implements MachineObserver {
     if (message.kind !== 'delta') return
     for (const bytes of message.entries) this.#checkSigned(machine, 'entry', bytes)
     for (const bytes of message.statements) this.#checkSigned(machine, 'statement', bytes)
-    // Records are most of all bytes. In a large fleet their receivers check them, and blame the sender.
+    // Records make up most of the traffic. Outside strict mode, only the receiver verifies them, and it blames the sender.
     if (strict) for (const bytes of message.records) this.#checkSigned(machine, 'record', bytes)
   }
 
-  /** The receiver's driver ends a session that carries a malformed message. */
+  /** Checks a message against the schema, because a real receiver closes the session on a malformed message. */
   #checkForm(machine: ObservedMachine, message: Message): void {
     const parsed = messageSchema.safeParse(message)
     if (parsed.success) return
@@ -163,14 +171,14 @@ export class Checkers implements MachineObserver {
       this.violation('M12', machine, `it stores or sends a ${kind} that its newest root does not cover`)
   }
 
-  /** T14: by the newest root on the machine's disk, or a later one, which may still wait for the disk. */
+  /** Returns whether the newest root on the machine's disk covers the signature, or a later root that is not yet durable does (T14). */
   #isCovered({ durable }: ObservedMachine, kind: 'entry' | 'statement', bytes: Uint8Array): boolean {
     const { roots } = this.#world
     const known = roots.filter((root) => root.version === 1 || durable.has(rootKey(root))).length
     return roots.some((_, at) => at + 1 >= known && this.#world.isCovered(kind, bytes, roots.slice(0, at + 1)))
   }
 
-  /** The group does not count a peer that left, so it must not be down with others. */
+  /** Checks that a peer does not leave in the middle of an upgrade, because its group would stop counting it as down. */
   onLeft(machine: ObservedMachine): void {
     const down = this.#downObjects.get(machine.index)?.size ?? 0
     if (down > 0) this.violation('M22', machine, 'it leaves while it is down for the upgrade')
@@ -238,7 +246,7 @@ export class Checkers implements MachineObserver {
       this.violation('M40', machine, `it begins version ${state.phase.target}, and knows that the log forks there`)
   }
 
-  /** Whether the machine's disk has a pause of all peers that has neither expired by its clock nor been lifted. */
+  /** Returns whether the machine has stored a fleet-wide pause that has not been lifted and has not expired by the machine's clock. */
   #isPaused(machine: ObservedMachine, state: ObjectState): boolean {
     const { made } = this.#world
     const pauses = made.about('pause', '')
@@ -259,7 +267,7 @@ export class Checkers implements MachineObserver {
     )
   }
 
-  /** Whether the machine's disk has two entries on one parent, and none that replaces both (T6, R3). */
+  /** Returns whether the machine has stored two entries with the same parent, and no entry that replaces both (T6, R3). */
   #isDisputed({ durable }: ObservedMachine, hash: string): boolean {
     if (this.#world.rivals.length === 0) return false
     const known = [...this.#world.entries, ...this.#world.rivals].filter((one) => durable.has(entryKey(one)))
@@ -269,7 +277,7 @@ export class Checkers implements MachineObserver {
     return branches.length > 1 && !isResolved
   }
 
-  /** What the entries on the machine's disk replace. */
+  /** Returns the hashes of the entries that are replaced by entries on the machine's disk. */
   #replacedOn({ durable }: ObservedMachine): ReadonlySet<string> {
     const replacing = this.#world.entries.filter(({ manifest }) => (manifest.replaces?.length ?? 0) > 0)
     if (replacing.length === 0) return NOTHING
@@ -309,7 +317,7 @@ export class Checkers implements MachineObserver {
     if (this.servers?.isServer(version) !== true) this.onUp(machine, object)
   }
 
-  /** An object no longer counts as down for its upgrade: it serves or, if it is a server, is ready. */
+  /** Called when an object is no longer down for its upgrade: it is serving or, if it is a server, it is ready. */
   onUp(machine: ObservedMachine, object: string): void {
     const objects = this.#downObjects.get(machine.index)
     if (objects?.delete(object) && objects.size === 0) {
@@ -323,25 +331,28 @@ export class Checkers implements MachineObserver {
     if ((this.#downObjects.get(machine.index)?.size ?? 0) > 0) this.#restored.add(machine.index)
   }
 
-  /** A roster does not name a member. What its disk has forgotten it does not hold, and the others no longer wait until it serves (P8). */
+  /**
+   * Called when a roster omits a member. If the member was restored from a backup, it has lost its permit, and the group no
+   * longer waits for it to serve (P8).
+   */
   onLeftOut(machine: ObservedMachine): void {
     if (this.#restored.delete(machine.index)) this.onExcluded(machine)
   }
 
-  /** P10: an operator stated that the machine is gone for good, so its group no longer counts it. */
+  /** Called when an operator has declared the machine permanently gone, so that its group no longer counts it (P10). */
   onExcluded(machine: ObservedMachine): void {
     const objects = this.#downObjects.get(machine.index)
     this.#downObjects.delete(machine.index)
     if (objects !== undefined && objects.size > 0) this.#down[machine.group]!--
   }
 
-  /** M42: what a peer accepted from an operator is on its disk when it answers. */
+  /** Checks that a peer has stored an operator's entry or statement by the time it acknowledges it (M42). */
   onAccepted(machine: ObservedMachine, { hash, bytes }: Pick<Entry, 'hash' | 'bytes'>): void {
     for (const value of machine.durable.values()) if (value === bytes) return
     this.violation('M42', machine, `it accepted ${hash.slice(0, 12)} from the operator, and its disk does not have it`)
   }
 
-  /** The peer signed a record. @param links what the host serves of an object now */
+  /** Called when the peer has signed a record. @param links returns the versions of an object that the host currently serves */
   onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => Links | undefined): void {
     this.#records.onSealed(machine, record, links)
   }

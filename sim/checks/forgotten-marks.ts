@@ -1,6 +1,9 @@
 /**
- * Finds changes that were not reported to a component that reads them (SPEC M76, O13). Peers record what they are given. After the run some
- * steps are drawn, and for each another peer goes the same way up to it, and then runs all its components: they must have nothing to do.
+ * Detects missed change notifications inside a peer (SPEC M76, O13). A component of the core runs only when it is told that its
+ * inputs have changed, so a forgotten notification leaves work undone.
+ *
+ * All inputs of each peer are recorded. After the run, a new peer replays them up to a randomly chosen step and then runs all
+ * its components. No component may find anything to do.
  */
 import { Peer } from '../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
@@ -10,7 +13,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { COMPONENT_NAMES, type ComponentName } from '../../src/overlay/reconcile.ts'
 import type { Generator } from '../../src/prng.ts'
 
-/** One process of a peer: what it started with, and all calls that may change it. */
+/** The recording of one peer process: its initial state, and every call that may have changed that state. */
 interface Process {
   readonly init: PeerInit
   readonly snapshot: ReadonlyMap<string, unknown>
@@ -21,7 +24,7 @@ interface Process {
 interface Call {
   readonly what: string
   readonly make: (peer: Peer) => unknown
-  /** Number of effects that it had. */
+  /** The number of effects that the call returned. */
   readonly effects: number
 }
 
@@ -30,47 +33,50 @@ export interface Forgotten {
   text: string
 }
 
-/** Consecutive calls after which components are looked at. */
+/** The number of consecutive calls in each sample. The components are checked after each of these calls. */
 const STRETCH = 100
 
-/** All but the two that pass on what changed, without comparing: run without a change they would send it again. */
+/** The components to check. The other two forward changes without comparing them, so running them again would resend data. */
 const CHECKED = COMPONENT_NAMES.filter((name) => name !== 'judged' && name !== 'leavers')
 
-/** How long a change may wait for the next planned run of a component, ms. */
+/** How long a change may wait for a component's next scheduled run, in milliseconds. */
 const DELAYS: Partial<Record<ComponentName, number>> = {
-  // Whom a peer dials or asks next is drawn, and most of it can wait for another wake.
+  // The next peer to contact is chosen at random, and most of this work can wait for a later wake-up.
   membership: 10_000,
-  // Unneeded bundles are removed when the peer wakes for something else.
+  // Unneeded bundles are removed the next time the peer wakes up for another reason.
   retention: 20 * 60_000,
-  // Neighbours that are slow are compared from time to time.
+  // Slow neighbours are only compared periodically.
   pieces: 1_000
 }
 
-/** Whether a later run of a component is by design. */
+/** Returns whether the component is allowed to postpone its work until its next scheduled run. */
 function mayWait(peer: Peer, component: ComponentName): boolean {
   const plannedAt = peer.plannedRuns[component]!
   if (component !== 'rounds') return plannedAt - peer.now <= (DELAYS[component] ?? 0)
-  // Objects that are due, or whose peer leaves, run with any component, and then the next round may be drawn again.
+  // Objects that are due, or whose peer is leaving, run along with any component, which may reschedule the next round.
   if (peer.plannedRuns['objects']! <= peer.now || peer.statements.leaveOrders(peer.id).length > 0) return true
-  // Counts of the census that become due after a round wait for the next one.
+  // Census counts that become due after a round wait for the next round.
   return peer.census.dueAt < plannedAt && plannedAt < Number.POSITIVE_INFINITY
 }
 
-/** What a component may do when it runs again, though nothing changed. @param states the objects', by their keys, without progress */
+/**
+ * Returns whether a component may produce this effect even though nothing has changed.
+ * @param states the serialised state of each object, without schedule progress, by storage key
+ */
 function isRepeatable(effect: Effect, states: ReadonlyMap<string, string>): boolean {
   switch (effect.type) {
-    // What a component plans is compared by its time.
+    // Scheduled wake-ups are compared separately, by their times.
     case 'wake':
       return true
-    // The code of a schedule that allowed an upgrade is asked again when nothing else holds the upgrade back.
+    // A custom schedule that allowed an upgrade is consulted again when nothing else blocks the upgrade.
     case 'ask-schedule':
       return true
-    // Unneeded bundles are removed when the peer wakes for something else.
+    // Unneeded bundles are removed the next time the peer wakes up for another reason.
     case 'remove-bundle':
       return true
     case 'send':
       return effect.message.kind === 'shuffle' || (effect.message.kind === 'have' && isEmpty(effect.message.pieces))
-    // The time that a schedule has counted is stored when the schedule is evaluated again.
+    // The time that a schedule has accumulated is stored whenever the schedule is re-evaluated.
     case 'persist':
       return effect.put.every(([key, value]) => states.get(key) === withoutProgress(value))
     default:
@@ -80,22 +86,23 @@ function isRepeatable(effect: Effect, states: ReadonlyMap<string, string>): bool
 
 const isEmpty = (pieces: Uint8Array): boolean => pieces.every((byte) => byte === 0)
 
-/** An object's state but for the time that its schedule has counted. */
+/** Serialises an object's state without the time that its schedule has accumulated. */
 const withoutProgress = (state: unknown): string =>
   JSON.stringify({ ...(state as ObjectState), progress: {}, progressOf: '' })
 
+/** Creates peers that record their inputs, and replays the recordings after the run. */
 export class ForgottenMarks {
   readonly #processes: Process[] = []
 
   makePeer(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>): Peer {
-    // The machine changes both.
+    // Copy both values, because the machine modifies them later.
     const kept = { init: { ...init }, snapshot: new Map(snapshot) }
     const process: Process = { ...kept, epochMs: authority.epochMs, calls: [] }
     this.#processes.push(process)
     return new RecordedPeer(init, authority, snapshot, process.calls)
   }
 
-  /** Looks at stretches of the run. @param authorityOf one whose signatures are not checked */
+  /** Checks randomly chosen stretches of the run. @param authorityOf creates an authority whose signatures the checkers do not see */
   find(stretches: number, random: Generator, authorityOf: (epochMs?: number) => Authority): Forgotten[] {
     const all = this.#processes.flatMap((process) => process.calls.map((_, first) => ({ process, first })))
     return random.sample(all, stretches).flatMap(({ process, first }) => {
@@ -105,7 +112,10 @@ export class ForgottenMarks {
   }
 }
 
-/** Goes on with one peer while it does what the recorded one did, since to replay all calls costs more than to run the components. */
+/**
+ * Checks one stretch of calls. The same peer is reused as long as it matches the recording, because replaying from the start is
+ * more expensive than running the components.
+ */
 function missedIn(calls: readonly Call[], first: number, replay: (last: number) => Peer): string[] {
   let peer: Peer | undefined
   for (let last = first; last < Math.min(first + STRETCH, calls.length); last++) {
@@ -119,7 +129,7 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
   return []
 }
 
-/** A peer that has the state of the recorded one after a call. */
+/** Returns a new peer in the state that the recorded peer had after the call with index `last`. */
 function replayed({ init, snapshot, calls }: Process, last: number, authority: Authority): Peer {
   const peer = new Peer({ ...init }, authority, new Map(snapshot))
   for (const { make, what, effects } of calls.slice(0, last + 1))
@@ -129,7 +139,7 @@ function replayed({ init, snapshot, calls }: Process, last: number, authority: A
 
 const countOf = (result: unknown): number => (Array.isArray(result) ? result.length : 0)
 
-/** What each component would do by itself, though no change was reported to it. */
+/** Runs each component separately, and describes the work that it finds although it was not notified of a change. */
 function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
@@ -141,17 +151,18 @@ function missedBy(replay: () => Peer): string[] {
   })
 }
 
-/** @param component the only one that runs; undefined: all */
+/** Runs components again and describes what they do. @param component the component to run, or undefined to run all of them */
 function whatFollows(peer: Peer, component?: ComponentName): string[] {
   const [planned, records] = [peer.plannedRuns, peer.objectRecords]
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const firstVersions = firstVersionsOf(peer)
   const components = component === undefined ? CHECKED : [component]
   const effects = peer.recheck(components)
-  // An object without state installs the newest version that its schedule permits whenever it runs, and does not wake for each of them.
+  // An object without state picks the newest permitted version whenever it runs. By design, it does not wake up for each new
+  // version.
   if (firstVersions.some((before, at) => before > 0 && before !== firstVersionsOf(peer)[at])) return []
   const missed = effects.filter((effect) => !isRepeatable(effect, states)).map(describe)
-  // `membership` draws the time of its next run whenever it runs.
+  // `membership` picks a new random time for its next run whenever it runs.
   const isEarlier = (name: string): boolean => name !== 'membership' && peer.plannedRuns[name]! < planned[name]!
   if (components.some(isEarlier)) missed.push('run earlier')
   if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0) missed.push('name judged peers')
@@ -160,11 +171,11 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
   return missed
 }
 
-/** The version that each object without state is to install; 0 for the others. */
+/** Returns the version that each object without state is about to install, or 0 for an object that has state. */
 const firstVersionsOf = (peer: Peer): number[] =>
   [...peer.objects.values()].map(({ state }) => (state.current === null ? targetOf(state.phase) : 0))
 
-/** Figures in reasons may be old. */
+/** Serialises the published status of objects. Numbers in reasons are removed, because they are allowed to be stale. */
 const shown = (objects: Readonly<Record<string, ObjectRecord>>): string =>
   JSON.stringify(
     Object.values(objects).map(({ phase, target, version, serving, reason }) => [
@@ -182,7 +193,7 @@ function describe(effect: Effect): string {
   return effect.type === 'persist' ? `persist ${effect.put.map(([key]) => key).join(' ')}` : effect.type
 }
 
-/** Writes down all calls that may change it. */
+/** A peer that records every call that may change its state. */
 class RecordedPeer extends Peer {
   readonly #calls: Call[]
 

@@ -1,54 +1,54 @@
 /**
- * Measures of a run (SPEC M26): when each peer was informed of the last upgrade, had fetched its bundle, and served it; and a time series of
- * the whole fleet. Every hook takes constant time: nothing iterates over the fleet.
+ * Collects the metrics of a run (SPEC M26): when each peer learned of the latest upgrade, fetched its bundle and began to serve
+ * it, and a time series for the whole fleet. Every callback takes constant time and never iterates over the fleet.
  */
 
 import { type ObjectRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
 
-/** Most points of the series. When it is full, its interval is doubled and points between are dropped. */
+/** The maximum length of the time series. When the series is full, its interval is doubled and the points in between are dropped. */
 const MAX_POINTS = 512
 const FIRST_INTERVAL_MS = 20
-/** Waiting reasons that are counted separately. */
+/** The maximum number of waiting reasons that are counted separately. */
 const MAX_REASONS = 40
 
 export interface Percentiles {
   p50: number
-  /** Absent in results of earlier releases. */
+  /** Absent from results that earlier releases wrote. */
   p95?: number
   p99: number
   p9999: number
   max: number
 }
 
-/** When peers reached a step, and how many did. Without any the times are 0. */
+/** How many peers reached a stage of the upgrade, and when. If no peer did, all times are 0. */
 export interface Reached extends Percentiles {
   peers: number
 }
 
-/** The fleet at one moment. */
+/** A snapshot of the fleet. */
 export interface Point {
   atMs: number
-  /** Peers that reached each step of the newest upgrade. */
+  /** The number of peers that have reached each stage of the newest upgrade. */
   informed: number
   fetched: number
   upgraded: number
-  /** Peers by the version that they began to serve last. */
+  /** The number of peers by the version that they most recently began to serve. */
   versions: Record<number, number>
-  /** Peers by phase, except idle ones. */
+  /** The number of peers in each phase other than `idle`. */
   phases: Record<string, number>
-  /** Waiting peers by reason. */
+  /** The number of waiting peers by reason. */
   reasons: Record<string, number>
-  /** Since the start. */
+  /** Running totals since the start of the run. */
   bytes: number
   calls: number
   failed: number
-  /** Peers that do not serve now, for any reason. Absent in results of earlier releases. */
+  /** The number of peers that are not serving, for any reason. Absent from results that earlier releases wrote. */
   down?: number
-  /** Calls a second that clients make at the fleet. Absent in results of earlier releases. */
+  /** The number of client calls per second across the fleet. Absent from results that earlier releases wrote. */
   asked?: number
 }
 
-/** When each peer reached a step; NaN: it has not. */
+/** The time at which each peer reached a stage of the upgrade, or NaN if it has not reached it yet. */
 class Times {
   readonly at: Float64Array
   count = 0
@@ -66,7 +66,7 @@ class Times {
   }
 }
 
-/** How many peers have each value of something. */
+/** Stores one small integer per peer, and counts how many peers have each value. */
 class Tally {
   readonly #of: Int32Array
   readonly counts: number[] = []
@@ -76,7 +76,7 @@ class Tally {
   at(node: number): number {
     return this.#of[node]!
   }
-  /** @param value 0 …; −1: none */
+  /** @param value a non-negative integer, or −1 to clear the peer's value */
   set(node: number, value: number): void {
     const before = this.#of[node]!
     if (before === value) return
@@ -86,16 +86,17 @@ class Tally {
   }
 }
 
-/** Counters that each point includes. */
+/** The counters that are sampled for each point of the time series. */
 export interface Counts {
   bytes(): number
   calls(): number
   failed(): number
-  /** Now. */
+  /** Unlike the totals above, `down` and `asked` are current values. */
   down(): number
   asked(): number
 }
 
+/** Accumulates the metrics of one run. The times at which peers reached each stage always refer to the newest upgrade. */
 export class Measures {
   readonly informed: Times
   readonly fetched: Times
@@ -122,13 +123,13 @@ export class Measures {
     this.#waits = new Tally(peers)
   }
 
-  /** A new version was made: steps are those of the last upgrade. */
+  /** Called when a new version is created. Resets the stage times, which refer only to the newest upgrade. */
   onMade(): void {
     this.#look()
     for (const times of [this.informed, this.fetched, this.upgraded]) times.forget()
   }
 
-  /** The fleet was formed, which is no part of the run: its series begins with all peers. */
+  /** Called when the warm start is complete. It is not part of the run, so the time series restarts with all peers present. */
   onFormed(): void {
     this.points.length = 0
     this.#point()
@@ -154,7 +155,7 @@ export class Measures {
     this.#phases.set(node, phase === 'idle' ? -1 : PHASES.indexOf(phase))
     this.#look()
   }
-  /** What a peer says of its objects: the reason of the first one that waits counts. */
+  /** Called when a peer publishes the status of its objects. Only the reason of the first waiting object is counted. */
   onShown(node: number, objects: Readonly<Record<string, ObjectRecord>>): void {
     let reason = -1
     for (const name in objects) {
@@ -166,12 +167,12 @@ export class Measures {
     this.#look()
   }
 
-  /** The version that a peer came to serve last; −1: none yet. */
+  /** Returns the version that a peer most recently began to serve, or −1 if it has not served yet. */
   servedLast(node: number): number {
     return this.#versions.at(node)
   }
 
-  /** Adds the end of the run, and returns the series. */
+  /** Adds a final point and returns the time series. */
   end(): Point[] {
     this.#point()
     return this.points
@@ -200,7 +201,7 @@ export class Measures {
 
   #point(): void {
     this.points.push(this.now())
-    // By time, not by index: otherwise a quiet period after a burst would lose all its points.
+    // Thin out by time, not by index. Otherwise a quiet period after a burst would lose all its points.
     while (this.points.length >= MAX_POINTS) {
       this.#intervalMs *= 2
       let lastMs = Number.NEGATIVE_INFINITY
@@ -214,14 +215,14 @@ export class Measures {
     this.#pointAt = this.#now() + this.#intervalMs
   }
 
-  /** Index of a reason without its names and numbers, so that equal waits are counted together. */
+  /** Returns the index of a reason. Names and numbers are ignored, so that similar reasons are counted together. */
   #reason(sentence: string): number {
     const reason = withoutNames(sentence)
     let index = this.#reasonOf.get(reason)
     if (index === undefined) {
       index = Math.min(this.#reasons.length, MAX_REASONS)
       if (index === this.#reasons.length) this.#reasons.push(index === MAX_REASONS ? 'something else' : reason)
-      // Reasons above the bound share an index, and are not stored.
+      // Reasons beyond the limit share one index and are not stored.
       if (index < MAX_REASONS) this.#reasonOf.set(reason, index)
     }
     return index
@@ -239,12 +240,12 @@ function named(counts: readonly number[], name: (index: number) => string): Reco
 
 const ALTERNATIVES = 'any of these: '
 
-/** The first part of a waiting reason, up to its details, without names and numbers of peers. */
+/** Reduces a waiting reason to its first clause, and replaces peer names and numbers with an ellipsis. */
 export function withoutNames(sentence: string): string {
   let text = sentence.replace(/^(step \d+ of \d+: )+/, '').replace(/\d{4}-\d\d-\d\dT[\d:]+Z/g, '…')
   if (text.startsWith(ALTERNATIVES)) {
     text = text.slice(ALTERNATIVES.length)
-    // Those of other labels will never come true for this peer.
+    // Skip the alternatives for other labels, which can never apply to this peer.
     const own = text.replace(/^(is for peers with [^;]*; this peer has [^;]*; )+/, '')
     if (!/^(this node never|waits until this condition)/.test(own)) text = own
   }
@@ -253,7 +254,7 @@ export function withoutNames(sentence: string): string {
   return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }
 
-/** Percentiles of times since a moment, ms; peers without a time do not count. */
+/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers without a time are ignored. */
 export function percentiles(times: Float64Array, since: number): Reached {
   const passed = times
     .filter((time) => !Number.isNaN(time))
@@ -264,7 +265,7 @@ export function percentiles(times: Float64Array, since: number): Reached {
   return { peers: passed.length, p50: at(0.5), p95: at(0.95), p99: at(0.99), p9999: at(0.9999), max: at(1) }
 }
 
-/** 201 quantiles of times since a moment, from the least to the most, ms; none if there are no times. */
+/** Returns 201 ascending quantiles of the time elapsed after `since`, in milliseconds, or an empty array if there are no times. */
 export function quantilesOf(times: Float64Array, since: number): number[] {
   const passed = times
     .filter((time) => !Number.isNaN(time))

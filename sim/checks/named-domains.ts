@@ -1,6 +1,7 @@
 /**
- * Domains that a schedule names by a label which no machine of the fleet has (SPEC M50). While a version has served nowhere, no machine that
- * would have to wait for such a domain may begin it. The checker goes by the labels of the scenario, not by what peers know.
+ * Finds domains in a schedule whose label matches no machine in the fleet (SPEC M50). Until a version has served somewhere, a
+ * machine that comes after such an empty domain must not start upgrading to it. The check uses the labels in the scenario, not
+ * the peers' knowledge of them.
  */
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { labelsOf } from '../network/topology.ts'
@@ -8,7 +9,7 @@ import type { Scenario } from '../scenario.ts'
 
 type Domains = Extract<Condition, { kind: 'domains' }>
 
-/** Those that must hold, whatever else does. */
+/** Returns the `domains` conditions that are mandatory, which excludes alternatives under `any`. */
 function domainsOf(when: Condition): Domains[] {
   if (when.kind === 'domains') return [when]
   return when.kind === 'all' || when.kind === 'sequence' ? when.of.flatMap(domainsOf) : []
@@ -16,14 +17,14 @@ function domainsOf(when: Condition): Domains[] {
 
 export class NamedDomains {
   readonly #scenario: Scenario
-  /** `label=value` of all machines. */
+  /** The `label=value` pairs of all machines, computed on first use. */
   #labels: ReadonlySet<string> | undefined
 
   constructor(scenario: Scenario) {
     this.#scenario = scenario
   }
 
-  /** The first domain before that of the machine which has no machine at all; undefined if there is none. */
+  /** Returns the first empty domain that comes before the machine's own domain, or undefined if there is none. */
   emptyBefore(index: number, when: Condition): string | undefined {
     const own = labelsOf(this.#scenario, index)
     for (const { by, order } of domainsOf(when)) {

@@ -1,4 +1,4 @@
-/** The shape of the overlay at one moment (SPEC M21): the graph of neighbours, and how many peers know each one. */
+/** Computes statistics of the overlay network: its connectivity, and how many peers know each peer (SPEC M21). */
 import type { Machine } from '../machine/machine.ts'
 
 export interface Spread {
@@ -10,14 +10,14 @@ export interface Spread {
 }
 
 export interface Shape {
-  /** Peers that run. */
+  /** The number of running peers. */
   peers: number
-  /** Connected components of the graph of neighbours. */
+  /** The number of connected components in the neighbour graph. */
   components: number
-  /** Pairs of which only one peer has the other as a neighbour. */
+  /** The number of pairs in which only one peer considers the other a neighbour. */
   oneSided: number
   neighbours: Spread
-  /** In how many passive sets each peer is. If they are even, a random contact is a random peer. */
+  /** The number of passive sets that contain each peer. If this varies little, a random contact is a uniformly random peer. */
   known: Spread
 }
 
@@ -35,7 +35,7 @@ export function shapeOf(machines: readonly Machine[], indexOf: (peer: string) =>
   }
   const up = machines.filter((machine) => machine.up)
   const known = machines.map(() => 0)
-  // Of each peer that runs: lists, since the peers themselves are seldom in a cache.
+  // Copy the neighbours of the running peers into arrays, because the peer objects are rarely in the CPU cache.
   const neighbours: number[][] = machines.map(() => [])
   for (const { index, peer } of up)
     for (const neighbour of peer?.neighbours?.all() ?? []) neighbours[index]!.push(indexOf(neighbour) ?? -1)

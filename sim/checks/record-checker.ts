@@ -1,6 +1,6 @@
 /**
- * Checks what peers claim in their signed records (SPEC M42, M43): nothing that is not durable, or made durable before the record
- * leaves, and no version as served that the host does not serve.
+ * Checks the claims in the records that peers sign (SPEC M42, M43). Every claim must be durable before the record is sent, and
+ * every version that the record lists as served must really be served by the host.
  */
 import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
@@ -12,21 +12,22 @@ import { hosts, type Links, linksOf } from '../machine/reference-object.ts'
 
 type Report = (rule: 'M42' | 'M43', machine: ObservedMachine, text: string) => void
 
-/** Values that one process persisted, durable or on their way to the disk. */
+/** The values that one peer process has persisted, including writes that are not yet durable. */
 interface Persisted {
   process: number
   now: Map<string, unknown>
-  /** The values before the last persist: a record may be signed early in a step. */
+  /** The values before the latest write. They are needed because a record may be signed early in a step. */
   before: Map<string, unknown>
   checked: PeerRecord | undefined
 }
 
-/** Keys of the values that records repeat. */
+/** Matches the storage keys of the values that also appear in records. */
 const KEYS = /^(permit$|peer$|object\/)/
 
+/** Mirrors the relevant writes of each peer process, and compares every new record with them. */
 export class RecordChecker {
   readonly #report: Report
-  /** By the index of the machine. */
+  /** Indexed by machine. */
   readonly #persisted = new Map<number, Persisted>()
 
   constructor(report: Report) {
@@ -36,7 +37,7 @@ export class RecordChecker {
   onStep(machine: ObservedMachine, effects: readonly Effect[]): void {
     const persisted = this.#persistedOf(machine)
     const at = effects.findIndex((effect) => effect.type === 'persist')
-    // E1: an effect before the persist is performed even if the write is lost.
+    // The write must be the first effect, because an earlier effect would be performed even if the write were lost (E1).
     if (at > 0) this.#report('M42', machine, `it wants ${effects[0]!.type} done before what it writes is durable`)
     const persist = effects[at]
     if (persist?.type === 'persist') {
@@ -76,7 +77,7 @@ export class RecordChecker {
     }
   }
 
-  /** @param links what the host serves of an object now */
+  /** @param links returns the versions of an object that the host currently serves */
   onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => Links | undefined): void {
     for (const name in record.objects) {
       const { serving, version, lowest, highest } = record.objects[name]!

@@ -1,15 +1,18 @@
-/** Which versions each peer ran, and how often an upgrade changed it (SPEC M66). A peer runs a version once one of its objects serves it. */
+/**
+ * Tracks which versions each peer has run, and how often it was upgraded (SPEC M66). A peer counts as running a version as soon
+ * as one of its objects serves it.
+ */
 
 export interface VersionCount {
   version: number
-  /** Peers that ran it, and peers that went past it without. */
+  /** The number of peers that ran the version, and the number that skipped it. */
   ran: number
   skipped: number
-  /** Peers that stopped an object for it, how many of these were to go first by its schedule, and peers on which it failed. */
+  /** The number of peers that attempted the upgrade, how many of them were canaries, and the number on which it failed. */
   tried: number
   canaries: number
   failed: number
-  /** It fails on some peers, or lets calls fail. */
+  /** Whether the version fails on some peers or causes calls to fail. */
   isBad: boolean
 }
 
@@ -18,7 +21,7 @@ export class VersionHistory {
   readonly #changes: Int32Array
   readonly #ran: number[] = []
   readonly #skipped: number[] = []
-  /** Version → by peer: whether it tried the version. */
+  /** For each version, one flag per peer that is set once the peer has attempted the version. */
   readonly #tried = new Map<number, Uint8Array>()
   readonly #trials: { peers: number; canaries: number }[] = []
 
@@ -36,7 +39,7 @@ export class VersionHistory {
     if (before > 0) this.#changes[node]! += 1
   }
 
-  /** An object of a peer is about to stop for a version. */
+  /** Called when an object of a peer is about to stop for an upgrade to `version`. */
   onTried(node: number, version: number, isCanary: boolean): void {
     const tried = this.#tried.get(version) ?? new Uint8Array(this.#highest.length)
     this.#tried.set(version, tried)
@@ -48,10 +51,7 @@ export class VersionHistory {
     if (isCanary) trials.canaries += 1
   }
 
-  /**
-   * @param newest version that was made
-   * @param failures of each peer on which any version failed
-   */
+  /** @param newest the newest version that was created @param failures one set of failed versions for each peer that had a failure */
   versions(
     newest: number,
     failures: readonly ReadonlySet<number>[],
@@ -72,7 +72,7 @@ export class VersionHistory {
     })
   }
 
-  /** How many peers were changed so often: { 0: 10, 1: 200, 2: 90 }. */
+  /** Returns a histogram of upgrades per peer. For example, { 0: 10, 1: 200 } means that 200 peers were upgraded once. */
   changed(): Record<number, number> {
     const counts: Record<number, number> = {}
     for (const changes of this.#changes) counts[changes] = (counts[changes] ?? 0) + 1

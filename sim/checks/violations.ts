@@ -1,39 +1,39 @@
-/** Violations of the rules of docs/internals/specification.md, each with the last events of its peer (SPEC M18). */
+/** Collects violations of the rules in docs/internals/specification.md, each with the peer's most recent events (SPEC M18). */
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { ObservedMachine } from '../machine/observer.ts'
 
 export type Rule =
-  | 'M12' // nothing unverified runs or is forwarded
-  | 'M13' // the host is driven in the legal order, and life cycles take legal transitions
-  | 'M14' // acknowledged writes survive
-  | 'M15' // never more than k of a group down for the upgrade
-  | 'M16' // the view is bounded
-  | 'M17' // an idle fleet backs off
-  | 'M18' // everything converges once faults stop
-  | 'M19' // a peer does not throw
-  | 'M20' // nothing aborted or replaced is committed by a peer that knows of it
-  | 'M21' // an idle fleet is one connected graph of neighbours on both sides
-  | 'M22' // no peer leaves while it is down for the upgrade, or holds a permit
-  | 'M23' // what is sent is a message to its receiver
-  | 'M40' // no peer runs or commits a version that it knows to be disputed
-  | 'M41' // no peer upgrades before the canaries have shown that the version works
-  | 'M42' // what a record or an answer claims is durable
-  | 'M43' // a version that a record calls served is served
-  | 'M44' // every call ends
-  | 'M50' // no peer passes over a domain without peers
-  | 'M49' // no peer begins an upgrade that it knows to be paused
-  | 'M76' // changes are reported to the components that read them
-  | 'M78' // state that a server has run on is never discarded
-  | 'M79' // no version is both finished and downgraded, and the author's rule for downgrades holds
-  | 'M80' // a stable leader upgrades last
+  | 'M12' // Unverified data is never run or forwarded.
+  | 'M13' // Host commands come in a legal order, and objects make only legal phase transitions.
+  | 'M14' // Acknowledged writes survive.
+  | 'M15' // At most k members of a group are down for an upgrade.
+  | 'M16' // The size of the view is bounded.
+  | 'M17' // An idle fleet reduces its traffic.
+  | 'M18' // The fleet converges once faults stop.
+  | 'M19' // A peer never throws.
+  | 'M20' // A peer never commits a version that it knows to be aborted or replaced.
+  | 'M21' // An idle fleet forms a connected graph of mutual neighbours.
+  | 'M22' // No peer leaves while it is down for an upgrade or holds a permit.
+  | 'M23' // Every message that is sent is well-formed.
+  | 'M40' // No peer runs or commits a version that it knows to be disputed.
+  | 'M41' // No other peer upgrades before the canaries have shown that the version works.
+  | 'M42' // Everything that a record or a response claims is durable.
+  | 'M43' // A version that a record lists as served is really served.
+  | 'M44' // Every call succeeds or fails by its deadline.
+  | 'M50' // No peer skips a domain that has no peers.
+  | 'M49' // No peer begins an upgrade that it knows to be paused.
+  | 'M76' // Components are notified when their inputs change.
+  | 'M78' // State that a server has run on is never discarded.
+  | 'M79' // No version is both finished and downgraded, and the author's rule for downgrades holds.
+  | 'M80' // A stable leader upgrades last.
 
 export interface Violation {
   rule: Rule
   atMs: number
   peer: string
   text: string
-  /** The peer's last events, oldest first. */
+  /** The peer's most recent events, oldest first. */
   history: string[]
 }
 
@@ -47,10 +47,10 @@ export class Violations {
   readonly all: Violation[] = []
   readonly #clock: { readonly now: number }
   readonly #limit: number
-  /** By the index of the machine. */
+  /** The recent steps of each machine, by machine index. */
   readonly #steps: Step[][] = []
 
-  /** @param limit steps of each machine that a violation shows */
+  /** @param limit the number of recent steps to show with a violation */
   constructor(clock: { readonly now: number }, limit: number) {
     this.#clock = clock
     this.#limit = limit

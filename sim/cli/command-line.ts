@@ -1,4 +1,4 @@
-/** The command line of the simulator (SPEC C16): `upstart sim` is this, in a process of its own. */
+/** Implements the simulator's command line (SPEC C16). `upstart sim` runs this code in a separate process. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
@@ -21,7 +21,7 @@ import { planOf, type RunOptions } from './plan.ts'
 export interface Streams {
   out(text: string): void
   error(text: string): void
-  /** For the progress bar. */
+  /** The stream on which the progress bar is drawn. */
   screen: NodeJS.WriteStream
   environment: NodeJS.ProcessEnv
 }
@@ -52,7 +52,7 @@ function assignment(text: string): [string, string] {
   return [found[1]!, found[2]!]
 }
 
-/** Splits at commas that are not within brackets. */
+/** Splits a string at the commas that are outside brackets. */
 export function commaSeparated(text: string): string[] {
   const parts = ['']
   let depth = 0
@@ -65,14 +65,14 @@ export function commaSeparated(text: string): string[] {
   return parts.map((part) => part.trim()).filter((part) => part !== '')
 }
 
-/** Characters that control a terminal, turn the direction of what follows, or end a line that JSON does not end. */
+/** Matches terminal control characters, bidirectional overrides, and the line separators that JSON does not escape. */
 const CONTROLLING = /(?![\n\t])[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
-/** Names and texts of a scenario file may hold anything; in JSON it stays readable to programs. */
+/** Sanitises output, since strings from a scenario file may contain anything. In JSON, the characters are escaped, not replaced. */
 const harmless = (text: string, json = false): string =>
   text.replace(CONTROLLING, (one) => (json ? `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}` : '\u{fffd}'))
 
-/** @returns the exit code: 1 if a run violated a rule, 2 for a wrong command line. */
+/** Runs the command line. @returns the exit code: 0 on success, 1 if a run failed or an error occurred, and 2 for a usage error */
 export async function simulate(args: readonly string[], given: Streams): Promise<number> {
   const json = args.includes('--json')
   const streams = {
@@ -96,7 +96,7 @@ export async function simulate(args: readonly string[], given: Streams): Promise
   }
 }
 
-/** One line with a cause and a fix, whatever the error is. */
+/** Converts any error into a one-line message with a cause and a fix. */
 function failureOf(error: unknown): { name: string; message: string } {
   const { name, message, stack = '' } = error as Error
   const text = message
@@ -108,7 +108,7 @@ function failureOf(error: unknown): { name: string; message: string } {
     return { name: 'Usage', message: `${text}; see "upstart sim --help"` }
   if (error instanceof Refusal) return { name, message: text }
   const { code, path } = error as NodeJS.ErrnoException
-  // Of the system: the disk is full, too many files are open …
+  // This is an operating system error, such as a full disk or too many open files.
   if (code !== undefined && path !== undefined) return { name: code, message: `${text}; correct that and try again` }
   const place = /^\s+at .*?([\w.-]+\.[jt]s:\d+)/m.exec(stack)?.[1] ?? 'an unknown place'
   return { name, message: `${text} (at ${place}); this is a defect of upstart: please report it with the command` }
@@ -118,7 +118,7 @@ const append =
   <T>(parse: (text: string) => T) =>
   (text: string, before: T[]): T[] => [...before, parse(text)]
 
-/** What is shown of the runs, and written. */
+/** Adds the options that control how results are checked, printed and saved. */
 function addResultOptions(program: Command): void {
   program
     .option(
@@ -248,7 +248,7 @@ async function runAll(
     progress: display.progress,
     run: (run, index) => {
       display.ended(index)
-      // Curves take much memory, and only a report draws them.
+      // Curves use a lot of memory, and only the HTML report needs them.
       runs.push(options.out === undefined ? { outcome: run.outcome, curves: NO_CURVES } : run)
       if (options.json) streams.out(`${JSON.stringify(run.outcome)}\n`)
       else if (tasks.length <= MAX_SUMMARIES || run.outcome.violations.length > 0) {
@@ -263,10 +263,10 @@ async function runAll(
   return conclude(runs, options, { description: plan.description, command }, streams)
 }
 
-/** Above this number only runs that fail are printed one by one. */
+/** If there are more runs than this, only the failed runs are printed individually. */
 const MAX_SUMMARIES = 24
 
-/** Writes the report and the statistics. Returns whether a run broke a rule, or did not fulfil what is required. */
+/** Writes the report and the statistics. Returns true if any run violated a rule or missed a `--require` condition. */
 async function conclude(
   runs: Run[],
   { json, out, require, plot }: Options,

@@ -1,7 +1,7 @@
-/** Command line of the simulator; what does I/O is here and in what it imports, a run does none (SPEC M1). */
+/** The entry point of the simulator. All I/O happens in the command-line code; a simulation run itself performs none (SPEC M1). */
 import { simulate } from './command-line.ts'
 
-// The exit code is that of the runs, whatever happens to the output: `upstart sim … | head` closes the pipe, which is no failure (SPEC C1).
+// Ignore EPIPE, so that `upstart sim … | head` still exits with the result of the runs (SPEC C1).
 let failure: NodeJS.ErrnoException | undefined
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') failure ??= error

@@ -1,4 +1,4 @@
-/** The runs that a command line asks for (SPEC M30): seeds, sweeps and comparisons. */
+/** Expands the seeds, sweeps and comparisons on a command line into a list of runs (SPEC M30). */
 
 import { basename, extname, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
@@ -15,9 +15,9 @@ import { simple } from '../scenario-file/inventory-cells.ts'
 import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
 import { type Override, overrideOf } from '../scenario-file/yaml-parser.ts'
 
-/** A larger number of runs is a typing error. */
+/** A request for more runs than this is assumed to be a typo. */
 const MAX_RUNS = 1_000_000
-/** Columns that a note names. */
+/** The maximum number of columns that a warning lists. */
 const MAX_NAMED = 8
 
 export interface RunOptions {
@@ -41,7 +41,7 @@ export interface RunOptions {
 
 type Axis = { key: string; values: { label: string; override: Override }[] }
 
-/** Options that set a field of the scenario. */
+/** Converts command-line options into overrides of scenario fields. */
 function overridesOf(options: RunOptions): Override[] {
   const { peers, groups, idle, duration, schedule, upgrade, rehearsal, transformMs } = options
   const given: [string, string, unknown][] = [
@@ -84,11 +84,11 @@ async function axesOf({ sweep, compare }: RunOptions): Promise<Axis[]> {
   return axes
 }
 
-/** The name of a file without its path, which differs between machines. */
+/** Returns the label of a schedule. A file is labelled by its base name, because its path differs between machines. */
 const labelOf = (written: string): string =>
   /\.(upgrade|ya?ml)$/.test(written) ? basename(written, extname(written)) : written
 
-/** All combinations of one value from each axis; the last axis varies fastest. */
+/** Returns all combinations of one value from each axis. The last axis varies fastest. */
 function combinations(axes: readonly Axis[]): { variant: Variant; overrides: Override[] }[] {
   return axes.reduce<{ variant: Variant; overrides: Override[] }[]>(
     (all, { key, values }) =>
@@ -104,32 +104,32 @@ function combinations(axes: readonly Axis[]): { variant: Variant; overrides: Ove
 
 export interface Plan {
   tasks: Task[]
-  /** By task; empty for random scenarios, which are small. */
+  /** One estimate per task. The array is empty for random scenarios, which are always small. */
   estimates: Estimate[]
-  /** Description of the scenario, for the report. */
+  /** The description of the scenario, for the report. */
   description: string
-  /** What is probably not meant. */
+  /** Warnings about settings that are probably mistakes. */
   notes: string[]
 }
 
 const schedulesIn = (actions: Scenario['actions']) =>
   actions.flatMap((one) => (one.what === 'upgrade' ? schedulesOf(one) : []))
 
-/** Schedules that name peers by a label which none of the simulated ones has (S47). */
+/** Warns about schedules that select peers by a label that no simulated peer has (S47). */
 function labelNotes({ labels, places, regions, inventory, actions }: Scenario, columns: readonly string[]): string[] {
   const values = Object.entries(labels).flatMap(([label, shares]) =>
     Object.keys(shares).map((one) => ({ [label]: one }))
   )
   const listed = inventory?.rows.map((one) => one.labels) ?? []
   const named = [...values, ...listed, ...(places?.names ?? regions).map((region) => ({ region }))]
-  // Peers have only those labels of an inventory that the scenario names.
+  // Peers get only the inventory labels that the scenario refers to, so add the remaining columns here.
   const others = columns.filter((column) => !named.some((one) => column in one)).map((column) => ({ [column]: '' }))
   const known = [...named, ...others]
   const found = schedulesIn(actions).flatMap((schedule) => unknownPeers(schedule, known))
   return found.map((one) => (one.includes('did you mean') ? one : `${one}; see "labels" of the scenario`))
 }
 
-/** The outage of a last group that is too small would look like one of the roll-out. */
+/** Warns if the last group is too small to serve during an upgrade, because its outage would be blamed on the roll-out. */
 function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): string[] {
   const rest = groupSize > 0 ? peers % groupSize : 0
   if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
@@ -138,7 +138,10 @@ function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): str
   return [`the last group has ${rest} of ${groupSize} members, and does not serve while it upgrades; ${whole}`]
 }
 
-/** Simulated peers begin with one version. Those that are behind are modelled by a first upgrade that they still wait for. */
+/**
+ * Warns if the inventory lists several versions. All simulated peers start on the same version, so peers that lag behind have
+ * to be modelled with an earlier upgrade that they are still waiting for.
+ */
 function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenario): string[] {
   if (versions.length === 0 || labelsNamedIn(actions).has('version')) return []
   const [old, next] = [versions[0]!, versions[1]!]
@@ -148,7 +151,7 @@ function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenari
   ]
 }
 
-/** A column that nothing uses may be one that was meant to say something. */
+/** Warns about unused inventory columns, which the user may have expected to have an effect. */
 function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, document: unknown): string[] {
   const used = new Set([...labelsNamedIn([compiled.actions, document])].map(simple))
   const idle = labels.filter((one) => !used.has(simple(one)))
@@ -157,7 +160,7 @@ function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, doc
   return [`nothing uses these columns of the inventory: ${named}; they are labels (docs/simulator.md, "Your fleet")`]
 }
 
-/** Constraints that a schedule has of its own replace those of the groups. */
+/** Warns if a schedule's own constraints, which replace the limit in `groups`, allow more members to be down. */
 function limitNotes({ groupSize, unavailable }: Scenario, plain: unknown): string[] {
   const written = (plain as { groups?: { unavailable?: number } }).groups?.unavailable
   if (groupSize === 0 || written === undefined || unavailable <= written) return []
@@ -168,7 +171,7 @@ function limitNotes({ groupSize, unavailable }: Scenario, plain: unknown): strin
   ]
 }
 
-/** A window without a time zone goes by UTC at the peers, too. */
+/** Warns about a window in UTC when the peers are in another time zone. Real peers also default to UTC. */
 function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Scenario): string[] {
   const listed = inventory?.rows.flatMap(({ timezone }) => timezone ?? []) ?? []
   const local = [...Object.values(zones), otherwise, ...listed].find((one) => one !== 'UTC')
@@ -179,7 +182,7 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
   return [`the window "${found.cron}" goes by UTC, not by ${local}; if it is to, write timezone: ${local} in it`]
 }
 
-/** Reads and checks everything before the first run begins. @throws Refusal */
+/** Loads and validates all inputs before the first run begins. @throws Refusal */
 export async function planOf(scenario: string | undefined, options: RunOptions, commit: string): Promise<Plan> {
   const seeds = Array.from({ length: options.seeds }, (_, index) => options.seed + index)
   if (options.faults) {

@@ -1,6 +1,7 @@
 /**
- * Hostile peers (SPEC M46): an attacker has the peer's own key, which signs its record and nothing else. Beside what the peer's code
- * sends, it forges, replays, offers pieces that it lacks, and contradicts itself, on the connections that the peer has.
+ * Simulates compromised peers (SPEC M46). The attacker has the peer's own key, which can sign only the peer's record. In
+ * addition to the peer's normal traffic, the attacker uses the peer's connections to forge and replay messages, to offer pieces
+ * that it does not have, and to contradict itself.
  */
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'
@@ -9,15 +10,15 @@ import { bytesOf } from '../machine/bytes.ts'
 import { hash64, peerName } from '../names.ts'
 import type { Fleet } from './fleet.ts'
 
-/** Virtual time between two attacks of a peer, ms. */
+/** The virtual time between two attacks by the same peer. */
 export const ATTACK_MS = 700
-/** Received deltas that a hostile peer keeps for replays. */
+/** The number of received deltas that a hostile peer keeps in order to replay them. */
 const MAX_REPLAYED = 16
 
 export class ByzantinePeers {
   readonly #fleet: Fleet
   readonly #random: Generator
-  /** Hostile peers → deltas that they received. */
+  /** The deltas that each hostile peer has received. */
   readonly #received = new Map<number, Message[]>()
 
   constructor(fleet: Fleet, random: Generator) {
@@ -25,7 +26,7 @@ export class ByzantinePeers {
     this.#random = random
   }
 
-  /** Sends false messages to two neighbours. */
+  /** Sends bogus messages to two random neighbours. */
   attack(node: number): void {
     const { network, machines } = this.#fleet
     if (!this.#received.has(node)) this.#received.set(node, [])
@@ -77,7 +78,7 @@ export class ByzantinePeers {
   #falseSummary(): Message {
     const head = { version: this.#random.below(9), hash: hash64(`head ${this.#random.below(9)}`) }
     const time = this.#fleet.scenario.startsAtMs + this.#random.below(1e9)
-    // Half of them name a root that does not exist.
+    // About half of the summaries refer to a trust root that does not exist.
     const root = head.version > 4 ? { root: head } : {}
     return { kind: 'summary', head, ...root, statements: 'all', records: 'none', census: '', news: true, time }
   }

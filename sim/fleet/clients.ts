@@ -1,7 +1,10 @@
 /**
- * Calls of clients (SPEC M27). They show what a roll-out and faults cost callers: calls that SOs answer, that wait, and that fail. Clients
- * are programs outside of the fleet, which always call, and try other peers as `node/client.ts` does; or they are peers of the fleet, and
- * each calls at the version that it runs. A call at a version that its callee does not serve yet makes the callee start the SO.
+ * Simulates client calls in order to measure how a roll-out and faults affect callers (SPEC M27). It counts the calls that are
+ * served by simulation objects, that are delayed, and that fail.
+ *
+ * Calls come either from external clients or from the fleet's own peers. External clients call continuously and fail over to
+ * other peers, as `node/client.ts` does. A peer calls at the version that it runs. If the callee does not serve that version
+ * yet, the call makes it start a simulation object.
  */
 
 import type { Generator } from '../../src/prng.ts'
@@ -13,33 +16,33 @@ import type { CallOptions } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
 import { Load } from './load.ts'
 
-/** Time until a call that no peer could answer is retried, ms. */
+/** The delay before retrying a call that no peer could serve. */
 const RETRY_MS = 200
-/** Peers that a client of a fleet without groups tries before it waits. A real one tries all that it knows. */
+/** The number of peers that a client tries before it backs off, in a fleet without groups. A real client tries all known peers. */
 const TRIED = 8
-/** Calls a second that are simulated one by one. Of more calls each stands for several. */
+/** The most calls per second that are simulated individually. At higher rates, each simulated call represents several calls. */
 export const MOST_SIMULATED = 250
-/** Between two looks at the load of peers whose schedules watch it, ms: the time over which the daemon measures. */
+/** The interval between load measurements for schedules that depend on load. It equals the daemon's measurement period. */
 const MEASURED_MS = 10_000
-/** Caller of a call from outside of the fleet. */
+/** The caller index of an external client. */
 const OUTSIDE = -1
 
 export interface Availability {
   calls: number
   failed: number
-  /** Failed calls that the fleet refused, since its peers were above their capacity. */
+  /** The number of failed calls that were rejected because the peers were overloaded. */
   refused: number
-  /** Refused by an SO. */
+  /** The number of calls that a simulation object rejected. */
   disallowed: number
-  /** Answered by an SO: the callee runs another version. */
+  /** The number of calls that a simulation object served because the callee runs a different version. */
   simulated: number
-  /** Answered by another peer than the one that was to be called first. */
+  /** The number of calls that were served by a peer other than the first choice. */
   elsewhere: number
-  /** Answered only after a retry or in a queue. */
+  /** The number of calls that succeeded only after a retry or after queueing. */
   waited: number
-  /** The longest time until a call was answered, or failed, ms. */
+  /** The longest time that any call took to succeed or fail. */
   longestMs: number
-  /** Mean of what SOs added to a call, over all answered calls, ms. */
+  /** The mean latency that simulation objects added, over all successful calls. */
   simulationMs: number
 }
 
@@ -48,12 +51,13 @@ interface Call {
   caller: number
   callee: number
   begunAt: number
-  /** It waits in a queue, and is then answered. */
+  /** Whether the call is in a server's queue, in which case it succeeds when the wait is over. */
   isAccepted: boolean
 }
 
 type Outcome = 'answered' | 'disallowed' | 'unavailable'
 
+/** Generates calls, retries them until their deadline, and counts the outcomes. Every call is either finished or in `#waiting`. */
 export class Clients {
   readonly counts: Availability = {
     calls: 0,
@@ -70,19 +74,19 @@ export class Clients {
   readonly #fleet: Fleet
   readonly #options: CallOptions
   readonly #random: Generator
-  /** Objects keep the name of the class that was installed first. */
+  /** The object that clients call. An object keeps the name of the class that was installed first. */
   readonly #object: string
-  /** By peer: the version that it runs now, 0 if its object does not serve. A machine is several objects, which are seldom in a cache. */
+  /** The version that each peer currently serves, or 0 if it is not serving. This array avoids cache misses on the machine objects. */
   readonly #served: Int32Array
-  /** The highest version at which each peer was asked to start an SO. */
+  /** The highest version for which each peer was asked to start a simulation object. */
   readonly #wanted: Int32Array
-  /** Calls that wait: most are answered at once. */
+  /** The calls that are queued or waiting for a retry. Most calls complete immediately and never get here. */
   readonly #waiting = new Set<Call>()
-  /** Machines whose schedules watch their load. */
+  /** The machines whose schedules depend on their load. */
   readonly #watching = new Set<Machine>()
-  /** Calls that each simulated one stands for. */
+  /** The number of real calls that each simulated call represents. */
   readonly #weight: number
-  /** Ticks come at the highest rate of the day; a call is made whenever their shares add up to one. */
+  /** The tick rate, which matches the day's peak load. At lower load, each tick contributes a fraction of a call to `#due`. */
   readonly #ticksPerSecond: number
   #due = 0
   #answered = 0
@@ -104,7 +108,7 @@ export class Clients {
     if (highest > 0) this.#scheduleNext()
   }
 
-  /** The event of a new call (no payload), or of one that is retried. */
+  /** Handles a call event. The payload is the call to resume, or undefined for a tick that may start a new call. */
   act(payload: unknown): void {
     if (payload !== undefined) return this.#try(payload as Call)
     this.#scheduleNext()
@@ -120,18 +124,18 @@ export class Clients {
   onServing(node: number, object: string, version: number): void {
     if (object === this.#object) this.#served[node] = version
   }
-  /** @param object undefined: all objects of the peer */
+  /** @param object the object that stopped, or undefined if all of the peer's objects stopped */
   onStopped(node: number, object: string | undefined): void {
     if (object === undefined || object === this.#object) this.#served[node] = 0
   }
 
-  /** A schedule of the machine looks at its load, or none does any more. */
+  /** Called when a schedule on the machine starts or stops depending on its load. */
   onWatched(machine: Machine, isWatched: boolean): void {
     if (isWatched) this.#watching.add(machine)
     else this.#watching.delete(machine)
   }
 
-  /** Once a second: machines whose schedules look at their load measure it. */
+  /** Called once per second. Periodically reports the current load to the machines whose schedules depend on it. */
   measure(): void {
     const { now } = this.#fleet.kernel
     if (this.#watching.size === 0 || now < this.#measuredMs + MEASURED_MS) return
@@ -139,7 +143,7 @@ export class Clients {
     for (const machine of this.#watching) machine.load.share(this.load.of(machine.index))
   }
 
-  /** M44: every call is answered or fails by its deadline. Returns what is wrong. */
+  /** Checks that every call has succeeded or failed by its deadline (M44). Returns a description of the problem, if any. */
   unfinished(): string | undefined {
     const { calls, failed, disallowed } = this.counts
     const { now } = this.#fleet.kernel
@@ -163,8 +167,8 @@ export class Clients {
   }
 
   /**
-   * A client's programs move on to a version as the peers do: it calls at the version that a peer drawn at random served last, whether that
-   * one serves now or not.
+   * Creates a call from an external client. Clients upgrade at the same pace as the peers, so the call uses the version that a
+   * random peer most recently served, even if that peer is now down.
    */
   #callFromOutside(): Call | undefined {
     const { machines, kernel, downtime, measures } = this.#fleet
@@ -180,7 +184,7 @@ export class Clients {
     const caller = this.#random.pick(machines)
     const callee = this.#random.below(machines.length)
     const version = this.#served[caller.index]!
-    // Only a peer that serves makes calls, and only peers that exist are called, at times when they are on.
+    // The caller must be serving. The callee must have started, must not have departed, and must be within its online hours.
     const { process, departed, isSwitchedOff } = machines[callee]!
     if (version === 0 || process === 0 || departed || isSwitchedOff) return undefined
     return { version, caller: caller.index, callee, begunAt: kernel.now, isAccepted: false }
@@ -221,7 +225,7 @@ export class Clients {
   }
 
   #call({ caller, callee, version }: Call): Outcome {
-    // A client from outside knows which versions peers serve, and calls those first that serve its own.
+    // An external client knows which versions the peers serve, and prefers peers that serve its own version.
     const isFirst = caller !== OUTSIDE || this.#fits(callee, version)
     const first = isFirst ? this.#callAt(caller, callee, version) : 'unavailable'
     if (first !== 'unavailable') return first
@@ -234,14 +238,17 @@ export class Clients {
     return 'unavailable'
   }
 
-  /** The other members of the callee's group. */
+  /** Returns the other members of the callee's group. */
   #replicas(callee: number): number[] {
     const { machines, scenario } = this.#fleet
     const { group } = machines[callee]!
     return group < 0 ? [] : membersOf(scenario, group).filter((node) => node !== callee)
   }
 
-  /** A callee that does not serve the version, and others, to which a client turns: all peers of a fleet without groups are replicas. */
+  /**
+   * Returns the peers to try when the callee does not serve the version, starting with a peer that does, if there is one. In a
+   * fleet without groups, every peer is a replica.
+   */
   #fittingFirst(callee: number, version: number): number[] {
     const { machines } = this.#fleet
     const others = this.#replicas(callee)
@@ -268,11 +275,11 @@ export class Clients {
       if (version > current) this.#wantVersion(machine, version)
       return 'unavailable'
     }
-    // An SO comes with the upgrade between the two versions.
+    // The simulation object belongs to the upgrade that follows the older of the two versions.
     return this.#simulate(Math.min(version, current) + 1)
   }
 
-  /** Whether both the call and its answer arrive. */
+  /** Returns whether both the request and its response are delivered. */
   #isDelivered(caller: number, callee: number): boolean {
     const { network, downtime } = this.#fleet
     const { loss } = network.options
@@ -280,7 +287,7 @@ export class Clients {
     return reaches && !this.#random.chance(loss * (2 - loss))
   }
 
-  /** @param upgrade the version that brought the SO */
+  /** @param upgrade the version whose upgrade contains the simulation object */
   #simulate(upgrade: number): Outcome {
     const simulation = this.#fleet.world.efforts.get(upgrade)?.simulation
     if (this.#random.chance(simulation?.disallows ?? 0)) return 'disallowed'

@@ -1,7 +1,8 @@
 /**
- * The servers of a simulated fleet (SPEC M8, M78). The servers of one object in one group form a cluster, which works like a Raft group: a
- * member is ready when it has caught up and can reach a majority that has a leader. Peers learn of that only through probes and hooks, so
- * what they know is always somewhat late. A fleet without servers has no instance of this class.
+ * Simulates the clustered servers of a fleet (SPEC M8, M78). The servers of one object in one group form a cluster that behaves
+ * like a Raft group: a member is ready when it has caught up and can reach a majority that has a leader. Peers observe the
+ * cluster only through probes and hooks, so their knowledge always lags behind. A fleet without servers does not use this
+ * module.
  */
 import type { Generator } from '../../src/prng.ts'
 import type { Range, ServerOptions } from '../environment.ts'
@@ -12,34 +13,34 @@ import type { Machine } from '../machine/machine.ts'
 import type { Fault, ServerVersion } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
 
-/** How long a change of readiness stays unnoticed, ms. */
+/** The time that a host takes to notice a change in readiness. */
 const PROBE_MS: Range = [20, 1000]
-/** How long a cluster is without a leader after it has lost one, ms. */
+/** The time that a cluster takes to elect a new leader. */
 const ELECTION_MS: Range = [100, 3000]
-/** How long a server with the fault `exits` runs, ms. */
+/** How long a server with the fault `exits` runs before it exits. */
 const EXIT_MS: Range = [100, 8000]
-/** After this time the host reports it as a fault that a server is not ready, ms. */
+/** If a server has not been ready for this long, the host reports a fault. */
 const OVERDUE_MS = 60_000
-/** The host kills a hook that hangs after this time, ms. */
+/** The time after which the host kills a hung hook. */
 const HOOK_TIMEOUT_MS = 60_000
 
-/** One run of a server's process. */
+/** A server process, from its start until it stops. */
 interface Member {
   readonly machine: Machine
   readonly version: number
   /** Undefined for an ordinary program, which takes part in its cluster but is not probed. */
   readonly recipe: ServerVersion | undefined
   hasCaughtUp: boolean
-  /** What the host has last told the peer. */
+  /** The readiness that the host last reported to the peer. */
   isReportedReady: boolean
   isProbed: boolean
-  /** Counts the reports, so that a timer can tell whether it is outdated. */
+  /** The number of readiness reports so far. A timer uses it to detect that it is stale. */
   reports: number
 }
 
 interface Cluster {
   readonly object: string
-  /** All machines that belong to it, whether their servers run or not. */
+  /** All machines in the cluster, whether or not their servers are running. */
   readonly machines: readonly Machine[]
   readonly running: Map<Machine, Member>
   leader: Member | undefined
@@ -54,7 +55,7 @@ export class Clusters implements HostClusters {
   readonly #random: Generator
   readonly #clusters = new Map<string, Cluster>()
   #options: ServerOptions
-  /** The cell of each machine during a partition. */
+  /** The side of the network partition that each machine is on, or undefined if there is no partition. */
   #cells: readonly number[] | undefined
 
   constructor(fleet: Fleet, options: ServerOptions, random: Generator) {
@@ -67,7 +68,7 @@ export class Clusters implements HostClusters {
     return this.#fleet.world.servers.get(version)
   }
 
-  /** The machines of the cluster that a machine belongs to. A peer without a group is a cluster by itself. */
+  /** Returns the machines in a machine's cluster. A peer without a group forms a cluster of its own. */
   machinesOf(machine: Machine): Machine[] {
     const { scenario, machines } = this.#fleet
     return machine.group < 0 ? [machine] : membersOf(scenario, machine.group).map((node) => machines[node]!)
@@ -77,7 +78,7 @@ export class Clusters implements HostClusters {
     return this.#clusterOf(machine, object).running.get(machine)?.isReportedReady === true
   }
 
-  /** For how long a member has been the leader, ms; undefined if it is not the leader. */
+  /** Returns how long a member has been the leader, or undefined if it is not the leader. */
   leadsForMs(machine: Machine, object: string): number | undefined {
     const { leader, leaderSince } = this.#clusterOf(machine, object)
     return leader?.machine === machine ? this.#fleet.kernel.now - leaderSince : undefined
@@ -99,7 +100,7 @@ export class Clusters implements HostClusters {
     this.#update(cluster)
   }
 
-  /** @param object undefined if all servers of the machine have stopped */
+  /** @param object the object that stopped, or undefined if all servers on the machine stopped */
   onStopped(machine: Machine, object: string | undefined): void {
     for (const name of object === undefined ? machine.host.objects() : [object]) {
       const cluster = this.#clusterOf(machine, name)
@@ -108,7 +109,7 @@ export class Clusters implements HostClusters {
     }
   }
 
-  /** Called after each fault of the scenario. */
+  /** Called after each fault in the scenario has been injected. */
   onFault(fault: Fault): void {
     if (fault.what === 'partition') this.#cells = fault.cells
     if (fault.what === 'heal' || fault.what === 'stop') this.#cells = undefined
@@ -144,7 +145,7 @@ export class Clusters implements HostClusters {
     return cluster
   }
 
-  /** The members that can reach a majority of their cluster. Machines that are gone for good have been removed from it. */
+  /** Returns the members that can reach a majority. Machines that have departed permanently do not count toward the cluster's size. */
   #findQuorum({ machines, running }: Cluster): Member[] {
     const majority = Math.floor(machines.filter(({ departed }) => !departed).length / 2) + 1
     const voters = [...running.values()].filter(({ recipe }) => (recipe?.fault ?? 'quorum') === 'quorum')
@@ -157,7 +158,7 @@ export class Clusters implements HostClusters {
     return member.hasCaughtUp && cluster.leader !== undefined && this.#findQuorum(cluster).includes(member)
   }
 
-  /** Starts an election if the leader is lost, and lets the hosts notice what has changed. */
+  /** Starts an election if there is no leader, and schedules probes for members whose readiness has changed. */
   #update(cluster: Cluster): void {
     const quorum = this.#findQuorum(cluster)
     if (cluster.leader !== undefined && !quorum.includes(cluster.leader)) cluster.leader = undefined

@@ -12,17 +12,17 @@ import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 import { lastsUntilMs, patienceMs } from './patience.ts'
 
-/** Virtual time between two checks, ms. */
+/** The virtual time between two convergence checks. */
 export const CHECK_MS = 1000
 const MINUTE_MS = 60_000
-/** After this time without a change every peer knows what the others did; the second is for fleets larger than a view (O21). */
+/** How long it takes for a change to reach every peer. The second value applies to fleets that are larger than a view (O21). */
 const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
-/** Reasons of waits that end by themselves without naming a moment. */
+/** Matches the reasons of waits that end on their own but do not state an end time. */
 const ENDS_BY_ITSELF = /^paused by |must stay the same for/
-/** Soaks, turns, windows, locks and deadlines name the moment at which they end; a reason may quote that of another peer. */
+/** Matches the end time in the reason of a soak, turn, window, lock or deadline. A reason may also quote another peer's end time. */
 const MOMENT = /\d{4}-\d\d-\d\dT[\d:.]+Z/g
 
-/** Labels do not change: a schedule that is for other peers alone never lets this one begin. */
+/** Returns whether a condition can never hold for a peer with these labels. Labels do not change during a run. */
 function isForOthers(condition: Condition, labels: Readonly<Record<string, string>>): boolean {
   const isHere = (one: Condition) => !isForOthers(one, labels)
   switch (condition.kind) {
@@ -41,36 +41,40 @@ function isForOthers(condition: Condition, labels: Readonly<Record<string, strin
 }
 
 export interface Halt {
-  /** When a peer last got any further, virtual ms. */
+  /** The virtual time at which any peer last made progress. */
   atMs: number
   peers: number
   why: string
 }
 
+/**
+ * Decides when a run is over. The fleet has converged when the scenario has no actions or faults left, and every peer either
+ * serves the newest version or has a legitimate reason not to. Once reached, convergence is never revoked.
+ */
 export class Convergence {
-  /** When the fleet converged, virtual ms; Infinity: not yet. */
+  /** The virtual time at which the fleet converged, or Infinity if it has not converged yet. */
   atMs = Number.POSITIVE_INFINITY
-  /** Machines whose host reported a failure: only these can hold others up. */
+  /** The machines whose host has reported a failure. Only these machines can block other peers. */
   readonly failed = new Set<Machine>()
-  /** When an object last changed its phase, or counted time of its schedule, virtual ms. */
+  /** The virtual time at which an object last changed its phase or recorded progress in its schedule. */
   changedMs = 0
-  /** When a peer last came further on its way to a version than ever before, virtual ms. */
+  /** The virtual time at which a peer last reached a version or phase that it had never reached before. */
   progressMs = 0
   readonly #fleet: Fleet
   readonly #operator: Operator
-  /** Time of the scenario's last action or fault: the fleet cannot converge before. */
+  /** The time of the scenario's last action or fault. The fleet cannot converge earlier. */
   readonly #lastMs: number
-  /** Peers that an action orders to leave. */
+  /** The peers that an action tells to leave. */
   readonly #leavers: ReadonlySet<number>
-  /** The last thing that the scenario does has ended, and the time without progress after which the run is given up, ms. */
+  /** The time at which the scenario's last action or fault ends. The run is abandoned after a further `#patienceMs` without progress. */
   readonly #endedMs: number
   readonly #patienceMs: number
   readonly #informedMs: number
-  /** By object of each peer: the highest version that it was on its way to, and how far. */
+  /** The furthest target version and phase that each object of each peer has reached, encoded as one number. */
   readonly #reached: Int32Array
-  /** By object of each peer: its future SOs. */
+  /** The number of future simulation objects for each object of each peer. */
   readonly #futures: Uint8Array
-  /** Index of the machine at which the last check ended. */
+  /** The index of the machine at which the previous check stopped. The next check resumes there. */
   #late = 0
   #sentBeforeLastMinute = 0
 
@@ -91,26 +95,26 @@ export class Convergence {
   get isReached(): boolean {
     return this.atMs < Number.POSITIVE_INFINITY
   }
-  /** When the idle time after convergence ends, virtual ms. */
+  /** The virtual time at which the idle period after convergence ends. */
   get idleUntilMs(): number {
     return this.atMs + this.#fleet.scenario.idleMs
   }
 
-  /** When the run is given up if nothing changes until then, virtual ms. */
+  /** The virtual time at which the run is abandoned unless there is further progress. */
   get givenUpAtMs(): number {
     const { durationMs } = this.#fleet.scenario
     if (durationMs !== Number.POSITIVE_INFINITY) return durationMs
     return Math.max(this.progressMs, this.#endedMs) + this.#patienceMs
   }
 
-  /** An object has changed on the disk of a peer. */
+  /** Called when the stored state of an object has changed. */
   onObject(node: number, { object, phase, current, futures }: ObjectState): void {
     const { kernel, scenario } = this.#fleet
     const version = phase.name === 'idle' ? (current?.version ?? 0) : targetOf(phase)
     const step = phase.name === 'idle' ? PHASES.length : PHASES.indexOf(phase.name)
     const reached = version * (PHASES.length + 1) + step
     const at = node * scenario.lineages.length + Math.max(0, scenario.lineages.indexOf(object.replace(/v1$/, '')))
-    // A call at a newer version starts a future SO: that takes no peer further, and goes on for as long as clients call.
+    // Starting a future simulation object is not progress. It can happen for as long as clients call at a newer version.
     if (futures.length <= this.#futures[at]!) this.changedMs = kernel.now
     this.#futures[at] = futures.length
     if (reached <= this.#reached[at]!) return
@@ -136,7 +140,7 @@ export class Convergence {
     return true
   }
 
-  /** Whether a peer that seems to be held by a failure may go on by itself, or when it learns that others did. */
+  /** Returns whether a peer that appears to be blocked may still continue, on its own or after hearing from other peers. */
   #mayGoOn(machine: Machine): boolean {
     if (machine.departed || this.#leavers.has(machine.index)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
@@ -154,8 +158,8 @@ export class Convergence {
   }
 
   /**
-   * Of a fleet that has come to rest: how many peers wait for what will not happen, and the reason of most of them. Those that the schedule
-   * leaves out do not count, unless it leaves out all.
+   * For a converged fleet, returns how many peers will wait forever, and their most common reason. Peers that the schedule
+   * excludes are not counted, unless it excludes all peers.
    */
   halted(hasUpgraded: boolean): Halt | undefined {
     const reasons = new Map<string, { count: number; why: string }>()
@@ -179,7 +183,7 @@ export class Convergence {
     return most === undefined ? undefined : { atMs: Math.round(this.progressMs), peers, why: most.why }
   }
 
-  /** Whether an object serves the newest version. */
+  /** Returns whether an object serves the newest version. */
   #isUpgraded(machine: Machine, object: string): boolean {
     const target = this.#operator.lastVersion
     const { phase, current } = (machine.durable.get(`object/${object}`) as ObjectState | undefined) ?? {}
@@ -194,7 +198,7 @@ export class Convergence {
     })
   }
 
-  /** Why a machine has not reached the last version; undefined if it has, or need not. */
+  /** Explains why a machine has not reached the newest version. Returns undefined if it has, or if it is not expected to. */
   whyNot(machine: Machine): string | undefined {
     const { scenario, world } = this.#fleet
     if (machine.departed) return undefined
@@ -202,7 +206,7 @@ export class Convergence {
     const { servers } = this.#fleet.checkers
     if (servers?.isHalted(machine) === true) return undefined
     const isLeaver = this.#leavers.has(machine.index)
-    // The power was cut between its last write and its end: it had left, and was started again.
+    // The peer has left, but it lost power between its final write and its exit, and was then restarted.
     if (isLeaver && machine.durable.has('left')) return undefined
     if (isLeaver) return `has not left: ${machine.peer?.leaving ?? 'it does not know the statement'}`
     const root = world.roots.at(-1)!
@@ -217,17 +221,18 @@ export class Convergence {
       const pending = machine.isSwitchedOff ? undefined : servers?.whyNotDone(machine, name)
       if (pending !== undefined) return pending
       if (this.#isUpgraded(machine, name)) continue
-      // Of a machine that is off at this time of the day it counts what it will serve when it comes back.
+      // For a machine outside its online hours, use the version that it will serve when it comes back.
       const served = machine.isSwitchedOff ? object.version : machine.host.servedVersion(name)
-      // A failure that the host reported holds a peer where it is until an operator acts (L5). An object that never served
-      // because of one holds its group, since it is down for other reasons than the upgrade.
+      // After a failure that the host reported, a peer stays on its version until an operator intervenes (L5). If a failure has
+      // prevented an object from ever serving, it also blocks its group, because it is down for a reason other than the
+      // upgrade.
       const failed = object.failed.some((one) => one.version > object.version)
       const isSettled = served === object.version && object.phase === 'idle' && (served === target || failed)
       const isWaiting = served === object.version && object.phase === 'waiting'
       const isHeld =
         isWaiting &&
         (this.#isHeldByGroup(machine) || this.#isHeldByOthers(object) || this.#isHeldBySchedule(machine, name, object))
-      // What may hold a cluster of servers was decided above.
+      // For servers, legitimate halts were already handled by `isHalted` above.
       if (servers === undefined ? isSettled || isHeld : isWaiting && this.#isHeldBySchedule(machine, name, object))
         continue
       return `${name} is ${object.phase} at version ${object.version} (served ${served}, target ${object.target})${object.reason === '' ? noReason : `: ${object.reason}`}`
@@ -246,7 +251,7 @@ export class Convergence {
     return schedule !== undefined && isForOthers(combinedCondition(schedule), labelsOf(scenario, index))
   }
 
-  /** Whether it waits for a domain of which the fleet has had no peer since the upgrade came (S47): all of it are gone, or none ever was. */
+  /** Returns whether the peer waits for a domain that has had no peers since the upgrade arrived (S47). */
   #isHeldByName(reason: string): boolean {
     const [, label, values] = /domain (\w+)=(\S+): no peer with this label has been known/.exec(reason) ?? []
     if (label === undefined || values === undefined) return false
@@ -263,13 +268,16 @@ export class Convergence {
     return false
   }
 
-  /** Whether the schedule judges other peers, and a failure of this version or an earlier one holds it (S8, S22, S40 to S43). */
+  /**
+   * Returns whether the schedule depends on other peers and is blocked by a failure of this or an earlier version (S8, S22, S40
+   * to S43).
+   */
   #isHeldByOthers({ target, reason }: { target: number; reason: string }): boolean {
     const { entries, errors, slowdowns } = this.#fleet.world
     const isHalted = reason.startsWith('halted: ')
     const judges = ({ schedule }: { schedule: Schedule }) => dependsOnPeers(combinedCondition(schedule)) || isHalted
     if (!(entries[target - 1]?.manifest.classes ?? []).some(judges)) return false
-    // Objects that let calls fail pass the health check of their host.
+    // A version that fails or slows down calls still passes the host's health check, so it does not appear in `failed`.
     if (isHalted && [...errors].some(([version, share]) => version <= target && share > 0)) return true
     if (isHalted && [...slowdowns].some(([version, factor]) => version <= target && factor > 1)) return true
     const isBelow = (other: Machine) => Object.values(other.objects).some((one) => one.version < target)
@@ -280,13 +288,13 @@ export class Convergence {
     return false
   }
 
-  /** The other members of its group. */
+  /** Returns the other members of the machine's group. */
   #groupOf(machine: Machine): Machine[] {
     const { machines, scenario } = this.#fleet
     return membersOf(scenario, machine.group).flatMap((node) => (node === machine.index ? [] : [machines[node]!]))
   }
 
-  /** M21: the overlay of an idle fleet is connected, and neighbours have each other. */
+  /** Checks that the overlay of an idle fleet is connected and that all neighbour relations are mutual (M21). */
   checkShape({ components, oneSided }: Shape): void {
     const { machines, checkers } = this.#fleet
     if (!this.#wasIdle || machines[0]!.peer?.neighbours === undefined) return
@@ -295,7 +303,7 @@ export class Convergence {
     checkers.violation('M21', machines[0]!, text)
   }
 
-  /** M17: in the last minute of a long idle time a peer begins about one round; the bound is twice what that costs. */
+  /** Checks that an idle fleet backs off (M17). Each peer should start about one round in the last minute, and may send twice that. */
   checkIdle(): void {
     const { machines, checkers, network, scenario } = this.#fleet
     if (!this.#wasIdle) return

@@ -1,59 +1,60 @@
 /**
- * Which peers serve, and for how long, whatever the reason that one does not: a crash, an upgrade, churn, or a partition (SPEC M70).
- * Clients are outside of the fleet, and on the larger side of a partition. They reach a service by any member of its group; a fleet
- * without groups is one service. Each change costs a constant time.
+ * Measures the downtime of peers and services, whatever its cause: a crash, an upgrade, churn or a partition (SPEC M70).
+ * Clients are assumed to be outside the fleet, on the larger side of any partition. Each group is one service, which is
+ * available as long as any member serves. A fleet without groups is a single service. Each update takes constant time.
  */
 import { groupCount, groupOf } from '../inventory.ts'
 import { groupName } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 
-/** What a peer is besides its objects. */
+/** Per-peer flags: has served before, is cut off by a partition, was removed, is permanently lost, is outside its online hours. */
 const [ENROLLED, CUT, GONE, LOST, OFF] = [1, 2, 4, 8, 16]
 
-/** A peer that has never served, left the fleet by a statement, or is off at this time of the day is absent. Any other serves or is down. */
+/** A peer is absent if it has never served, was removed by an operator, or is outside its online hours. Absence is not downtime. */
 type Service = 'absent' | 'serving' | 'down'
 
 type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'>
 
 export interface MostDown {
-  /** Most peers that were down at once, how many of these never came back, and when that began, virtual ms. */
+  /** The most peers that were down at once, how many of them never came back, and the virtual time at which this peak began. */
   peers: number
   lost: number
   atMs: number
-  /** Most members of one group that were down at once, which group, and when that began; absent without groups. */
+  /** The most members of one group that were down at once, with the group's name and the start time. Absent if there are no groups. */
   ofGroup?: { members: number; group: string; atMs: number }
 }
 
 export interface ServedTime {
-  /** Share of the time in which a service had a peer that served; the mean over all services. */
+  /** The fraction of the time in which a service had at least one serving peer, averaged over all services. */
   time: number
-  /** Share of the time in which a peer served; the mean over all peers. */
+  /** The fraction of the time in which a peer was serving, averaged over all peers. */
   peerTime: number
-  /** The longest time in which a service had no peer that served, and when it began, virtual ms. */
+  /** The length and the virtual start time of the longest period in which a service had no serving peer. */
   longestOutageMs: number
   outageAtMs: number
 }
 
+/** Tracks which peers serve. The time totals are brought up to date before every change, so the counts are constant in between. */
 export class Downtime {
-  /** By service: peers that have ever served, peers that serve now, and the sum of their weights. */
+  /** For each service: the number of peers that have ever served, the number serving now, and the serving peers' total weight. */
   readonly enrolled: Int32Array
   readonly serving: Int32Array
   readonly weight: Float64Array
-  /** The part of its service's calls that a peer answers, in relation to the others. */
+  /** Returns a peer's relative weight, which determines its share of the calls to its service. */
   weightOf: (node: number) => number = () => 1
-  /** Called before the numbers of a service change. */
+  /** Called before the counts of a service change. */
   beforeChange: (service: number) => void = () => {}
   readonly #now: () => number
   readonly #scenario: Fleet
-  /** The service of all peers without a group follows those of the groups. */
+  /** The number of groups. It is also the index of the service that consists of all peers without a group. */
   readonly #groups: number
-  /** Object → its bit. */
+  /** The bit that represents each object in `#objects`. */
   readonly #bits: ReadonlyMap<string, number>
   readonly #allBits: number
-  /** By peer: the objects that serve, and flags. */
+  /** For each peer, a bit mask of its serving objects, and its flags. */
   readonly #objects: Uint8Array
   readonly #flags: Uint8Array
-  /** By service: members that are down, and when the outage of the service began. */
+  /** For each service, the number of members that are down, and the start time of its current outage. */
   readonly #down: Int32Array
   readonly #outageSince: Float64Array
   readonly #most: MostDown = { peers: 0, lost: 0, atMs: 0 }
@@ -62,7 +63,7 @@ export class Downtime {
   #peersLost = 0
   #services = 0
   #servicesDown = 0
-  /** Sums over peers and services up to `#countedMs`, ms. */
+  /** The time up to which the totals below have been accumulated. */
   #countedMs = 0
   #peerMs = 0
   #peerDownMs = 0
@@ -92,7 +93,7 @@ export class Downtime {
     const group = groupOf(this.#scenario, node)
     return group < 0 ? this.#groups : group
   }
-  /** Whether the peer has ever served, and has not left the fleet. */
+  /** Returns whether the peer has served before, has not left the fleet, and is within its online hours. */
   isMember(node: number): boolean {
     return this.#serviceOf(node) !== 'absent'
   }
@@ -102,7 +103,7 @@ export class Downtime {
   isReachable(node: number): boolean {
     return (this.#flags[node]! & CUT) === 0
   }
-  /** Peers that are down now. */
+  /** The number of peers that are currently down. */
   get down(): number {
     return this.#peersDown
   }
@@ -111,28 +112,28 @@ export class Downtime {
     const objects = this.#objects[node]! | (this.#bits.get(object) ?? 0)
     const isWhole = objects === this.#allBits
     const flags = this.#flags[node]!
-    // A machine that is switched on is not down until it serves.
+    // A machine that has just been switched on stays absent until it serves, so its startup does not count as downtime.
     this.#set(node, objects, isWhole ? (flags | ENROLLED) & ~OFF : flags)
   }
-  /** @param object undefined: all objects of the peer */
+  /** @param object the object that stopped, or undefined if all of the peer's objects stopped */
   onStopped(node: number, object?: string): void {
     const left = object === undefined ? 0 : this.#objects[node]! & ~(this.#bits.get(object) ?? 0)
     if (left !== this.#objects[node]) this.#set(node, left, this.#flags[node]!)
   }
-  /** The machine will not come back, and the fleet has not been told. */
+  /** Called when a machine disappears permanently without the fleet being told. */
   onLost(node: number): void {
     this.#set(node, 0, this.#flags[node]! | LOST)
   }
-  /** The machine is off until its next time of the day. */
+  /** Called when a machine is switched off at the end of its online hours. */
   onSwitchedOff(node: number): void {
     this.#set(node, 0, this.#flags[node]! | OFF)
   }
-  /** By a statement of an operator the peer is no longer of the fleet. */
+  /** Called when an operator's statement has removed the peer from the fleet. */
   onGone(node: number): void {
     this.#set(node, this.#objects[node]!, this.#flags[node]! | GONE)
   }
 
-  /** @param cells by peer; undefined: the network is whole */
+  /** @param cells the side of the partition that each peer is on, or undefined if the partition has healed */
   onPartition(cells: Int32Array | undefined): void {
     const sizes = new Map<number, number>()
     for (const cell of cells ?? []) sizes.set(cell, (sizes.get(cell) ?? 0) + 1)

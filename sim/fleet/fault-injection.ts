@@ -1,4 +1,4 @@
-/** How each fault of a scenario is done to a simulated fleet (SPEC M11). */
+/** Injects the faults of a scenario into a simulated fleet (SPEC M11). */
 
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
@@ -10,17 +10,17 @@ import { ATTACK_MS, type ByzantinePeers } from './byzantine.ts'
 import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 
-/** What faults act on beside the fleet itself. */
+/** A fleet, plus the other parts of the simulator that faults affect. */
 interface FaultyFleet extends Fleet {
   readonly operator: Operator
   readonly byzantine: ByzantinePeers
 }
 
-/** When faults stop, clocks are set to be off by this much at most, which schedules tolerate. */
+/** When faults stop, clock skew is reduced to this limit, which schedules tolerate. */
 const MAX_SKEW_MS = 120_000
 const HOSTILE_ENTRY = { schedule: immediateSchedule, pieces: 1, future: true, past: true }
 
-/** @param index of the fault in its scenario: the event of a lasting fault is repeated */
+/** @param index the fault's index in the scenario, which an ongoing fault needs in order to reschedule itself */
 export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): void {
   const { kernel, network, machines } = fleet
   switch (fault.what) {
@@ -86,7 +86,7 @@ function divide({ network, downtime }: FaultyFleet, cells: Int32Array | undefine
   downtime.onPartition(cells)
 }
 
-/** Sends all that an attacker without keys can make, by every way into the peer. */
+/** Sends the peer every kind of forgery that an attacker without keys can make, through every input channel. */
 function forge(fleet: FaultyFleet, node: number, from: number): void {
   const { world, machines, scenario } = fleet
   const machine = machines[node]!
@@ -102,7 +102,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   machine.step({ type: 'message', from: sender, message: { ...delta, roots: [bytes()] } })
   sendStolen(fleet, machine, sender)
   machine.step({ type: 'inject', request: -1, topic: 'entry', bytes: forged.bytes })
-  // Contacts at addresses without a peer may cost the receiver no more than a dial.
+  // Contacts with bogus addresses must cost the receiver no more than one connection attempt.
   const contacts = machines.slice(0, 8).map(({ id }, ageMs) => ({ peer: id, addresses: ['/nowhere'], ageMs }))
   for (const answer of [true, false])
     machine.step({ type: 'message', from: sender, message: { kind: 'shuffle', contacts, answer } })
@@ -111,7 +111,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   machine.step({ type: 'message', from: sender, message: { kind: 'piece', bundle, index: 0, bytes: bytes() } })
 }
 
-/** T14: an entry signed by stolen keys of the root before the newest, for a peer that knows the newest. */
+/** Sends an entry that is signed with stolen keys of the previous trust root to a peer that already knows the newest root (T14). */
 function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string): void {
   const root = world.roots.at(-1)!
   if (root.version === 1 || !machine.durable.has(rootKey(root))) return
@@ -122,7 +122,7 @@ function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string):
   machine.step({ type: 'inject', request: -1, topic: 'entry', bytes })
 }
 
-/** A call by a client that is ahead: it carries a newer log head, and wants a version that the peer may not serve yet. */
+/** Simulates a call from a client that is ahead. The call carries a newer log head and asks for a version the peer may not serve yet. */
 function call(fleet: FaultyFleet, node: number, from: number): void {
   const { machines } = fleet
   const ahead = machines[from]!.record?.head
@@ -149,7 +149,7 @@ function stop(fleet: FaultyFleet): void {
     machine.slowFactor = 1
     machine.corrupts = false
     machine.load.set(0)
-    // A peer whose clock is far off would wait for its window until the clock is set (S27).
+    // A peer whose clock is far off would not enter its window until the clock is corrected (S27).
     if (Math.abs(machine.skewMs) > MAX_SKEW_MS) machine.setClock(Math.sign(machine.skewMs) * MAX_SKEW_MS)
   }
   operator.injectAgain()

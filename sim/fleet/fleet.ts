@@ -1,4 +1,4 @@
-/** A simulated fleet, as its operator, faults, hostile peers and the warm start see it. The simulator is one. */
+/** The view of the simulator that the operator, fault injection, hostile peers and the warm start use. `Simulator` implements it. */
 import type { Checkers } from '../checks/checkers.ts'
 import type { Measures } from '../checks/measures.ts'
 import type { HostOptions } from '../environment.ts'
@@ -15,13 +15,13 @@ export interface Fleet {
   readonly kernel: Kernel
   readonly world: SigningWorld
   readonly network: Network
-  /** Faults change them. */
+  /** The host options, which faults may modify. */
   readonly hosts: HostOptions
-  /** By index. */
+  /** All machines, ordered by index. */
   readonly machines: readonly Machine[]
   readonly checkers: Checkers
   readonly measures: Measures
   readonly downtime: Downtime
-  /** Cuts the power at durable steps, where the scenario wants that. */
+  /** Injects power cuts at durable steps. Undefined if the scenario has no power cuts. */
   readonly power: PowerCuts | undefined
 }

@@ -1,7 +1,10 @@
 /**
- * The load of the peers (SPEC M71): what clients ask of the fleet at each time of the day, shared by the peers that serve. A peer that
- * is away loads the others of its service. Above their capacity calls queue, and those that would wait beyond their deadline are refused.
- * Computed as a flow, exactly, whenever the number of serving peers changes: it costs no events.
+ * Models the load on the peers (SPEC M71). Client demand varies with the time of day and is shared among the serving peers, so
+ * a peer that is down increases the load on the rest of its service. When demand exceeds capacity, calls are queued, and calls
+ * that would miss their deadline are rejected.
+ *
+ * The load is modelled as a continuous flow and computed exactly whenever the number of serving peers changes, so it needs no
+ * events.
  */
 import { listedPeer } from '../inventory.ts'
 import type { CallOptions, Scenario } from '../scenario.ts'
@@ -11,30 +14,34 @@ const DAY_MS = 86_400_000
 const ALWAYS: NonNullable<CallOptions['overDay']> = [[0, 1]]
 
 export interface LoadReport {
-  /** Most calls a second that a peer had to answer (the mean of the busiest service), and when, virtual ms. */
+  /** The peak number of calls per second per peer, averaged within the busiest service, and the virtual time of that peak. */
   highest: number
   atMs: number
-  /** That load as a share of the capacity, and the longest time that a service was above its capacity, in total, ms. Absent without capacities. */
+  /**
+   * The peak load as a fraction of capacity, and the largest total time that any service was overloaded. Both are absent if the
+   * scenario specifies no capacity.
+   */
   ofCapacity?: number
   aboveMs?: number
 }
 
 type LoadedFleet = Pick<Scenario, 'calls' | 'peers' | 'startsAtMs' | 'timezones' | 'inventory'>
 
+/** Keeps the backlog of each service. A service's backlog is brought up to date before its set of serving peers changes. */
 export class Load {
   readonly #calls: CallOptions
   readonly #overDay: NonNullable<CallOptions['overDay']>
-  /** Time of the day at virtual time 0, ms. */
+  /** The time of day at virtual time 0, in milliseconds since midnight. */
   readonly #beginsAtMs: number
   readonly #peers: number
   readonly #hasCapacity: boolean
   readonly #downtime: Downtime
   readonly #now: () => number
-  /** By service: up to when it was computed, calls that wait, and the time above the capacity, ms. */
+  /** For each service: the time up to which the flow has been computed, the number of queued calls, and the total time overloaded. */
   readonly #untilMs: Float64Array
   readonly #backlog: Float64Array
   readonly #aboveMs: Float64Array
-  /** The highest load in relation to the weights of the peers, which are their capacities. */
+  /** The peak load per unit of weight. A peer's weight is its capacity. */
   #highest = 0
   #highestPerPeer = 0
   #highestAtMs = 0
@@ -58,24 +65,27 @@ export class Load {
     downtime.beforeChange = (service) => this.#advance(service)
   }
 
-  /** Calls a second that clients make at the whole fleet. */
+  /** Returns the number of client calls per second across the fleet at the given time. */
   fleetAt(atMs: number): number {
     return this.#calls.perSecond * factorAt(this.#overDay, this.#timeAt(atMs))
   }
 
-  /** Calls a second that a peer answers now. */
+  /** Returns the number of calls per second that a peer is currently serving. */
   of(node: number): number {
     if (!this.#downtime.serves(node)) return 0
     return this.fleetAt(this.#now()) * this.#share(this.#downtime.serviceOf(node)) * this.#downtime.weightOf(node)
   }
 
-  /** How long a call waits in the queue of a service, ms; Infinity: it is refused. @param luck from 0 to 1, of the call */
+  /**
+   * Returns how long a call waits in a service's queue, in milliseconds, or Infinity if the call is rejected.
+   * @param luck a random number between 0 and 1
+   */
   waitOf(service: number, luck: number): number {
     if (!this.#hasCapacity) return 0
     this.#advance(service)
     const waitMs = (this.#backlog[service]! / this.#downtime.weight[service]!) * 1000
     const above = this.fleetAt(this.#now()) * this.#share(service)
-    // With a full queue only so many calls come in as are answered.
+    // When the queue is full, calls are admitted only as fast as they are served.
     if (waitMs >= this.#calls.deadlineMs * 0.999 && luck > 1 / above) return Number.POSITIVE_INFINITY
     return waitMs
   }
@@ -95,12 +105,12 @@ export class Load {
     return (this.#beginsAtMs + atMs) % DAY_MS
   }
 
-  /** The share of all calls that each unit of weight answers. Clients begin to call when peers begin to serve. */
+  /** Returns the fraction of all calls that each unit of weight serves. A peer's share of the demand starts when it first serves. */
   #share(service: number): number {
     return this.#downtime.enrolled[service]! / this.#peers / this.#downtime.weight[service]!
   }
 
-  /** Computes the time since the last change, in which the same peers served. */
+  /** Computes the flow from the last update until now. The set of serving peers was constant during this period. */
   #advance(service: number): void {
     const [fromMs, toMs] = [this.#untilMs[service]!, this.#now()]
     this.#untilMs[service] = toMs
@@ -117,7 +127,7 @@ export class Load {
     }
   }
 
-  /** A time in which the load of each unit of weight changes evenly from one ⟨time, calls a second⟩ to another. */
+  /** Computes a period in which the load per unit of weight changes linearly. `from` and `to` are [time, calls per second]. */
   #flow(service: number, from: readonly [number, number], to: readonly [number, number]): void {
     const weight = this.#downtime.weight[service]!
     for (const [atMs, load] of [from, to]) {
@@ -143,7 +153,7 @@ export class Load {
   }
 }
 
-/** Since midnight in a time zone, ms. */
+/** Returns the milliseconds since midnight in a time zone. */
 function timeOfDay(unixMs: number, timeZone: string): number {
   const [hours, minutes, seconds] = new Date(unixMs)
     .toLocaleTimeString('en-GB', { timeZone, hourCycle: 'h23' })
@@ -152,7 +162,7 @@ function timeOfDay(unixMs: number, timeZone: string): number {
   return ((hours! * 60 + minutes!) * 60 + seconds!) * 1000 + (unixMs % 1000)
 }
 
-/** Between two times of the day the factor changes evenly, past midnight as well. */
+/** Interpolates the load factor linearly between two times of day, wrapping around at midnight. */
 function factorAt(overDay: readonly (readonly [number, number])[], time: number): number {
   if (overDay.length === 1) return overDay[0]![1]
   const next = overDay.findIndex(([from]) => from > time)
@@ -162,10 +172,10 @@ function factorAt(overDay: readonly (readonly [number, number])[], time: number)
   return before + ((after - before) * ((time - fromMs + DAY_MS) % DAY_MS)) / lengthMs
 }
 
-/** Time until the factor begins to change in another way, ms. */
+/** Returns the milliseconds until the next point of the daily load profile. */
 function untilTurn(overDay: readonly (readonly [number, number])[], time: number): number {
   if (overDay.length === 1) return Number.POSITIVE_INFINITY
   const [next] = overDay.find(([from]) => from > time) ?? [overDay[0]![0] + DAY_MS]
-  // Never so short that a time does not grow by it.
+  // The minimum ensures that adding the result to a floating-point time still advances that time.
   return Math.max(next - time, 0.001)
 }

@@ -1,6 +1,6 @@
 /**
- * The simulated operator (SPEC M10): makes entries and statements, and injects each at a random peer that runs. After a refusal, or
- * without an answer, it injects the same at another peer, as an operator would repeat `upstart inject`.
+ * Simulates the operator (SPEC M10), who creates log entries and statements and injects each of them at a random running peer.
+ * If the peer refuses or does not respond, the operator tries another peer, just as a person would rerun `upstart inject`.
  */
 
 import type { Effect } from '../../src/overlay/protocol/events.ts'
@@ -19,11 +19,11 @@ import type { Action, UpgradeAction } from '../scenario.ts'
 import { spanOf } from '../span.ts'
 import type { Fleet } from './fleet.ts'
 
-/** Time after which an action is retried, ms. */
+/** The delay before an action is retried. */
 const RETRY_MS = 5000
-/** Time after which a rival without an answer is either durable or lost with its peer, ms. */
+/** After this time, an unacknowledged rival upgrade is either durable or has been lost with its peer. */
 const RIVAL_MS = 60_000
-/** Request numbers are indexes of actions; those of rivals are added to this. */
+/** A request number is the index of its action. For a rival upgrade, this offset is added. */
 const RIVALS = 1_000_000
 
 /** A statement without the fields that all kinds share. */
@@ -31,26 +31,27 @@ type Said<Body = StatementBody> = Body extends unknown ? Omit<Body, 'format' | '
 
 interface Progress {
   made: Entry | Statement | SimulatedRoot | undefined
-  /** An upgrade that another signer made on the same parent; an answer may come until `untilMs`. */
+  /** A competing upgrade that another signer created with the same parent. Its response may arrive until `untilMs`. */
   rival?: { entry: Entry; answered: boolean; untilMs: number }
-  /** Accepted by a peer, or expired before one accepted it. */
+  /** Whether a peer has accepted the action, or the action has expired first. */
   isDone: boolean
   hasExpired: boolean
-  /** Why the last peer refused it. */
+  /** The reason for the most recent refusal. */
   refusal?: string
 }
 
+/** Carries out the actions of a scenario and tracks the progress of each. Upgrades are created in the scenario's order. */
 export class Operator {
   /** The newest version, which all peers have to reach. */
   lastVersion = 0
-  /** When the last upgrade was accepted, virtual ms. */
+  /** The virtual time at which the latest upgrade was accepted. */
   lastAcceptedMs = 0
-  /** The peer that accepted it. */
+  /** The peer that accepted the latest upgrade. */
   lastSource: number | undefined
   readonly #fleet: Fleet
   readonly #random: Generator
   readonly #progress: Progress[]
-  /** Sequence number of the last statement. */
+  /** The sequence number of the latest statement. */
   #sequence = 0
 
   constructor(fleet: Fleet, random: Generator) {
@@ -64,7 +65,7 @@ export class Operator {
     return this.#progress.every((one, index) => one.isDone || actions[index]!.what === 'forget')
   }
 
-  /** What the operator still tries to do. */
+  /** Describes the first action that the operator has not completed. */
   describeUnfinished(): string {
     const { actions } = this.#fleet.scenario
     const index = this.#progress.findIndex((one, at) => !one.isDone && actions[at]!.what !== 'forget')
@@ -78,7 +79,7 @@ export class Operator {
     return `the operator's action "${what}" of ${spanOf(atMs)} ${why}`
   }
 
-  /** Makes what these actions would have made before the run; all peers have it (SPEC M32). */
+  /** Creates the entries and statements of these actions and marks them as done, for a fleet that starts with them (SPEC M32). */
   presume(indexes: readonly number[]): void {
     for (const index of indexes) {
       const made = this.#make(this.#fleet.scenario.actions[index]!)
@@ -86,7 +87,7 @@ export class Operator {
     }
   }
 
-  /** Does an action, or retries it. */
+  /** Performs or retries an action. */
   act(index: number): void {
     const progress = this.#progress[index]
     if (progress === undefined) return this.injectAgain()
@@ -102,7 +103,7 @@ export class Operator {
       if (!this.#mayMake(action)) return
       progress.made = this.#make(action)
     }
-    // Not to a peer that corrupts the pieces that it sends: it would be the only source of the bundle.
+    // Avoid peers that send corrupt pieces, because the chosen peer is the only source of the bundle.
     const isSource = (machine: Machine) =>
       action.what !== 'upgrade' || (!machine.corrupts && this.#isNamed(machine, action.from))
     const up = machines.filter((machine) => machine.up && isSource(machine))
@@ -113,7 +114,8 @@ export class Operator {
     machine.step({ type: 'inject', request: index, topic, bytes: progress.made.bytes })
     const elsewhere = up.filter((other) => other !== machine)
     if (action.what !== 'upgrade' || action.rival !== true || progress.rival !== undefined) return
-    // A later upgrade was made without knowing of a rival, so it would not end the fork.
+    // Do not fork if a later upgrade already exists. It was created without knowledge of the rival, so it would not resolve the
+    // fork.
     const isNewest = this.#fleet.world.entries.at(-1) === progress.made
     if (isNewest && elsewhere.length > 0) this.#makeRival(this.#random.pick(elsewhere), action, progress)
   }
@@ -126,7 +128,7 @@ export class Operator {
       : matches(labelsOf(scenario, index), from)
   }
 
-  /** Another signer's upgrade, which is injected only once. */
+  /** Creates a competing upgrade by another signer, and injects it once, without retries. */
   #makeRival(machine: Machine, action: UpgradeAction, progress: Progress): void {
     const { world, scenario } = this.#fleet
     const schedule = atVersion(action.schedule, world.entries.length)
@@ -144,7 +146,7 @@ export class Operator {
     if (progress === undefined || progress.isDone) return
     const { machines, scenario, checkers, kernel } = this.#fleet
     const action = scenario.actions[answer.request]!
-    // The log continues with the rival: the peer that accepted this upgrade was lost with it.
+    // This upgrade was lost along with the peer that accepted it, so the upgrade log continues with the rival.
     if (answer.refusal === 'StaleParent' && progress.rival !== undefined && this.#hasRivalWon(progress)) {
       const { rival, made } = progress
       this.#makeAgain(this.#fleet.world.replaceBy(rival.entry))
@@ -163,33 +165,33 @@ export class Operator {
     this.lastSource = node
   }
 
-  /** The disks tell: an answer may be lost with its peer, and a peer may lose what it accepted with its disk. */
+  /** Inspects the disks, because responses are unreliable: they can be lost, and a peer can lose an entry after accepting it. */
   #hasRivalWon({ rival, made }: Progress): boolean {
     return this.#isStored(rival!.entry) && !this.#isStored(made!)
   }
 
-  /** Upgrades whose parent is lost are made again, in their order, and so are the statements about them. */
+  /** Recreates, in order, the upgrades whose parent was lost, along with the statements that refer to them. */
   #makeAgain(orphans: readonly Entry[]): void {
     const { kernel, scenario } = this.#fleet
     for (const entry of orphans) {
       const upgrade = this.#progress.findIndex(({ made }) => made === entry)
       for (const [index, action] of scenario.actions.entries()) {
         if (index !== upgrade && !('upgrade' in action && action.upgrade === upgrade)) continue
-        // What was not done yet is due to be retried.
+        // An unfinished action already has a retry scheduled.
         if (this.#progress[index]!.isDone) kernel.after(0, EventKind.operator, 0, index)
         this.#progress[index] = { made: undefined, isDone: false, hasExpired: false }
       }
     }
   }
 
-  /** Whether it is on the disk of a machine that is not gone for good. */
+  /** Returns whether the bytes are stored on any machine that has not departed. */
   #isStored({ bytes }: { bytes: Uint8Array }): boolean {
     return this.#fleet.machines.some(({ departed, durable }) => !departed && [...durable.values()].includes(bytes))
   }
 
   /**
-   * Injects again what was lost with the only peer that had it: entries, statements, roots, bundles. Repeated until all machines run,
-   * since one that is off may still have it.
+   * Re-injects the entries, statements, roots and bundles that were lost with the only peer that had them. This repeats until
+   * all machines are running, because a machine that is down may still have a copy.
    */
   injectAgain(): void {
     const { machines, world, kernel } = this.#fleet
@@ -216,7 +218,7 @@ export class Operator {
     }
   }
 
-  /** L15: a peer whose future SO missed calls waits until an operator states that the SO may be discarded. */
+  /** Issues a `retry` that discards every future simulation object that has missed calls. Its peer waits for this statement (L15). */
   discardFutures(): void {
     const { machines, world } = this.#fleet
     const up = machines.filter((machine) => machine.up)
@@ -231,7 +233,7 @@ export class Operator {
     }
   }
 
-  /** Whether what the action refers to exists, and the upgrade before it was accepted. */
+  /** Returns whether everything that the action refers to exists, and the previous upgrade has been accepted. */
   #mayMake(action: Action): boolean {
     if (action.what === 'resume') return this.#progress[action.pause]?.made !== undefined
     const about = 'version' in action ? action.version : null
@@ -240,28 +242,29 @@ export class Operator {
     if (action.what === 'forget') return this.#isPast((this.#progress[action.upgrade]!.made as Entry).version)
     if (action.what !== 'upgrade') return true
     if (action.replaces !== undefined && !this.#isDecided(this.#progress[action.replaces])) return false
-    // In their order, however late the first one was accepted: an upgrade that was drawn before a fork does not replace it.
+    // Keep upgrades in order, however late the first is accepted, because an upgrade planned before a fork does not replace the
+    // fork.
     return this.#fleet.scenario.actions.every((one, index) => {
       const { made, isDone } = this.#progress[index]!
       return one.what !== 'upgrade' || isDone || (made === undefined && one.atMs >= action.atMs)
     })
   }
 
-  /** Whether it is known which entries an upgrade that replaces this one has to name. */
+  /** Returns whether it is known which entries a replacement for this upgrade has to list. */
   #isDecided(progress: Progress | undefined): boolean {
     const { made, rival } = progress ?? {}
     if (made === undefined) return false
     return rival === undefined || rival.answered || this.#fleet.kernel.now >= rival.untilMs
   }
 
-  /** Whether all peers run this version or a later one: `upstart forget` refuses before. */
+  /** Returns whether all peers run this version or a later one. Until then, `upstart forget` refuses to run. */
   #isPast(version: number): boolean {
     const runs = ({ departed, record, objects }: Machine) =>
       departed || (record !== undefined && Object.values(objects).every((one) => one.version >= version))
     return this.#fleet.machines.every(runs)
   }
 
-  /** The entries that an upgrade replaces: all since the one that its action names, and that one's rival if a peer stored it. */
+  /** Returns the entries that an upgrade replaces: the named entry, all later entries, and its rival if any peer has stored the rival. */
   #replacedBy({ replaces: index }: UpgradeAction): Entry[] | undefined {
     const { world, machines } = this.#fleet
     if (index === undefined) return undefined
@@ -350,7 +353,7 @@ export class Operator {
     return entry
   }
 
-  /** The driver stores the bundle that comes with an entry before it passes the entry to the peer. */
+  /** Stores an entry's bundle. The real daemon also does this before it passes the entry to the peer. */
   #storeBundle(machine: Machine, entry: Pick<Entry, 'manifest'>): void {
     const { sha256, pieces } = entry.manifest.bundle
     for (let index = 0; index < pieces.length; index++) machine.storePiece(sha256, index)

@@ -1,7 +1,7 @@
 /**
- * When a run is given up (SPEC M72). No limit follows from a scenario: groups that upgrade one by one may take as long as they like, while
- * they go on. So a run without a duration is given up after a time in which no peer got any further: longer than anything that the
- * scenario makes peers wait for.
+ * Decides when to abandon a run (SPEC M72). A fixed time limit cannot be derived from a scenario, because groups that upgrade
+ * one by one may take arbitrarily long. A run without a `duration` is therefore abandoned when no peer has made progress for
+ * longer than any wait that the scenario can cause.
  */
 
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
@@ -11,24 +11,24 @@ import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
-/** What gossip and the views of a large fleet take to tell a peer that the others have gone on. */
+/** The time that gossip may need in a large fleet to tell a peer that the other peers have moved on. */
 const SLACK_MS = 2 * HOUR_MS
-/** Besides whole days off: a peer may be on at the beginning of one day and at the end of another, and meet no other in a session. */
+/** An allowance on top of whole days offline. A peer may be online early on one day and late on another, or meet no other peer. */
 const BETWEEN_SESSIONS_MS = 2 * DAY_MS
 const WEEK = [0, 1, 2, 3, 4, 5, 6]
-/** Windows that are looked at for the longest time between two. */
+/** The number of consecutive windows that are examined to find the longest gap. */
 const WINDOWS = 60
-/** A piece may wait for others on a line, and is requested again when a source goes. */
+/** A safety factor for download times. A piece may be queued behind other pieces, or be requested again if its source goes down. */
 const FETCHES = 10
 
-/** The longest time in which a fleet that goes on may show no progress, ms. */
+/** Returns the longest time for which a healthy fleet may show no progress. */
 export function patienceMs(scenario: Scenario): number {
   const upgrades = scenario.actions.filter((one): one is UpgradeAction => one.what === 'upgrade')
   const quietMs = upgrades.map((one) => scheduleMs(one, scenario) + installMs(one, scenario))
   return SLACK_MS + Math.max(0, ...quietMs) + longestOff(scenario)
 }
 
-/** The longest time from one session of a peer to its next, ms; at least a weekend, 0 if all are always on. */
+/** Returns the longest gap between two sessions of a peer in milliseconds: at least a weekend, or 0 if all peers are always online. */
 function longestOff({ online, inventory }: Scenario): number {
   let longest = 0
   const times = [...online.map((one) => one.times), ...(inventory?.rows.map((row) => row.online) ?? [])]
@@ -40,7 +40,7 @@ function longestOff({ online, inventory }: Scenario): number {
   return longest
 }
 
-/** When all that the scenario does to the fleet has ended, virtual ms: waiting counts from then on. */
+/** Returns the virtual time at which all actions and faults have ended. Time without progress is counted only from then on. */
 export function lastsUntilMs({ actions, faults, lateMs }: Pick<Scenario, 'actions' | 'faults' | 'lateMs'>): number {
   let lastMs = lateMs
   for (const fault of faults) lastMs = Math.max(lastMs, fault.atMs + lengthOf(fault))
@@ -50,7 +50,7 @@ export function lastsUntilMs({ actions, faults, lateMs }: Pick<Scenario, 'action
 
 const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : 'forMs' in fault ? fault.forMs : 0)
 
-/** Bundle, transform and the other commands on the slowest peer. */
+/** Returns the time that the slowest peer needs to fetch the bundle and to run the transform function and the other host commands. */
 function installMs(
   { effort, pieces, pieceBytes = 0 }: UpgradeAction,
   { bandwidth, faults, host, servers }: Scenario
@@ -68,7 +68,7 @@ function scheduleMs(upgrade: UpgradeAction, { startsAtMs, calls }: Scenario): nu
   return Math.max(...schedulesOf(upgrade).map((one) => conditionMs(combinedCondition(one), since, changes)))
 }
 
-/** All times of a condition, one after another. @param changes whether the load changes over the day */
+/** Returns the sum of all waiting times in a condition. @param changes whether the load varies over the day */
 function conditionMs(when: Condition, fromMs: number, changes: boolean): number {
   let sumMs = 0
   for (const one of conditionsOf(when)) {
@@ -80,14 +80,14 @@ function conditionMs(when: Condition, fromMs: number, changes: boolean): number 
   return sumMs
 }
 
-/** Waves and domains take their time once each. */
+/** Returns the sum of a condition's durations. They apply once per wave or domain. */
 function timesOf(one: Condition): number {
   const steps = one.kind === 'waves' ? one.ends.length : one.kind === 'domains' ? one.order.length : 1
   const own = Object.entries(one).reduce((sum, [name, ms]) => sum + (name.endsWith('Ms') ? Number(ms) : 0), 0)
   return own * steps
 }
 
-/** The longest time from the end of a window to the beginning of the next; a schedule may wait for either. */
+/** Returns the longest time for which the window stays open or closed. A schedule may wait for either change. */
 function longestWait(window: Extract<Condition, { kind: 'window' }>, fromMs: number): number {
   let longestMs = 0
   for (let at = fromMs, seen = 0; seen < WINDOWS; seen++) {

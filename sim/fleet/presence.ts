@@ -1,4 +1,4 @@
-/** Switches machines on and off at their times of the day (SPEC M65). */
+/** Switches machines on and off according to their online hours (SPEC M65). */
 import { EventKind, type Kernel } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { OnlineSessions, type Session } from '../network/online-times.ts'
@@ -7,7 +7,7 @@ import type { Scenario } from '../scenario.ts'
 export class Presence {
   readonly #kernel: Kernel
   readonly #sessions: OnlineSessions
-  /** By peer: the time in which it is on, or will be next. */
+  /** The current or next online session of each peer. */
   readonly #current = new Map<number, Session>()
 
   constructor(scenario: Scenario, kernel: Kernel) {
@@ -15,7 +15,7 @@ export class Presence {
     this.#sessions = new OnlineSessions(scenario)
   }
 
-  /** From this moment on the peer is on at its times. Returns false if it has none, and is always on. */
+  /** Starts applying a peer's online hours at `atMs`. Returns false if the peer has none and is always online. */
   begin(node: number, atMs: number): boolean {
     const session = this.#sessions.after(node, atMs)
     if (session === undefined) return false
@@ -24,7 +24,7 @@ export class Presence {
     return true
   }
 
-  /** A time begins or ends, or the machine exists from now on. */
+  /** Switches a machine on or off. Called when a session starts or ends, and when the machine first joins. */
   act(machine: Machine): void {
     const { now } = this.#kernel
     let session = this.#current.get(machine.index)!

@@ -1,6 +1,6 @@
 /**
- * Requests that every peer answers, with the failures and latencies that guards judge (SPEC M90). The requests of one window are drawn
- * together and reach the peer as one event, as they do in the daemon.
+ * Generates the requests that each peer serves, with the failures and latencies that guards evaluate (SPEC M90). All requests
+ * in a window are generated together and reach the peer as one event, as they do in the daemon.
  */
 import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
 import type { Generator } from '../../src/prng.ts'
@@ -9,7 +9,7 @@ import type { Machine } from '../machine/machine.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { RequestOptions } from '../scenario.ts'
 
-/** The spread of durations: the p99 is about three times the median. */
+/** The sigma of the log-normal latency distribution. With this value, the p99 is about three times the median. */
 const LATENCY_SIGMA = 0.5
 
 export class Requests {
@@ -47,12 +47,12 @@ export class Requests {
     return window
   }
 
-  /** Requests arrive independently of each other. */
+  /** Returns the time until the next request. Arrivals follow a Poisson process. */
   #gapMs(perSecond: number): number {
     return (-1000 * Math.log(1 - this.#random.fraction())) / perSecond
   }
 
-  /** A factor whose median is 1, by the Box-Muller transform. */
+  /** Returns a log-normal random factor with median 1, using the Box-Muller transform. */
   #logNormal(sigma: number): number {
     const radius = Math.sqrt(-2 * Math.log(1 - this.#random.fraction()))
     return Math.exp(sigma * radius * Math.cos(2 * Math.PI * this.#random.fraction()))

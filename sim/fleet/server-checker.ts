@@ -1,6 +1,7 @@
 /**
- * Checks the rules of servers that concern a whole cluster (SPEC M15, M18, M79, M80). It judges by what members have committed and by what
- * their hosts have reported, and never by the state of the code under test. Seen state is checked by each host (M78).
+ * Checks the invariants that concern a whole cluster of servers (SPEC M15, M18, M79, M80). The checker relies only on what
+ * members have committed and what their hosts have reported, never on the internal state of the code under test. Each host
+ * separately checks that state which a server has run on is never discarded (M78).
  */
 import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
@@ -12,22 +13,22 @@ import type { Scenario } from '../scenario.ts'
 import type { Clusters } from './clusters.ts'
 import type { Fleet } from './fleet.ts'
 
-/** A member that has been the leader for this long had the time to find that out, ms. */
+/** A member that has been the leader for this long has had enough time to find out that it is the leader. */
 const STABLE_MS = 5000
 
-/** What the checker knows of one object on one machine. */
+/** What the checker knows about one object on one machine. */
 interface Member {
-  /** The process of the peer that was last told that the server is ready; 0 if it was told otherwise since. */
+  /** The peer process that was last told that the server is ready, or 0 if the server has stopped being ready since then. */
   readyIn: number
-  /** Whether its last stop was one that needs no permit. */
+  /** Whether the member's last stop needed no permit. */
   wasStranded: boolean
-  /** The versions whose traces are in its data: those that it has committed, less those that a downgrade has undone. */
+  /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
   ran: number[]
 }
 
-/** What the checker knows of one object in one group. */
+/** What the checker knows about one object in one group. */
 interface History {
-  /** Versions that all members have run at the same time, and versions whose `finish` hook has started somewhere. */
+  /** The versions that all members have run at the same time, and the versions whose `finish` hook has started on any member. */
   readonly unmixed: Set<number>
   readonly finished: Set<number>
 }
@@ -35,7 +36,7 @@ interface History {
 const stateOf = ({ durable }: ObservedMachine, object: string): ObjectState | undefined =>
   durable.get(`object/${object}`) as ObjectState | undefined
 
-/** Whether nothing in a scenario could make a leader go before another member. */
+/** Returns whether the scenario is free of anything that could legitimately make a leader upgrade before another member. */
 function isUndisturbed({ faults, actions, servers, network, host, lateShare, powerCuts }: Scenario): boolean {
   const isHarmless = (what: string): boolean => ['upgrade', 'roster', 'finish', 'retry', 'stop'].includes(what)
   const rates = [...Object.values(servers?.hooks ?? {}), ...Object.values(host.failures), network.loss, lateShare]
@@ -48,7 +49,7 @@ export class ServerChecker implements ServerChecks {
   readonly #isUndisturbed: boolean
   readonly #members = new Map<string, Member>()
   readonly #histories = new Map<string, History>()
-  /** Groups in which a machine was restored from a copy. Its operator has downgraded it then, whatever the rules say. */
+  /** The groups in which a machine was restored from a backup. A restore is a manual downgrade, to which the rules do not apply. */
   readonly #restoredGroups = new Set<number>()
 
   constructor(fleet: Fleet, clusters: Clusters) {
@@ -57,7 +58,7 @@ export class ServerChecker implements ServerChecks {
     this.#isUndisturbed = isUndisturbed(fleet.scenario)
   }
 
-  /** Notes what the peer knew when it decided to stop a server. */
+  /** Records what the peer knew when it decided to stop a server. */
   onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void {
     if (event?.type === 'readiness') this.#memberOf(machine, event.object).readyIn = event.ready ? machine.process : 0
     if (event?.type === 'died') this.#memberOf(machine, event.object).readyIn = 0
@@ -72,7 +73,7 @@ export class ServerChecker implements ServerChecks {
     member.readyIn = 0
   }
 
-  /** Whether the object is down for a stop that needed a permit. A member that was not ready takes a replacing version without one. */
+  /** Returns whether the object's last stop needed a permit. A member that is not ready may install a replacement version without one. */
   neededPermit(machine: ObservedMachine, object: string): boolean {
     return !this.#memberOf(machine, object).wasStranded
   }
@@ -115,11 +116,11 @@ export class ServerChecker implements ServerChecks {
     return undefined
   }
 
-  /** The host receives a command. */
+  /** Called when the host receives a command. */
   onCommand(node: number, command: HostCommand): void {
     const machine = this.#fleet.machines[node]!
     if (command.command === 'finish') this.#onFinish(machine, command.object, command.version)
-    // A hand-over moves the leadership, so the leader has stopped as far as the order is concerned.
+    // A hand-over transfers leadership, so for the order of upgrades it counts as the leader stopping.
     if (this.#isUndisturbed && (command.command === 'hand-over' || command.command === 'drain'))
       this.#checkOrder(machine, command.object)
   }
@@ -131,7 +132,7 @@ export class ServerChecker implements ServerChecks {
     const statements = world.made.about('approve', finishTarget(stateOf(machine, object)!.current!.entry))
     const hasAgreed = (one: Machine): boolean => {
       const { ran } = this.#memberOf(one, object)
-      // A member without data has nothing to give up, provided that it will not install an older version.
+      // A member without data has nothing to lose, provided that it will not install an older version.
       if (ran.length === 0) return one.knownVersion >= version
       if (ran[0]! > version) return true
       return ran.includes(version) && statements.some(({ hash }) => one.durable.has(`statement/${hash}`))
@@ -141,7 +142,7 @@ export class ServerChecker implements ServerChecks {
       checkers.violation('M79', machine, `it finishes version ${version} of ${object}, which ${other.id} may not keep`)
   }
 
-  /** Whether a statement has taken the machine out of its cluster. */
+  /** Returns whether the machine has departed, or an operator has removed it from its cluster. */
   #isDismissed({ id, index, departed }: Machine): boolean {
     const { world, scenario } = this.#fleet
     const isLeaver = scenario.actions.some((action) => action.what === 'leave' && action.node === index)
@@ -165,7 +166,7 @@ export class ServerChecker implements ServerChecks {
       checkers.violation('M80', machine, `${object} is the leader, and stops for version ${version} before ${later.id}`)
   }
 
-  /** Why a server that runs the last version is not done with it; undefined if it is. */
+  /** Explains why a server has not completed its upgrade, or returns undefined if it has. */
   whyNotDone({ index }: ObservedMachine, object: string): string | undefined {
     const machine = this.#fleet.machines[index]!
     const { current, awaitsReady, finished } = stateOf(machine, object) ?? {}
@@ -180,7 +181,7 @@ export class ServerChecker implements ServerChecks {
     return this.#fleet.world.made.about('approve', finishTarget(entry)).length > 0
   }
 
-  /** Whether a machine's cluster rightly waits for an operator, who does nothing more in this scenario. */
+  /** Returns whether a machine's cluster is legitimately waiting for an operator action that this scenario does not contain. */
   isHalted(machine: ObservedMachine): boolean {
     const members = this.#fellowsOf(machine).filter(({ departed }) => !departed)
     return members.some((one) => Object.keys(one.objects).some((object) => this.#needsOperator(one, object)))
@@ -201,7 +202,7 @@ export class ServerChecker implements ServerChecks {
     return older !== undefined && this.#mayRefuse(machine, object, older)
   }
 
-  /** A member may also refuse a downgrade if `finish` was ordered and no member is left on the older version. */
+  /** Returns whether a member may refuse a downgrade. It may also do so if `finish` was requested and no member is on the older version. */
   #mayRefuse(machine: Machine, object: string, older: number): boolean {
     if (this.#restoredGroups.has(machine.group) || this.#forbidDowngrade(machine, object, older) !== undefined)
       return true
@@ -214,7 +215,7 @@ export class ServerChecker implements ServerChecks {
     })
   }
 
-  /** All members of a machine's cluster, the machine included. */
+  /** Returns all members of a machine's cluster, including the machine itself. */
   #fellowsOf({ index }: ObservedMachine): Machine[] {
     return this.#clusters.machinesOf(this.#fleet.machines[index]!)
   }

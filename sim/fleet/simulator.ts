@@ -1,7 +1,7 @@
 /**
- * Runs a scenario (SPEC M1). `run` takes one event after another from the virtual clock, and `#dispatch` gives each to what it
- * concerns: mostly to a machine, whose peer takes it. What follows from an event is scheduled as new events, until the fleet has
- * converged or the time is up.
+ * The main loop of the discrete-event simulation (SPEC M1). `run` takes events from the queue in order of virtual time, and
+ * `#dispatch` routes each event to its target, which is usually the peer on a machine. Handling an event schedules further
+ * events, until the fleet has converged or the time is up.
  */
 
 import { Peer } from '../../src/overlay/peer.ts'
@@ -50,16 +50,16 @@ import { ServerChecker } from './server-checker.ts'
 import { WarmStart } from './warm-start.ts'
 
 const MINUTE_MS = 60_000
-/** Events that wait for each peer at a time, at most in most runs. */
+/** The number of pending events per peer that the queue initially has room for. Most runs stay below it. */
 const EVENTS_EACH = 4
-/** Events between two calls of `RunOptions.watch`. */
+/** The number of events between two calls of `RunOptions.watch`. */
 const WATCH_EVENTS = 16_384
-/** A run ends after this many violations: later ones mostly follow from the first. */
+/** A run stops after this many violations, because later violations are usually consequences of the first. */
 const MAX_VIOLATIONS = 5
 
 /**
- * The time that peers are told at virtual time 0, ms. They count from the start of the run instead of 1970, since integers below 2³¹ take no
- * memory of their own; what was before the run, and clocks that are behind, must not be before 0.
+ * The value of the peers' clocks at virtual time 0. The clocks do not count from 1970, because V8 stores integers below 2³¹
+ * without allocating memory. The offset keeps times positive during the warm start and on clocks that run behind.
  */
 export const ORIGIN_MS = 1e9
 
@@ -71,37 +71,37 @@ export interface Result {
   commit: string
   peers: number
   events: number
-  /** Hash of the event trace: equal scenarios give equal hashes. */
+  /** A hash of the event trace. The same scenario always produces the same hash. */
   trace: string
   converged: boolean
-  /** Virtual time of convergence, or of the end of the run, ms. */
+  /** The virtual time at which the fleet converged, or at which the run stopped without converging. */
   endedAtMs: number
-  /** Why a run was given up that had not converged, and when a peer had last got any further, virtual ms. */
+  /** Why the run was abandoned before it converged, and the virtual time at which any peer last made progress. */
   gaveUp?: { because: 'duration' | 'no progress'; progressMs: number }
-  /** Peers that wait in a fleet that has converged, and why: what they wait for will not happen. */
+  /** The peers of a converged fleet that are waiting for something that will never happen, and their reason. */
   halted?: Halt
-  /** Times since the last upgrade was accepted, ms. */
+  /** The times after the latest upgrade was accepted, in milliseconds. */
   informed: Reached
   fetched: Reached
   upgraded: Reached
-  /** Peers that wait at the end, by their reason without names and numbers. */
+  /** The number of peers still waiting at the end, by reason. Names and numbers are removed from the reasons. */
   waiting: Record<string, number>
   versions: VersionCount[]
-  /** Peers by how many upgrades changed them. */
+  /** A histogram of the number of upgrades per peer. */
   changed: Record<number, number>
   availability: Availability
   groupDownMax: number
-  /** What was served, whatever the reason that something was not; and the most peers that were down at once. */
+  /** The uptime of peers and services, counting downtime from any cause. */
   served: ServedTime
   mostDown: MostDown
   load: LoadReport
-  /** Mean of what a peer sent; copies of broadcasts that their receivers had already. */
+  /** The mean number of bytes that a peer sent, and the number of duplicate broadcasts that peers received. */
   traffic: { bytesPerPeer: number; duplicates: number }
-  /** Bytes of the run by kind of line, and what they cost. */
+  /** The traffic and its cost for each kind of network link. */
   lines: LineBytes[]
-  /** What sites exchanged; absent where there are none. */
+  /** The traffic between sites. Absent if the scenario has no sites. */
   sites?: SitesReport
-  /** At the end of the run. */
+  /** The shape of the overlay at the end of the run. */
   overlay: Shape
   messages: number
   messagesByKind: Record<string, number>
@@ -109,22 +109,23 @@ export interface Result {
   writes: number
   alarms: Record<string, number>
   violations: Violation[]
-  /** Peers that did not reach the last version, each with its reason. */
+  /** The peers that did not reach the newest version, each with its reason. */
   stuck: { peer: string; why: string }[]
 }
 
 export interface RunOptions {
   /** @default the production Peer */
   makePeer?: MakePeer
-  /** Commit that failures name. @default '' */
+  /** The git commit that is shown in failure reports. @default '' */
   commit?: string
   /** Called before the first event, for tests that replace parts of the simulator. */
   prepare?: (simulator: Simulator) => void
   /** Called every few thousand events, to show progress. */
   watch?: (simulator: Simulator) => void
   /**
-   * In so many stretches of a run that breaks no rule, changes are looked for that were not reported to the components that read them
-   * (SPEC M76). The fleet has to start empty. @default 0
+   * The number of stretches of a successful run to check for missed change notifications (SPEC M76). This requires a fleet that
+   * starts empty.
+   * @default 0
    */
   rechecks?: number
 }
@@ -135,6 +136,10 @@ export function run(scenario: Scenario, options: RunOptions = {}): Result {
   return simulator.run()
 }
 
+/**
+ * Owns all parts of one run and connects them. A run is deterministic: time comes only from the kernel, and all randomness is
+ * derived from the scenario's seed.
+ */
 export class Simulator implements Fleet {
   readonly scenario: Scenario
   readonly kernel: Kernel
@@ -143,13 +148,13 @@ export class Simulator implements Fleet {
   readonly checkers: Checkers
   readonly measures: Measures
   readonly downtime: Downtime
-  /** Undefined: what peers compute takes no time. */
+  /** The shared CPUs, or undefined if computation takes no virtual time. */
   readonly processors: CpuContention | undefined
   readonly links: Links
   readonly network: Network
   readonly hosts: HostOptions
   readonly machines: Machine[] = []
-  /** Ids of the machines: a sender's name is needed for each message, and nothing else of its machine. */
+  /** The id of each machine. Every message needs its sender's id, and this array avoids touching the sender's machine object. */
   readonly #names: string[] = []
   readonly operator: Operator
   readonly byzantine: ByzantinePeers
@@ -163,14 +168,14 @@ export class Simulator implements Fleet {
   warmStart: WarmStart | undefined
   readonly #options: RunOptions
   readonly #marks: ForgottenMarks | undefined
-  /** For the peers' seeds, contacts and starts. */
+  /** The source of the peers' seeds, contacts and start times. */
   readonly #random: Generator
   readonly #workload: Generator
   readonly #messagesPerMinute: number[] = []
   #sentAtCheck = 0
   #sentBeforeMinute = 0
   #writes = 0
-  /** Whether guards judge the writes. They do where calls can fail and the scenario has no requests. */
+  /** Whether guards evaluate the writes. They do if calls can fail and the scenario has no `requests`. */
   readonly #countsWrites: boolean
 
   constructor(scenario: Scenario, options: RunOptions) {
@@ -178,14 +183,14 @@ export class Simulator implements Fleet {
     const kernel = new Kernel(EVENTS_EACH * peers)
     this.kernel = kernel
     this.scenario = scenario
-    // A copy, since faults change them and a scenario may run again.
+    // Copy the options, because faults modify them and the scenario may be run again.
     this.hosts = { ...scenario.host }
     this.#options = options
     this.#countsWrites =
       scenario.requests === undefined &&
       scenario.actions.some((one) => one.what === 'upgrade' && one.errors !== undefined)
     if ((options.rechecks ?? 0) > 0) this.#marks = new ForgottenMarks()
-    // Each part draws from a stream of its own, so that a change of one part does not change the others.
+    // Each part has its own random stream, so that changing one part does not affect the others.
     this.#random = new Generator(seed, 1)
     this.#workload = new Generator(seed, 2)
     this.world = new SigningWorld(seed, scenario.strict)
@@ -235,7 +240,7 @@ export class Simulator implements Fleet {
     return result
   }
 
-  /** Adds to the violations of the result. */
+  /** Checks for missed change notifications, and adds any that it finds to the violations in the result. */
   #findForgottenMarks(): void {
     const { world, checkers, scenario } = this
     const authorityOf = (epochMs?: number): Authority => world.authorityOf(() => {}, epochMs)
@@ -243,7 +248,7 @@ export class Simulator implements Fleet {
     for (const { peer, text } of found) checkers.violation('M76', this.machines[this.indexOf(peer)!]!, text)
   }
 
-  /** Runs up to a moment, ms of virtual time. */
+  /** Runs the simulation up to the given virtual time. */
   advance(untilMs: number): void {
     while (this.kernel.next(untilMs)) this.#dispatch()
   }
@@ -255,10 +260,10 @@ export class Simulator implements Fleet {
 
   // ---- events
 
-  /** Handles the event that the kernel took last: its kind, the machine that it is for, a number and a payload. */
+  /** Handles the kernel's current event, which consists of a kind, a target machine, a number and a payload. */
   #dispatch(): void {
     const { kernel, network } = this
-    // With shared processors the event may have to wait for its machine's processor.
+    // With shared CPUs, the event may have to wait until its machine's CPU is free.
     if (this.processors?.admit() === false) return
     const machine = this.machines[kernel.node]!
     const { about } = kernel
@@ -338,7 +343,7 @@ export class Simulator implements Fleet {
     return this.#names[node]!
   }
 
-  /** A driver has the peer judge a broadcast before it forwards it and passes it to the peer as an event. */
+  /** Handles a broadcast as the real daemon does: the peer validates it first, and then it is forwarded and delivered as an event. */
   #onGossip(machine: Machine, from: number, payload: unknown): void {
     const { gossip } = this.network
     const publication = gossip.act(machine.index, from, payload)
@@ -349,12 +354,13 @@ export class Simulator implements Fleet {
     if (verdict === 'reject') return
     if (verdict === 'accept') gossip.forward(machine.index, from, publication)
     const event: Event = { type: 'published', from: this.#id(from), topic, bytes }
-    // A process reads all its sockets before its peers take events: on a shared processor the event waits for that.
+    // A process reads all its sockets before its peers handle events, so on a shared CPU the event is queued behind those
+    // reads.
     if (this.processors === undefined) machine.step(event)
     else this.kernel.after(0, EventKind.completion, machine.index, machine.process, event)
   }
 
-  /** A client writes to the objects of a random machine. */
+  /** Simulates a client write to the objects of a random machine. */
   #write(): void {
     this.#writes += this.#workload.pick(this.machines).host.writeAll(this.#workload, this.#countsWrites)
     this.kernel.after(1000 / this.scenario.writesPerSecond, EventKind.call, 0)
@@ -379,7 +385,7 @@ export class Simulator implements Fleet {
     for (let index = 0; index < scenario.peers; index++) {
       const peer = peerName(index)
       const group = groupOf(scenario, index)
-      // A formed fleet knows its neighbours from its disks.
+      // In a formed fleet, the peers read their neighbours from disk.
       const contacts = scenario.start === 'formed' ? [] : introductions.of(index)
       const init = {
         peer,
@@ -463,7 +469,7 @@ export class Simulator implements Fleet {
     }
   }
 
-  /** A peer signed a record. */
+  /** Called when a peer has signed a record. */
   #onSealed(signed: SignedRecord): void {
     const { record } = signed
     const node = this.indexOf(record.peer)
@@ -477,7 +483,7 @@ export class Simulator implements Fleet {
           this.checkers.violation('M13', machine, `it calls version ${version} failed, its host does not: ${reason}`)
   }
 
-  /** Whether all objects of a machine serve the last version: each has a schedule of its own. */
+  /** Returns whether all objects of a machine serve the newest version. Each object follows its own schedule. */
   #isUpgraded(node: number): boolean {
     const { host } = this.machines[node]!
     return this.scenario.lineages.every((name) => host.servedVersion(`${name}v1`) === this.operator.lastVersion)
@@ -495,7 +501,7 @@ export class Simulator implements Fleet {
     }
     if (this.warmStart === undefined) this.#introduceToEarly(late)
     else this.warmStart.install(late)
-    // The fleet has met with all its peers; those that are off at this time of the day end when the run begins.
+    // The warm start ran with all peers online. Peers that are outside their online hours are switched off when the run begins.
     if (this.warmStart !== undefined)
       for (const { index } of this.machines) if (!late.has(index)) this.presence.begin(index, 0)
     for (const [index, { atMs }] of scenario.actions.entries()) kernel.at(atMs, EventKind.operator, 0, index)
@@ -508,7 +514,7 @@ export class Simulator implements Fleet {
     kernel.after(CHECK_MS, EventKind.check, 0)
   }
 
-  /** Without the late ones the fleet is in one piece, too: each peer knows an earlier one that is there from the start. */
+  /** Keeps the fleet connected before the late peers join, by making sure that each peer knows a peer that is present from the start. */
   #introduceToEarly(late: ReadonlySet<number>): void {
     const early: Machine[] = []
     for (const machine of this.machines) {
@@ -521,7 +527,7 @@ export class Simulator implements Fleet {
     }
   }
 
-  // ---- the end
+  // ---- results
 
   #gaveUp(): NonNullable<Result['gaveUp']> {
     const isLimited = this.scenario.durationMs !== Number.POSITIVE_INFINITY

@@ -1,8 +1,10 @@
 /**
- * A formed start (SPEC M32): when the run begins, the peers know each other and run version 1. Each peer is started from a disk that has
- * version 1, receives the messages by which it would have learnt of its neighbours, their records and the census, and becomes idle. All
- * that happens before the run and costs no events; the fleet is then like one that became idle by itself. In a large fleet `assumeRest` takes
- * the place of the messages and of the time until the peer is idle.
+ * Sets up a fleet whose peers already know each other and run version 1 when the run begins (SPEC M32).
+ *
+ * Each peer starts from a disk that contains version 1. It then receives the messages that would have told it about its
+ * neighbours, their records and the census, and becomes idle. All of this happens before the run and bypasses the event queue.
+ * The result is equivalent to a fleet that became idle on its own. In a large fleet, `assumeRest` puts each peer directly into
+ * the idle state instead.
  */
 
 import { shortHash } from '../../src/names.ts'
@@ -32,34 +34,35 @@ import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 
 /**
- * When a peer is woken after its start, ms: at each of these times a round and a shuffle are due, and then the pauses between them are
- * long. Peers were started at different times, spread over SPREAD_MS, so that their rounds do not coincide.
+ * The times after its start at which a peer is woken. A round and a shuffle are due at each of them, after which the peer has
+ * backed off. The start times are spread over SPREAD_MS, so that the rounds of different peers do not coincide.
  */
 const ROUNDS_MS = [10_000, 40_000, 150_000, 600_000]
 const SPREAD_MS = 300_000
-/** Members of a group exchange records until none changes any more, at most this often. */
+/** The maximum number of times that group members exchange records while waiting for them to stabilise. */
 const MAX_EXCHANGES = 16
-/** Neighbours that a peer's disk names as contacts. */
+/** The maximum number of neighbours that are stored as contacts on a peer's disk. */
 const MAX_STORED = 16
 
+/** Performs the warm start in two stages: `install` prepares the disks, and `form` starts the peers at virtual time 0. */
 export class WarmStart {
-  /** Peers take every step by which they would become idle, also where `assumeRest` stands for them. Tests compare the two. */
+  /** Disables the `assumeRest` shortcut, so that peers go through every step of becoming idle. Tests compare both ways. */
   takesEveryStep = false
   readonly #fleet: Fleet
   readonly #operator: Operator
   readonly #random: Generator
   readonly #limits: PeerLimits
   readonly #past: WarmStartMachine
-  /** Peers that exist when the run begins; others join late. */
+  /** The peers that exist when the run begins. The other peers join late. */
   readonly #peers: number[] = []
   #graph: PackedLists | undefined
-  /** By peer, since a machine is several objects, which are seldom in a cache: its address, and its record. */
+  /** Each peer's address and record. These arrays avoid cache misses on the machine objects. */
   #contacts: readonly Contact[] = []
   #signed: readonly (SignedRecord | undefined)[] = []
-  /** By peer: number of the last sample that it was in. */
+  /** For each peer, the number of the last sample that included it. */
   #picked = new Int32Array()
   #picks = 0
-  /** When each peer was started, virtual ms. */
+  /** The virtual time at which each peer was started. */
   #startedAt = new Float64Array()
 
   constructor(fleet: Fleet, operator: Operator, context: MachineContext, random: Generator) {
@@ -70,7 +73,7 @@ export class WarmStart {
     this.#past = new WarmStartMachine(context, fleet.scenario.peers)
   }
 
-  /** Before the first event: every disk has what the operator did before the run. */
+  /** Writes the results of the operator's earlier actions to every disk. Called before the first event. */
   install(late: ReadonlySet<number>): void {
     const { machines, scenario, kernel, network } = this.#fleet
     for (const { index } of machines) if (!late.has(index)) this.#peers.push(index)
@@ -138,8 +141,8 @@ export class WarmStart {
   }
 
   /**
-   * Whether `assumeRest` takes the place of the steps by which the peer becomes idle. In a fleet that fits into a view, and in a group, what
-   * peers learn of each other changes what they do; in a private fleet they have to be admitted.
+   * Returns whether the `assumeRest` shortcut can be used for a peer. It cannot be used in a group or in a fleet that fits into
+   * a view, where the peers' behaviour depends on each other's records, or in a private fleet, where peers have to be admitted.
    */
   #mayRest({ index, group }: Machine): boolean {
     const isLarge = this.#peers.length - 1 > this.#limits.view && this.#fleet.scenario.private !== true
@@ -158,7 +161,7 @@ export class WarmStart {
     }
   }
 
-  /** The peer receives records of others. Where it lacks neighbours it may have to wake before the run. */
+  /** Fills the peer's view with other peers' records. A peer with too few neighbours may have to wake up before the run. */
   #rest(machine: Machine): void {
     const { index, peer } = machine
     const neighbours = this.#graph!.of(index)
@@ -167,7 +170,7 @@ export class WarmStart {
     if (this.#past.wakeAt(machine) < 0) this.#past.runAt(0, machine, () => this.#wakeUntilStart(machine))
   }
 
-  /** From now on peers have bootstrap contacts, as configured ones do: their neighbours may be gone when they come back. */
+  /** Gives the peers bootstrap contacts, as a real configuration would, because their neighbours may be gone after a restart. */
   #introduceAgain(): void {
     const { machines, scenario } = this.#fleet
     const steady = steadyPeers(scenario, this.#peers)
@@ -179,8 +182,8 @@ export class WarmStart {
   }
 
   /**
-   * Events that a peer takes together with its start: its objects serve, and its neighbours connect, name what they hold, and name
-   * other peers.
+   * Returns the events that a peer receives at startup: its objects start, and its neighbours connect and announce bundles and
+   * contacts.
    */
   #meeting({ index }: Machine, { served, have, digest }: CommonEvents): Event[] {
     const neighbours = this.#graph!.of(index)
@@ -198,7 +201,7 @@ export class WarmStart {
     return events
   }
 
-  /** The census and records for a peer's view, which its neighbours have sent it since its start. */
+  /** Returns the messages with the census and the records that a peer would have received since it started. */
   #news({ index }: Machine, census: readonly MessageOf<'census'>[]): Event[] {
     const neighbours = this.#graph!.of(index)
     if (neighbours.length === 0) return []
@@ -207,7 +210,7 @@ export class WarmStart {
     return messages.map((message) => ({ type: 'message', from, message }))
   }
 
-  /** The first rounds and shuffles, and every later wake before the run. */
+  /** Runs the first rounds and shuffles, and all later wake-ups before the run begins. */
   #becomeIdle(machine: Machine): void {
     const past = this.#past
     const startedAt = this.#startedAt[machine.index]!
@@ -221,7 +224,7 @@ export class WarmStart {
     past.answerShuffle(machine)
   }
 
-  /** Members of a group agree on their roster by their records: they receive each other's until none changes any more. */
+  /** Lets the members of a group agree on their roster by exchanging records until no record changes any more. */
   #agree(group: readonly Machine[]): void {
     const sent = new Map<Machine, SignedRecord | undefined>()
     for (let exchange = 0; exchange < MAX_EXCHANGES; exchange++) {
@@ -238,7 +241,10 @@ export class WarmStart {
     }
   }
 
-  /** Records for a peer's view: of its neighbours, and of others up to one more than the view holds, so that the peer knows that there are more. */
+  /**
+   * Returns the records for a peer's view: those of its neighbours, and enough others to overflow the view by one, so that the
+   * peer knows that its view is incomplete.
+   */
   #recordsFor(index: number, neighbours: Int32Array): Uint8Array[] {
     const isWhole = this.#peers.length - 1 <= this.#limits.view
     const nodes = isWhole
@@ -247,7 +253,7 @@ export class WarmStart {
     return this.#recordsOf(nodes).map(({ bytes }) => bytes)
   }
 
-  /** Of those of these peers that have signed one. */
+  /** Returns the records of the given peers, skipping peers that have not signed a record. */
   #recordsOf(nodes: Iterable<number>): SignedRecord[] {
     const found: SignedRecord[] = []
     for (const node of nodes) {
@@ -260,7 +266,7 @@ export class WarmStart {
   #namesOf(nodes: Int32Array): string[] {
     const names: string[] = []
     for (const node of nodes) names.push(this.#contacts[node]!.peer)
-    // A copy has no spare capacity.
+    // Copying the array drops its spare capacity, which saves memory.
     return names.slice()
   }
 
@@ -271,12 +277,12 @@ export class WarmStart {
     })
   }
 
-  /** Contacts that a peer has beside so many neighbours. */
+  /** Returns the number of contacts that a peer has in addition to its neighbours. */
   #countContacts(neighbours: number): number {
     return Math.min(MAX_SHUFFLED, this.#limits.passive, this.#peers.length - 1 - neighbours)
   }
 
-  /** A sample of `count` peers that are not neighbours. */
+  /** Returns a random sample of `count` peers that are not neighbours. */
   #others(index: number, neighbours: Int32Array, count: number): number[] {
     const picked = this.#picked
     const mark = ++this.#picks
@@ -292,11 +298,11 @@ export class WarmStart {
     return others
   }
 
-  /** What all peers receive alike. */
+  /** Returns the events that are the same for all peers. */
   #commonEvents(): CommonEvents {
     const { entries } = this.#fleet.world
     const tips = entries.slice(-1).map(({ version, hash }) => ({ version, hash }))
-    // Both sides have the same statements, so none is named (O4).
+    // Both sides have the same statements, so the digest lists none (O4).
     const same = { statements: [], slice: [1, 1] as [number, number] }
     const digest: Message = { kind: 'digest', tips, ...same, records: [], room: 1, answer: false }
     const [entry] = entries
@@ -324,7 +330,7 @@ export class WarmStart {
     return groups.filter((group) => group !== undefined)
   }
 
-  /** The disk of a peer that has installed version 1, and has the operator's statements. */
+  /** Returns the disk image of a peer that has installed version 1 and stored the operator's statements. */
   #image(): Image {
     const { world } = this.#fleet
     const entry = world.entries[0]
@@ -337,7 +343,7 @@ export class WarmStart {
     return { durable, bundles: new Map([[sha256, { pieces: PieceSet.all(pieces.length).bits, unpacked: true }]]) }
   }
 
-  /** The census of an idle fleet: all peers run this version. */
+  /** Returns the census of an idle fleet in which all peers run this version. */
   #countAll(entry: Entry): MessageOf<'census'> {
     const { machines, world } = this.#fleet
     let run = EMPTY
@@ -348,7 +354,7 @@ export class WarmStart {
   }
 }
 
-/** Operators name peers as contacts that are always on. Without any, all may be named. */
+/** Returns the peers that are always online, which operators would choose as contacts. Returns all peers if there are none. */
 function steadyPeers(scenario: Scenario, nodes: readonly number[]): readonly number[] {
   const away = new Set(
     scenario.faults.flatMap((one) => (one.what === 'crash' || one.what === 'depart' ? [one.node] : []))
@@ -360,11 +366,11 @@ function steadyPeers(scenario: Scenario, nodes: readonly number[]): readonly num
 interface CommonEvents {
   /** The host has started the peer's objects. */
   readonly served: readonly Event[]
-  /** Each neighbour holds the bundle. */
+  /** Each neighbour announces that it has the bundle. */
   readonly have: readonly MessageOf<'have'>[]
-  /** One neighbour begins a full exchange. The next one is then due in two hours. */
+  /** One neighbour starts a full exchange, so the next full exchange is not due for two hours. */
   readonly digest: Message
-  /** All peers, merged. */
+  /** The merged census of all peers. */
   readonly census: readonly MessageOf<'census'>[]
 }
 
@@ -378,7 +384,7 @@ const recordsOf = (records: Uint8Array[]): Message => ({
   more: false
 })
 
-/** Actions before the run: the installation, and the rosters that precede the next upgrade. */
+/** Returns the indexes of the actions that happen before the run: the installation, and the rosters before the next upgrade. */
 function formerActions({ actions }: Scenario): number[] {
   const next = actions.findIndex((one, index) => one.what === 'upgrade' && index > 0)
   const before = next < 0 ? Number.POSITIVE_INFINITY : actions[next]!.atMs

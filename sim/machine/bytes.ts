@@ -1,7 +1,7 @@
 /**
- * Simulated bytes (SPEC M4): they have a length and an identity, but no content. Signed ones refer to the object that was signed. Peers
- * only ask for the length of bytes, so that these can stand for a `Uint8Array` at a third of its memory; and a reference is cheaper for the
- * garbage collector than a WeakMap with millions of keys.
+ * Simulated byte arrays, which have a length and an identity but no content (SPEC M4). Signed bytes hold a reference to the
+ * signed object. Peers only read the length of a byte array, so these objects can replace a `Uint8Array` at a third of its
+ * memory. A direct reference is also cheaper for the garbage collector than a WeakMap with millions of keys.
  */
 import type { SignedAnnex } from '../../src/overlay/protocol/annex.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
@@ -9,7 +9,7 @@ import { type PeerRecord, type SignedRecord, tellsFailure } from '../../src/over
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
-/** A root has new keys: what earlier keys signed is valid only if a root vouches for it. */
+/** A trust root with new keys. Anything that earlier keys signed remains valid only if a root vouches for it. */
 export interface SimulatedRoot extends TrustedRoot {
   readonly parent: string
   readonly vouches: ReadonlySet<string>
@@ -18,7 +18,7 @@ export interface SimulatedRoot extends TrustedRoot {
 export type Kind = 'entry' | 'statement' | 'record' | 'annex' | 'root'
 export type Opened = Entry | Statement | SignedRecord | SignedAnnex | SimulatedRoot
 
-/** About the length of a record. */
+/** The approximate size of a real record. */
 const RECORD_BYTES = 600
 
 export abstract class SimulatedBytes {
@@ -30,20 +30,20 @@ export abstract class SimulatedBytes {
   get length(): number {
     return this.byteLength
   }
-  /** A copy is another object, and so has no signature. */
+  /** Returns a copy. The copy is a different object, so it carries no signature. */
   slice(): Uint8Array {
     return bytesOf(this.byteLength)
   }
 }
 Object.setPrototypeOf(SimulatedBytes.prototype, Uint8Array.prototype)
 
-/** Bytes of anything but a record; without a signer they are forged, or a piece. */
+/** The bytes of anything other than a record. Bytes without a signer are either a forgery or a piece of a bundle. */
 export class OtherBytes extends SimulatedBytes {
   readonly byteLength: number
   signer: object | undefined
   kind: Kind | undefined
   opened: Opened | undefined
-  /** Version of the root whose keys signed it. */
+  /** The version of the trust root whose keys signed the bytes. */
   under = 0
 
   constructor(byteLength: number) {
@@ -52,7 +52,7 @@ export class OtherBytes extends SimulatedBytes {
   }
 }
 
-/** A signed record and its bytes in one object: there are millions. */
+/** A signed record and its bytes, combined in one object to save memory, because a run can have millions of records. */
 export class RecordBytes extends SimulatedBytes implements SignedRecord {
   readonly signer: object
   readonly record: PeerRecord
@@ -86,6 +86,6 @@ export class RecordBytes extends SimulatedBytes implements SignedRecord {
 
 export const asArray = (bytes: SimulatedBytes): Uint8Array => bytes as unknown as Uint8Array
 export const bytesOf = (length: number): Uint8Array => asArray(new OtherBytes(length))
-/** Undefined for real bytes. */
+/** Returns the argument as simulated bytes, or undefined if it is a real byte array. */
 export const simulated = (bytes: Uint8Array): SimulatedBytes | undefined =>
   (bytes as unknown) instanceof SimulatedBytes ? (bytes as unknown as SimulatedBytes) : undefined

@@ -1,21 +1,21 @@
-/** What a simulated host needs of the clusters that its servers belong to (`sim/fleet/clusters.ts`). */
+/** The interface between a simulated host and the clusters that its servers belong to (`sim/fleet/clusters.ts`). */
 import type { HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ServerVersion } from '../scenario.ts'
 
 export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
 
 export interface HookOutcome {
-  /** Empty if the hook has succeeded. */
+  /** The reason for the failure, or an empty string if the hook succeeded. */
   reason: string
   declined: boolean
 }
 
 export interface HostClusters {
-  /** Undefined if that version is not a server. */
+  /** Returns a version's server recipe, or undefined if the version is not a server. */
   recipeOf(version: number): ServerVersion | undefined
   onLaunched(node: number, object: string, version: number): void
-  /** A hook starts. Returns after how long the host kills it if it hangs, ms; otherwise undefined. */
+  /** Called when a hook starts. If the hook is going to hang, returns the milliseconds until the host kills it. */
   beginHook(): number | undefined
-  /** A hook that did not hang exits. */
+  /** Called when a hook that did not hang exits. Returns its outcome. */
   endHook(node: number, hook: HookCommand): HookOutcome
 }

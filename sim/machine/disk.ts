@@ -1,21 +1,18 @@
-/**
- * The disk of one simulated machine (SPEC M9): what the peer persisted, as a map from keys to values, and beside it the pieces of
- * bundles.
- */
+/** The disk of a simulated machine (SPEC M9). It holds the peer's persisted key-value pairs and the pieces of bundles. */
 
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import { LayeredMap, SharedValues } from '../kernel/compact-tables.ts'
 
-/** What is stored of a bundle; replaced, not changed, since machines share it, except for what this disk alone has. */
+/** The stored part of a bundle. Machines share these values, so they are replaced instead of modified, except for `Disk.#growing`. */
 export interface StoredBundle {
-  /** A bit for each piece. */
+  /** A bitmap with one bit per piece. */
   readonly pieces: Uint8Array
   readonly unpacked: boolean
 }
 type StoredBundles = ReadonlyMap<string, StoredBundle>
 
-/** What the disks of many machines begin with. */
+/** Initial disk contents that many machines share. */
 export interface Image {
   durable: ReadonlyMap<string, unknown>
   bundles: StoredBundles
@@ -24,7 +21,7 @@ export interface Image {
 const NO_PIECES = new Uint8Array()
 const NO_BUNDLES: StoredBundles = new Map()
 
-/** Most machines have the same bundles, all of them unpacked. */
+/** Deduplicates bundle maps. Most machines have the same bundles, all of them unpacked. */
 const UNPACKED = new SharedValues<StoredBundles>()
 
 function shared(bundles: StoredBundles): StoredBundles {
@@ -36,7 +33,7 @@ function shared(bundles: StoredBundles): StoredBundles {
 
 export class Disk extends LayeredMap<unknown> {
   #bundles: StoredBundles
-  /** The pieces of the bundle that is being stored, which no other disk has: further ones are added in place. */
+  /** The bitmap of the bundle that is being downloaded. No other disk shares it, so it can be updated in place. */
   #growing: Uint8Array | undefined
 
   constructor(image?: Image) {
@@ -52,7 +49,7 @@ export class Disk extends LayeredMap<unknown> {
   bundles(): { bundle: string; pieces: Uint8Array; unpacked: boolean }[] {
     return [...this.#bundles].map(([bundle, { pieces, unpacked }]) => ({ bundle, pieces: pieces.slice(), unpacked }))
   }
-  /** Whether any piece of the bundle is stored. */
+  /** Returns whether any piece of the bundle is stored. */
   hasBundle(bundle: string): boolean {
     return this.#bundles.has(bundle)
   }
@@ -64,7 +61,7 @@ export class Disk extends LayeredMap<unknown> {
     return this.#bundles.get(bundle)?.unpacked === true
   }
 
-  /** Stores one piece of a bundle that has `count` of them. */
+  /** Stores one piece of a bundle that has `count` pieces. */
   storePiece(bundle: string, index: number, count: number): void {
     const stored = this.#bundles.get(bundle)
     if (stored !== undefined && stored.pieces === this.#growing) {
@@ -104,13 +101,13 @@ type UnpackedEvent = Extract<Event, { type: 'unpacked' }>
 /** The hashes of each bundle's pieces. */
 type PieceTables = ReadonlyMap<string, { pieces: readonly string[] }>
 
-/** The event that ends the unpacking of a bundle. */
+/** Returns the event that reports the result of unpacking a bundle. */
 export function unpackedOn(disk: Disk, bundles: PieceTables, bundle: string): UnpackedEvent {
   const ok = bundles.get(bundle)?.pieces.every((_, index) => disk.holds(bundle, index)) ?? false
   return { type: 'unpacked', bundle, ok, wrong: !ok, reason: ok ? '' : 'a piece is missing' }
 }
 
-/** The event that ends the search for pieces of a bundle among those of others. */
+/** Returns the event that reports which pieces of a bundle can be reused from other bundles on the disk. */
 export function reusedOn(disk: Disk, bundles: PieceTables, bundle: string): ReusedEvent {
   const held = new Set<string>()
   for (const { bundle: other } of disk.bundles())
@@ -122,7 +119,7 @@ export function reusedOn(disk: Disk, bundles: PieceTables, bundle: string): Reus
   return { type: 'pieces-reused', bundle, pieces }
 }
 
-/** A copy of a persist, so that the disk does not see what the peer changes later. Bytes are not copied. */
+/** Deep-copies a `persist` effect, so that later changes by the peer do not reach the disk. Byte arrays are not copied. */
 export function detached(effect: Effect): Effect {
   if (effect.type !== 'persist') return effect
   return { type: 'persist', put: effect.put.map(([key, value]) => [key, copied(value)]), delete: [...effect.delete] }

@@ -1,7 +1,8 @@
 /**
- * One simulated machine: a disk, a host, and a process that runs a peer (SPEC M7, M9). `step` gives the peer an event, as the event
- * loop of the daemon does, and performs the effects in the same batches, by the rules of `src/overlay/protocol/events.ts` (E1 to E4).
- * What takes time (a sync, a command to the host, a message) comes back as a later event of the virtual clock.
+ * A simulated machine, which consists of a disk, a host, and a process that runs a peer (SPEC M7, M9). Like the daemon's event
+ * loop, `step` passes an event to the peer and performs the resulting effects in batches, following the rules in
+ * `src/overlay/protocol/events.ts` (E1 to E4). Anything that takes time, such as an fsync, a host command or a message,
+ * completes through a later event.
  */
 
 import { type Action, batchOf, isAction } from '../../src/overlay/batch.ts'
@@ -39,10 +40,10 @@ import { type HostContext, SimulatedHost } from './simulated-host.ts'
 import type { InFlight, ObjectTable } from './simulated-object.ts'
 import type { SigningWorld } from './simulated-signatures.ts'
 
-/** What a machine uses of the fleet around it, and what it reports. One object serves all machines. */
+/** The services that a machine needs from the simulator, and the callbacks through which it reports. All machines share one context. */
 export interface MachineContext {
   readonly kernel: Clock
-  /** The time that peers are told at virtual time 0, ms. */
+  /** The value of the peers' clocks at virtual time 0. */
   readonly originMs: number
   readonly timers: Pick<Timers, 'set' | 'fire' | 'clear'>
   readonly network: Pick<Network, 'send' | 'dial' | 'close' | 'crash'> & {
@@ -52,32 +53,32 @@ export interface MachineContext {
   readonly checkers: MachineObserver
   readonly makePeer: MakePeer
   readonly authority: Authority
-  /** For durations and failures of disks and hosts. */
+  /** The source of random durations and failures for disks and hosts. */
   readonly random: Generator
   readonly disk: DiskOptions
   readonly host: HostOptions
   /** Undefined in a fleet without servers. */
   readonly clusters: HostClusters | undefined
   readonly strict: boolean
-  /** Cuts the power at durable steps; undefined: never. */
+  /** Injects power cuts at durable steps. Undefined if the scenario has no power cuts. */
   readonly power: PowerCuts | undefined
-  /** Has a host carry out a command. */
+  /** Passes a command to a host. */
   command(host: SimulatedHost, command: HostCommand, node: number): void
   indexOf(peer: string): number | undefined
   addressOf(node: number): string
   onAnswer(node: number, answer: EffectOf<'answer'>): void
   onAlarm(alarm: EffectOf<'alarm'>): void
-  /** The host reported that a version failed. */
+  /** Called when the host has reported that a version failed. */
   onFailed(node: number): void
-  /** A value is durable. */
+  /** Called when a value has become durable. */
   onStored(node: number, key: string, value: unknown): void
   onUnpacked(node: number, bundle: string): void
   onServing(node: number, version: number, object: string): void
-  /** What the peer says of its objects has changed. */
+  /** Called when the status that the peer publishes for its objects has changed. */
   onShown(node: number, objects: ObjectRecords): void
-  /** An object has stopped serving; undefined: all objects of the machine have. */
+  /** Called when an object has stopped serving. `object` is undefined if all of the machine's objects have stopped. */
   onStopped(node: number, object: string | undefined): void
-  /** The peer's schedules begin or cease to look at its load. */
+  /** Called when the peer's schedules start or stop depending on its load. */
   onWatched(node: number, isWatched: boolean): void
 }
 
@@ -90,49 +91,53 @@ const NO_OBJECTS: ObjectRecords = {}
 const NO_EFFECTS: readonly Effect[] = []
 const NO_EVENTS: readonly Event[] = []
 
-/** After a restart in these phases the transform begins again (L20). */
+/** A restart in one of these phases makes the transform start again from the beginning (L20). */
 const INTERRUPTED: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving'])
 
+/**
+ * Drives one peer. At most one batch is being synced at a time. Its actions run only after its writes are durable, and new
+ * events wait until then. A crash loses everything except the disk and the host's state directories.
+ */
 export class Machine implements ObservedMachine, HostContext {
   readonly index: number
   readonly init: PeerInit
   readonly group: number
-  /** Number of the process; completions for an earlier process are dropped. */
+  /** The number of the current process. Completions that belong to an earlier process are dropped. */
   process = 0
-  /** Off for good. */
+  /** Whether the machine is permanently gone. */
   departed = false
-  /** Off until its next time of the day (SPEC M65): nothing else starts it. */
+  /** Whether the machine is outside its online hours (SPEC M65). If so, nothing can start it before its next session. */
   isSwitchedOff = false
-  /** Undefined while the machine is off. */
+  /** Undefined while the machine is down. */
   peer: SimulatedPeer | undefined
   disk = new Disk()
   readonly host: SimulatedHost
   /** The newest record that the peer signed. */
   signed: SignedRecord | undefined
-  /** What the measures were told of its objects last. */
+  /** The object status that was last reported through `onShown`. */
   #shown = NO_OBJECTS
-  /** Versions that the host reported as failed, or that were interrupted too often: the peer may call only these failed. */
+  /** The versions that failed on the host or were interrupted too often. The peer may not report any other version as failed. */
   failures: ReadonlySet<number> = NO_FAILURES
-  /** How far the machine's clock is ahead, ms. */
+  /** How far the machine's clock is ahead of the true time. */
   skewMs = 0
-  /** The same when the process started: the process counts on from there, and is told of later changes. */
+  /** The value of `skewMs` when the process started. The process's clock keeps this offset, and later changes arrive as events. */
   startSkewMs = 0
-  /** How many times slower than others disk and host are. */
+  /** The factor by which this machine's disk and host are slower than normal. */
   slowFactor = 1
   /** Whether the pieces that the peer sends are corrupted. */
   corrupts = false
   #context: MachineContext
-  /** The effects of the batch whose persists the disk works on. */
+  /** The effects of the batch that is being synced to disk. */
   #syncing: readonly Effect[] | undefined
-  /** Events that came since that batch began; undefined: none is under way. */
+  /** The events that have arrived since the sync began, or undefined if no sync is in progress. */
   #waiting: Event[] | undefined
-  /** While checkers judge a write: the disk as the steps before it have left it. */
+  /** While the checkers inspect a write, this holds the disk contents as of the preceding steps in the batch. */
   #draft: ReadonlyMap<string, unknown> | undefined
-  /** The power is cut after the current step: the peer is not told of it. */
+  /** Whether the power will be cut right after the current step, in which case the peer is not told the result. */
   #isCut = false
   #interruptions: SmallMap<number, number> | undefined
   #load: LoadMeter | undefined
-  /** A copy of the data directory. */
+  /** The latest backup of the data directory. */
   #backup: { disk: Disk; host: ObjectTable } | undefined
 
   constructor(context: MachineContext, init: PeerInit, index: number, group: number) {
@@ -145,13 +150,13 @@ export class Machine implements ObservedMachine, HostContext {
 
   // ---- the loop
 
-  /** The peer takes an event, and the machine performs what the peer wants done. During a sync the event waits, as at the daemon (D20). */
+  /** Passes an event to the peer and performs the resulting effects. During a sync, the event is queued, as in the daemon (D20). */
   step(event: Event): void {
     if (this.#waiting !== undefined) this.#waiting.push(event)
     else this.#begin(this.#decide(event))
   }
 
-  /** Before the run: events whose consequences a production peer decides once (SPEC M32). */
+  /** Passes several events to the peer as a single step. Only the warm start uses this (SPEC M32). */
   stepAll(events: readonly Event[], acquaintance?: Acquaintance): void {
     const { peer } = this
     const prepare = acquaintance && ((components: Components) => assumeRest(components, acquaintance))
@@ -164,7 +169,7 @@ export class Machine implements ObservedMachine, HostContext {
     return peer === undefined ? NO_EFFECTS : this.#observe(event, () => peer.step(event, this.nowMs))
   }
 
-  /** Checkers see the effects of each step by themselves. If the peer throws, its process ends. */
+  /** Runs one step of the peer and shows its effects to the checkers. If the peer throws, its process crashes. */
   #observe(event: Event | undefined, step: () => readonly Effect[]): readonly Effect[] {
     let effects: readonly Effect[]
     try {
@@ -185,7 +190,7 @@ export class Machine implements ObservedMachine, HostContext {
     return this.#context.strict ? effects.map(detached) : effects
   }
 
-  /** Performs the effects of one step or several. Most persist nothing, and need no sync. */
+  /** Starts performing the effects of one or more steps. Most batches persist nothing and need no sync. */
   #begin(effects: readonly Effect[]): void {
     if (!this.up) return
     if (effects.every(isAction)) {
@@ -197,7 +202,7 @@ export class Machine implements ObservedMachine, HostContext {
     this.#context.kernel.after(this.#drawMs(this.#context.disk.syncMs), EventKind.synced, this.index, this.process)
   }
 
-  /** The disk has synced: the batch is durable, its actions follow, and the events that waited are the next batch. */
+  /** Called when the batch has become durable. Performs its actions, and then processes the queued events as the next batch. */
   onSynced(process: number): void {
     const [effects, waiting] = [this.#syncing, this.#waiting]
     if (process !== this.process || effects === undefined || waiting === undefined) return
@@ -213,7 +218,7 @@ export class Machine implements ObservedMachine, HostContext {
     this.#begin(next)
   }
 
-  /** The power may fail at the write, and at one of the actions (SPEC M62). Returns whether the machine is still on. */
+  /** Commits a batch while the power may fail at the write or at one action (SPEC M62). Returns whether the machine is still running. */
   #commitUnderCuts(persist: Persist, actions: readonly Action[], effects: readonly Effect[]): boolean {
     if (!this.#riskCut(stepOf(persist), () => this.#write(persist, effects))) return false
     const risky = this.#context.power!.placeAmong(actions.length)
@@ -225,7 +230,7 @@ export class Machine implements ObservedMachine, HostContext {
     return true
   }
 
-  /** The disk gets what the batch persists. Checkers judge each step's writes by what the steps before it have written. */
+  /** Applies the batch's writes to the disk. The checkers see each step's writes on top of the writes of the preceding steps. */
   #write(persist: Persist, effects: readonly Effect[]): void {
     const { checkers } = this.#context
     const isOfOneStep = effects.some((effect) => effect === persist)
@@ -299,7 +304,7 @@ export class Machine implements ObservedMachine, HostContext {
         return this.#context.timers.set(this.index, effect.at - this.#context.originMs - this.startSkewMs)
       case 'reserve':
       case 'contested':
-        // No relay is needed to reach a simulated peer, and no two processes have one identity.
+        // Simulated peers need no relay, and two processes never share an identity.
         return
       default:
         effect satisfies never
@@ -323,15 +328,15 @@ export class Machine implements ObservedMachine, HostContext {
     })
   }
 
-  // ---- what comes back
+  // ---- completions
 
-  /** The piece store, or the code of a schedule, takes a while, and then answers with this event. */
+  /** Delivers the result of a piece store operation or a custom schedule after a random delay. */
   #completeLater(event: Event): void {
     const delayMs = this.#drawMs(this.#context.disk.storeMs)
     this.#context.kernel.after(delayMs, EventKind.completion, this.index, this.process, event)
   }
 
-  /** What the event reports is durable from now on, and the peer is told. */
+  /** Makes the result in the event durable, and then passes the event to the peer. */
   onCompletion(process: number, event: Event): void {
     if (process !== this.process) return
     if (event.type === 'piece-stored' && event.outcome === 'stored') {
@@ -360,14 +365,14 @@ export class Machine implements ObservedMachine, HostContext {
     if (this.#context.timers.fire(this.index)) this.step({ type: 'wake' })
   }
 
-  /** The peer has left the fleet, and ends its process. What it sent before still arrives. */
+  /** Stops the process of a peer that has left the fleet. Messages that it has already sent are still delivered. */
   onLeft(process: number): void {
     if (process !== this.process) return
     this.departed = true
     this.crash()
   }
 
-  /** What a driver asks the peer about a broadcast before it forwards it (O6). */
+  /** Asks the peer to validate a broadcast, as the daemon does before forwarding it (O6). */
   judge(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject' {
     if (!this.#context.world.isAuthentic(topic, bytes)) return 'reject'
     return this.peer?.judge?.(topic, bytes) ?? 'accept'
@@ -378,7 +383,7 @@ export class Machine implements ObservedMachine, HostContext {
     this.disk.storePiece(bundle, index, this.#context.world.bundles.get(bundle)?.pieces.length ?? 0)
   }
 
-  /** Performs a step at which the power may be cut, unless that is before it. Returns whether the machine is still on. */
+  /** Performs a step that a power cut may precede or follow. Returns whether the machine is still running. */
   #riskCut(step: string, act: (isCut: boolean) => void): boolean {
     const { power, kernel } = this.#context
     const cut = power?.at(step)
@@ -397,19 +402,19 @@ export class Machine implements ObservedMachine, HostContext {
 
   // ---- the process
 
-  /** @param others before the run: events that the peer takes in the same step, as for `stepAll` */
+  /** Starts the peer's process. @param others during a warm start, further events that the peer processes in the same step */
   boot(others: readonly Event[] = NO_EVENTS, acquaintance?: Acquaintance): void {
-    // A peer that has left its fleet stays out when the power is back.
+    // A peer that has left the fleet does not rejoin when the power comes back.
     this.departed ||= isAwayIn(this.durable)
     if (this.up || this.departed || this.isSwitchedOff) return
     this.process += 1
     this.startSkewMs = this.skewMs
-    // What the disk holds now counts, which may be an older copy.
+    // Read the phases from the current disk, which may have been restored from an older backup.
     for (const [, state] of this.disk.under('object/')) {
       const { phase } = state as ObjectState
       if (INTERRUPTED.has(phase.name)) this.onInterrupted(targetOf(phase))
     }
-    // Each process has a seed of its own.
+    // Each process gets a different seed.
     this.init.seed += 1
     try {
       this.peer = this.#context.makePeer(this.init, this.#context.authority, this.disk)
@@ -426,10 +431,10 @@ export class Machine implements ObservedMachine, HostContext {
     if (!this.up) return
     this.peer = undefined
     this.#context.onStopped(this.index, undefined)
-    // What is off waits for nothing.
+    // A machine that is down does not count as waiting.
     this.#context.onShown(this.index, NO_OBJECTS)
     this.#context.timers.clear(this.index)
-    // The disk may have finished the current sync; the effects behind it were not performed (E2).
+    // The pending write may or may not have reached the disk. Either way, its actions are not performed (E2).
     if (this.#syncing !== undefined && this.#context.random.chance(0.5))
       this.#write(batchOf(this.#syncing).persist!, this.#syncing)
     this.#syncing = undefined
@@ -444,36 +449,37 @@ export class Machine implements ObservedMachine, HostContext {
     this.violation('M19', `the peer threw: ${text.split('\n').slice(0, 6).join(' | ')}`)
   }
 
-  /** Before the first start: an image that other disks share, with the first version of these objects on it, which serve (SPEC M32). */
+  /** Gives a new machine a shared disk image on which version 1 of these objects is installed and serving (SPEC M32). */
   install(image: Image, objects: readonly string[]): void {
     this.disk = new Disk(image)
     for (const object of objects) this.host.install(object)
   }
 
-  /** From now on the machine acts in this context: a warm start replaces it for a while (SPEC M32). */
+  /** Switches the machine to another context. The warm start uses this to replace the context temporarily (SPEC M32). */
   enter(context: MachineContext): void {
     this.#context = context
   }
 
-  // ---- what operators and faults do to the machine
+  // ---- operator actions and faults
 
-  /** Copies the data directory, whether the process runs or not. */
+  /** Copies the data directory, whether or not the process is running. */
   backUp(): void {
     this.#backup = { disk: this.disk.copy(), host: this.host.backUp() }
   }
 
-  /** Ends the process and puts the copy in place of the data directory. Returns false if there is no copy. */
+  /** Stops the process and restores the data directory from the backup. Returns false if there is no backup or the machine is gone. */
   restore(): boolean {
     if (this.#backup === undefined || this.departed) return false
     this.crash()
-    // What the earlier process began, such as unpacking a bundle, must not end on the disk that replaces its own.
+    // Invalidate the old process's pending operations, such as unpacking a bundle, so that they do not write to the restored
+    // disk.
     this.process += 1
     this.disk = this.#backup.disk.copy()
     this.host.restore(this.#backup.host)
     return true
   }
 
-  /** The peer reads the new ticket now, and at every later start. */
+  /** Gives the peer a new ticket, which it uses immediately and after every restart. */
   setTicket(ticket: string): void {
     this.init.ticket = ticket
     if (this.up) this.step({ type: 'ticket', ticket })
@@ -491,7 +497,7 @@ export class Machine implements ObservedMachine, HostContext {
     return this.#load
   }
 
-  // ---- what others see
+  // ---- observable state
 
   get id(): string {
     return this.init.peer
@@ -499,18 +505,18 @@ export class Machine implements ObservedMachine, HostContext {
   get up(): boolean {
     return this.peer !== undefined
   }
-  /** An object has ended, and the event that says so waits: the peer cannot know. */
+  /** Whether an object has died but the event is still queued, so that the peer cannot know about it yet. */
   get hasUnreadDeath(): boolean {
     return this.#waiting?.some(({ type }) => type === 'died') === true
   }
   get record(): PeerRecord | undefined {
     return this.signed?.record
   }
-  /** What the peer says of its objects, signed or not; of a machine that is off, what its last process said. */
+  /** The status that the peer publishes for its objects, signed or not. For a machine that is down, this is the last known status. */
   get objects(): ObjectRecords {
     return this.peer?.objectRecords ?? this.#shown
   }
-  /** The newest version that the peer knows; of a machine that is off, by its last record. */
+  /** The newest version that the peer knows. For a machine that is down, it is taken from the peer's last record. */
   get knownVersion(): number {
     return (this.peer?.log ?? this.record)?.head.version ?? 0
   }
@@ -533,7 +539,7 @@ export class Machine implements ObservedMachine, HostContext {
   get nowMs(): number {
     return Math.floor(this.#context.originMs + this.#context.kernel.now + this.startSkewMs)
   }
-  /** The time of day that the peer assumes. */
+  /** The wall-clock time according to the peer. */
   get clockMs(): number {
     return this.peer?.timeAt?.(this.nowMs) ?? this.nowMs + (this.#context.authority.epochMs ?? 0)
   }
@@ -541,7 +547,7 @@ export class Machine implements ObservedMachine, HostContext {
     for (const { record } of this.peer?.view.all?.() ?? []) yield record
   }
 
-  // ---- what the host asks and reports
+  // ---- the host's context
 
   get kernel(): Clock {
     return this.#context.kernel
@@ -607,12 +613,15 @@ export class Machine implements ObservedMachine, HostContext {
   }
 }
 
-/** The load of a machine: its share of all calls and what a fault adds. As by the daemon, the peer is told when it crosses a threshold (SPEC S25). */
+/**
+ * Tracks a machine's load: its share of the fleet's calls, plus any extra load from a fault. Like the daemon, it notifies the
+ * peer when the load crosses a threshold (SPEC S25).
+ */
 class LoadMeter {
   readonly #report: (event: Event) => void
   #shared = 0
   #added = 0
-  /** Threshold → whether the peer was told that the load is below it; undefined: it was told nothing. */
+  /** For each threshold, whether the peer was last told that the load is below it, or undefined if the peer has not been told yet. */
   #thresholds = new Map<number, boolean | undefined>()
 
   constructor(report: (event: Event) => void) {
@@ -624,13 +633,13 @@ class LoadMeter {
     this.#compare()
   }
 
-  /** Calls a second that clients make at this peer alone. */
+  /** Sets the extra calls per second that only this peer receives. */
   set(perSecond: number): void {
     this.#added = perSecond
     this.#compare()
   }
 
-  /** Calls a second that are the peer's share of those at the whole fleet. */
+  /** Sets the peer's share of the fleet's calls per second. */
   share(perSecond: number): void {
     this.#shared = perSecond
     this.#compare()

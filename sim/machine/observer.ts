@@ -1,6 +1,6 @@
 /**
- * How a machine is checked: an observer sees the effects of each step, durable writes and host commands. It does not rely on what the
- * peer says of itself, so that a faulty peer cannot hide a violation.
+ * The interfaces through which the checkers observe a machine. An observer sees the effects of each step, durable writes and
+ * host commands. It does not rely on the peer's own reports, so a faulty peer cannot hide a violation.
  */
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -9,39 +9,39 @@ import type { Disk } from './disk.ts'
 export interface ObservedMachine {
   readonly index: number
   readonly id: string
-  /** Index of its group; −1: none. */
+  /** The index of the machine's group, or −1 if it has no group. */
   readonly group: number
   readonly disk: Pick<Disk, 'isUnpacked'>
   readonly durable: ReadonlyMap<string, unknown>
   readonly viewSize: number
   readonly viewLimit: number
-  /** Contacts beside the neighbours, and how many there may be. */
+  /** The number of contacts that are not neighbours, and its limit. */
   readonly contacts: number
   readonly contactLimit: number
-  /** What its clock shows, ms. */
+  /** The wall-clock time according to the peer. */
   readonly clockMs: number
-  /** Grows with every start of the process. */
+  /** A number that increases every time the process starts. */
   readonly process: number
   /** The newest record that the peer signed. */
   readonly record: PeerRecord | undefined
-  /** Records of other peers that the peer holds. */
+  /** Returns the records that the peer holds about other peers. */
   known(): Iterable<PeerRecord>
 }
 
-/** Rules of docs/internals/specification.md that the machine and its host check themselves. */
+/** The rules in docs/internals/specification.md that the machine and its host check themselves. */
 export type MachineRule = 'M13' | 'M14' | 'M19' | 'M78'
 
 export interface MachineObserver {
   violation(rule: MachineRule, machine: ObservedMachine, text: string): void
-  /** A step, before any of its effects is performed. `event` is undefined where the peer took several events in one step. */
+  /** Called for each step, before its effects are performed. `event` is undefined if the step processed several events. */
   onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void
-  /** A value becomes durable in place of `before`. */
+  /** Called when a value becomes durable and replaces `before`. */
   onPut(machine: ObservedMachine, key: string, value: unknown, before: unknown): void
-  /** Code of this version is about to run. */
+  /** Called before code of this version runs. */
   onRuns(machine: ObservedMachine, version: number): void
-  /** An object stops serving for an upgrade. */
+  /** Called when an object stops serving for an upgrade. */
   onDown(machine: ObservedMachine, object: string): void
   onServing(machine: ObservedMachine, object: string, version: number): void
-  /** The peer leaves the fleet, and all that it persisted before is durable. */
+  /** Called when the peer leaves the fleet. All its earlier writes are durable by then. */
   onLeft(machine: ObservedMachine): void
 }

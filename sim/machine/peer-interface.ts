@@ -1,4 +1,7 @@
-/** What a simulated machine runs (SPEC M7): the production `Peer`, or a stand-in of a test, which may leave out what is optional. */
+/**
+ * The interface of the peer that a simulated machine runs (SPEC M7). This is normally the production `Peer`. A test double may
+ * omit the optional members.
+ */
 import type { Components } from '../../src/overlay/components.ts'
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import type { View } from '../../src/overlay/gossip/view.ts'
@@ -16,7 +19,7 @@ export interface SimulatedPeer {
   readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }
-  /** What its next record will say of its objects. */
+  /** The object status that the peer's next record will contain. */
   readonly objectRecords?: Readonly<Record<string, ObjectRecord>>
   readonly neighbours?: { all(): Iterable<string>; has(peer: string): boolean }
   readonly census?: { read(entry: Entry, object: string, now: number): CensusReading | undefined }

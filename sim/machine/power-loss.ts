@@ -1,7 +1,7 @@
 /**
- * Power cuts at durable steps (SPEC M62). Whenever something becomes durable (a persist, a piece, an unpacked bundle, the result of a host
- * command) the power may be cut just before it, or just after it and before the peer is told. It may also be cut between the actions
- * that follow a persist.
+ * Injects power cuts at durable steps (SPEC M62). A durable step stores a write, a piece, an unpacked bundle or the result of a
+ * host command. The power may be cut just before the step, or after it but before the peer is notified. It may also be cut
+ * between the actions that follow a write.
  */
 import type { Persist } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
@@ -9,16 +9,16 @@ import type { Generator } from '../../src/prng.ts'
 
 export type Side = 'before' | 'after'
 
-/** Power cuts by kind of step and side. */
+/** The number of power cuts before and after each kind of step. */
 export type Cuts = Record<string, Record<Side, number>>
 
-/** How long a machine stays off, ms. */
+/** The possible durations of a power cut. */
 const DOWN_MS = [1, 20, 500, 5000] as const
 
-/** Most cuts at one kind of step in a run, so that machines get past their first steps. */
+/** The maximum number of cuts before or after each kind of step in a run. Without it, machines might never get past their first steps. */
 const MAX_CUTS = 24
 
-/** Kinds of keys; a persist is named after the first that it has. */
+/** The kinds of storage keys. A write is classified by the first kind in this list that it contains. */
 const KINDS = [
   'object',
   'permit',
@@ -38,13 +38,13 @@ export class PowerCuts {
   readonly #random: Generator
   #share: number
 
-  /** @param share of the steps at which the power is cut */
+  /** @param share the fraction of steps at which the power is cut */
   constructor(random: Generator, share: number) {
     this.#random = random
     this.#share = share
   }
 
-  /** The side of this step on which the power is cut; undefined: it is not. */
+  /** Returns whether the power is cut before or after this step, or undefined if it is not cut. */
   at(step: string): Side | undefined {
     if (this.#share === 0 || !this.#random.chance(this.#share)) return undefined
     const side = this.#random.chance(0.5) ? 'before' : 'after'
@@ -55,7 +55,7 @@ export class PowerCuts {
     return side
   }
 
-  /** The one of so many actions at which the power may be cut. */
+  /** Picks the index of the one action at which the power may be cut. */
   placeAmong(actions: number): number {
     return this.#random.below(Math.max(1, actions))
   }
@@ -64,13 +64,13 @@ export class PowerCuts {
     return this.#random.pick(DOWN_MS)
   }
 
-  /** No more cuts from now on. */
+  /** Stops injecting power cuts. */
   end(): void {
     this.#share = 0
   }
 }
 
-/** The kind of a persist; those of objects are distinguished by the phase that becomes durable. */
+/** Classifies a write. Writes of an object's state are further distinguished by the phase that they store. */
 export function stepOf({ put, delete: removed }: Persist): string {
   for (const kind of KINDS) {
     const written = put.find(([key]) => key === kind || key.startsWith(`${kind}/`))

@@ -1,11 +1,12 @@
 /**
- * The state of the reference object (SPEC M14): how many writes clients made, in all and at each version. All versions must read every
- * write. A part that only the write's own version can express lies in that version's SO, or in the object, and must survive crashes and
- * upgrades as long as the version is served.
+ * The state of the test object that simulated hosts run in order to detect data loss (SPEC M14). It counts client writes, in
+ * total and per version. Every write must be visible at every version. Each write also has a part that only its own version can
+ * represent. That part is stored in the object or in that version's simulation object, and must survive crashes and upgrades
+ * for as long as the version is served.
  */
 import { SmallMap } from '../../src/small-map.ts'
 
-/** The versions that a process hosts: the object's own, and those of past and future SOs. */
+/** The versions that a process serves: the object's own version, and the versions of its past and future simulation objects. */
 export interface Links {
   version: number
   past: readonly number[]
@@ -14,7 +15,7 @@ export interface Links {
 
 export const linksOf = ({ version, past, future }: Links): number[] => [...past, version, ...future]
 export const countLinks = ({ past, future }: Links): number => past.length + 1 + future.length
-/** The version at a place of `linksOf`, which makes no list. */
+/** Returns `linksOf(links)[index]` without allocating an array. */
 export function linkAt({ version, past, future }: Links, index: number): number {
   if (index < past.length) return past[index]!
   return index === past.length ? version : future[index - past.length - 1]!
@@ -23,9 +24,9 @@ export const hosts = (links: Links, version: number): boolean =>
   links.version === version || links.past.includes(version) || links.future.includes(version)
 
 export class Contents {
-  /** All writes. */
+  /** The total number of writes. */
   writes = 0
-  /** Version → writes that were made at it. */
+  /** The number of writes that were made at each version. */
   readonly own = new SmallMap<number, number>()
 
   write(version: number): void {
@@ -44,12 +45,12 @@ export class Contents {
     for (const version of versions) this.own.delete(version)
   }
 
-  /** Later versions whose SO has state of its own, in order. */
+  /** Returns the later versions whose simulation objects have state of their own, in ascending order. */
   above(version: number): number[] {
     return [...this.own.keys()].filter((one) => one > version).sort((a, b) => a - b)
   }
 
-  /** The result of a TF, which receives the state of these future SOs only. */
+  /** Returns the result of a transform function that receives the state of only the listed future simulation objects. */
   transformed(version: number, futures: readonly number[]): Contents {
     const made = new Contents()
     made.writes = this.writes
@@ -58,7 +59,10 @@ export class Contents {
   }
 }
 
-/** What an object that comes to serve has lost, in words. `withheld`: future SOs whose state is kept though they are not served. */
+/**
+ * Describes the writes that an object has lost when it starts serving, or returns undefined if it has lost none.
+ * @param withheld the future simulation objects whose state is kept although they are not served
+ */
 export function lost(
   links: Links,
   held: Contents,

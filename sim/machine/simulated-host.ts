@@ -1,6 +1,7 @@
 /**
- * The simulated host of one machine (SPEC M8). It answers each command after a random duration, lets some fail, and keeps the state of a
- * reference object for each attempt. A command that would lose or corrupt state on a real host is a violation by the peer.
+ * The simulated host of one machine (SPEC M8). It completes each command after a random delay, fails some commands, and keeps
+ * the state of a test object for each upgrade attempt. If the peer issues a command that would lose or corrupt state on a real
+ * host, the host reports a violation.
  */
 
 import { type CallSample, CallWindow } from '../../src/overlay/protocol/call-sample.ts'
@@ -15,7 +16,7 @@ import type { MachineRule } from './observer.ts'
 import { Contents, countLinks, type Links, linkAt, lost } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
 
-/** The duration at a point from 0 to 1 of a distribution, ms. */
+/** Returns the duration at the quantile `point`, which is between 0 and 1. */
 function quantile(curve: Curve, point: number): number {
   const above = Math.max(
     1,
@@ -26,7 +27,7 @@ function quantile(curve: Curve, point: number): number {
   return highShare === lowShare ? high : low + ((point - lowShare) / (highShare - lowShare)) * (high - low)
 }
 
-/** What the host uses of its machine, and what it reports. */
+/** The services that a host needs from its machine, and the callbacks through which it reports. */
 export interface HostContext {
   readonly index: number
   readonly kernel: Clock
@@ -34,37 +35,37 @@ export interface HostContext {
   readonly random: Generator
   /** Undefined in a fleet without servers. */
   readonly clusters: HostClusters | undefined
-  /** Number of the peer's process, and how many times slower than others the machine is. */
+  /** The number of the peer's current process, and the factor by which the machine is slower than normal. */
   readonly process: number
   readonly slowFactor: number
   committedAttempt(object: string): number | undefined
-  /** Future SOs that the object serves without, by its durable state. */
+  /** Returns the future simulation objects that the object's durable state lists as not being served. */
   withheld(object: string): readonly number[]
-  /** Whether the machine has a statement that future SOs which missed calls may be discarded. */
+  /** Returns whether the machine has stored a statement that allows it to discard future simulation objects that missed calls. */
   mayDiscard(): boolean
-  /** Whether objects of this version do not prove their health here. */
+  /** Returns whether this version fails its health check on this machine. */
   isBroken(version: number): boolean
-  /** Undefined where the upgrade has no duration of its own for the command. */
+  /** Returns the duration that the upgrade specifies for the command, or undefined to use the default. */
   durationOf(command: HostCommandName, version: number): Curve | undefined
-  /** Share of the calls that objects of this version let fail. */
+  /** Returns the fraction of calls that fail on this version. */
   errorShare(version: number): number
-  /** `done`, `died` and the like, for the peer. */
+  /** Passes an event such as `done` or `died` to the peer. */
   onEvent(event: Event): void
-  /** Code of this version is about to run. */
+  /** Called before code of this version runs. */
   onRuns(version: number): void
-  /** The object stops serving for an upgrade. */
+  /** Called when the object stops serving for an upgrade. */
   onDown(object: string): void
   onServing(object: string, version: number): void
   onFailed(version: number): void
-  /** A command for this version was interrupted from outside. */
+  /** Called when a command for this version was interrupted by an external cause. */
   onInterrupted(version: number): void
   violation(rule: MachineRule, text: string): void
 }
 
-/** Commands that run in a process, which can be killed. */
+/** The commands that run in a process and can therefore be killed. */
 const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm', 'transform', 'prove', 'simulate'])
 
-/** Writes are few and spread over the fleet. A window for each would cost a large fleet more events than its roll-out does. */
+/** The number of writes in one measurement. Writes are rare, and reporting each one would cost more events than the roll-out itself. */
 const WRITES_IN_WINDOW = 128
 
 const isHook = (command: HostCommand): command is HookCommand =>
@@ -73,6 +74,10 @@ const isInPlace = (command: HostCommand): boolean => 'inPlace' in command
 const attemptOf = (command: HostCommand): number => ('attempt' in command ? command.attempt : 0)
 const versionOf = (command: HostCommand): number => ('version' in command ? command.version : 0)
 
+/**
+ * Runs each command in two parts: `run` validates it and applies its immediate effect, and `finish` applies its result when its
+ * duration has passed. At most one process per object has a state directory open.
+ */
 export class SimulatedHost {
   #objects = new ObjectTable()
   readonly #context: HostContext
@@ -85,7 +90,7 @@ export class SimulatedHost {
     const open = this.#objects.get(object)?.open
     return open?.state === 'serving' ? open.version : 0
   }
-  /** The versions that a serving process hosts. */
+  /** Returns the versions that an object serves, or undefined if it is not serving. */
   links(object: string): Links | undefined {
     const open = this.#objects.get(object)?.open
     return open?.state === 'serving' ? open : undefined
@@ -94,7 +99,7 @@ export class SimulatedHost {
     return this.#objects.names()
   }
 
-  /** Installs version 1 of an object as its first attempt, without a write. It serves. */
+  /** Installs version 1 of an object as attempt 1, with empty state, and marks it as serving. */
   install(object: string): void {
     this.#objects.install(object, (hosted) => {
       hosted.attempts.set(1, { version: 1, contents: new Contents(), complete: true })
@@ -103,7 +108,7 @@ export class SimulatedHost {
     })
   }
 
-  /** A client writes to each object that serves, at one of its versions, drawn at random, and gets its answers at once. Returns how many. */
+  /** Simulates one immediately acknowledged write to each serving object, at a random served version. Returns the number of writes. */
   writeAll(workload: Generator, areCounted = false): number {
     let writes = 0
     this.#objects.forEach((object) => {
@@ -127,7 +132,7 @@ export class SimulatedHost {
     return true
   }
 
-  /** Counts a write as a call, which fails with the probability of its version (SPEC S24). */
+  /** Counts a write as a call, which fails with its version's error rate (SPEC S24). */
   #count(object: string, hosted: SimulatedObject): void {
     const { attempt, version } = hosted.open!
     if (hosted.rate?.attempt !== attempt) hosted.rate = { attempt, window: new CallWindow() }
@@ -139,7 +144,7 @@ export class SimulatedHost {
     this.#context.onEvent({ type: 'measured', object, attempt, ...window })
   }
 
-  /** Each object that serves answers the requests of one window. */
+  /** Makes each serving object handle one window of requests, and reports the measurements to the peer. */
   answerAll(drawWindow: (version: number) => CallSample): void {
     for (const object of [...this.#objects.names()]) {
       const open = this.#objects.get(object)?.open
@@ -149,17 +154,17 @@ export class SimulatedHost {
     }
   }
 
-  /** A copy of the state directories. */
+  /** Returns a copy of the state directories. */
   backUp(): ObjectTable {
     return this.#objects.copyDirectories()
   }
 
-  /** Replaces the state directories of a machine that is off. Clients know that writes since the copy are lost. */
+  /** Restores the state directories of a stopped machine. Writes made since the backup are expected to be lost, and are no violation. */
   restore(backup: ObjectTable): void {
     this.#objects = backup.copyDirectories()
   }
 
-  /** Ends all processes; state directories stay. */
+  /** Stops all processes. The state directories are kept. */
   crash(): void {
     for (const object of this.#objects.names()) {
       const hosted = this.#objects.edit(object)
@@ -171,8 +176,8 @@ export class SimulatedHost {
   }
 
   /**
-   * Kills all processes of an object: the one that serves or is about to, and those that carry out a command.
-   * @param isOwnFault only the process that serves exits, and does so by itself
+   * Kills all processes of an object: the process that is serving or about to serve, and any that are running a command.
+   * @param isOwnFault if true, only the serving process is affected, and it exits on its own
    */
   kill(object: string, isOwnFault = false): void {
     if (this.#objects.get(object) === undefined) return
@@ -210,7 +215,7 @@ export class SimulatedHost {
     this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
   }
 
-  /** The duration of a command has passed. */
+  /** Completes a command whose duration has passed. */
   finish(inFlight: InFlight): void {
     const { command } = inFlight
     const hosted = this.#objects.edit(command.object)
@@ -218,7 +223,7 @@ export class SimulatedHost {
     if (isHook(command)) return this.#finishHook(command, inFlight)
     const { random, hostOptions } = this.#context
     const isRandom = random.chance(hostOptions.failures[command.command as 'start'] ?? 0)
-    // A server whose data stays in place is checked while the old version runs.
+    // If a server's data stays in place, the new version is checked while the old version is still running.
     const isChecked = command.command === 'prove' || isInPlace(command)
     const fails = isRandom || (isChecked && this.#context.isBroken(versionOf(command)))
     const { cancelled, killed } = inFlight
@@ -254,7 +259,7 @@ export class SimulatedHost {
     })
   }
 
-  /** The first effect of a command. Returns what is wrong with a command at this moment. */
+  /** Applies the immediate effect of a command. If the command is illegal in the current state, returns the reason. */
   #begin(hosted: SimulatedObject, command: HostCommand): string | undefined {
     switch (command.command) {
       case 'start':
@@ -295,11 +300,12 @@ export class SimulatedHost {
   #beginHook(hosted: SimulatedObject, { command, attempt }: HookCommand): string | undefined {
     if (command !== 'finish' && attempt !== hosted.copied) return 'its attempt is not prepared'
     const isSame = (one: InFlight): boolean => one.command.command === command && attemptOf(one.command) === attempt
-    // A member may leave a version while its `finish` still runs, and the next version may keep the directory.
+    // A member may upgrade while the old version's `finish` hook is still running, and the new version may use the same
+    // directory.
     return command !== 'finish' && [...hosted.inFlight].some(isSame) ? 'the hook is running already' : undefined
   }
 
-  /** M78: a directory on which a server has run may be deleted only if the committed one has taken over all of its writes. */
+  /** Checks that a directory on which a server has run is deleted only if the committed directory contains all its writes (M78). */
   #checkSeen({ attempts }: SimulatedObject, command: HostCommand, isDeleted: (attempt: number) => boolean): void {
     if (this.#context.clusters === undefined) return
     const committed = this.#context.committedAttempt(command.object) ?? 0
@@ -310,7 +316,7 @@ export class SimulatedHost {
     }
   }
 
-  /** A server writes to its directory as soon as it runs, for example its vote in an election. */
+  /** Starts a server. A server writes to its directory as soon as it runs, for example to record its vote in an election. */
   #launch(hosted: SimulatedObject, object: string, { attempt, version }: Links & { attempt: number }): void {
     const directory = hosted.attempts.get(attempt)
     if (directory === undefined || this.#context.committedAttempt(object) !== attempt)
@@ -323,13 +329,13 @@ export class SimulatedHost {
     hosted.acknowledged.write(version)
   }
 
-  /** Whether a version is a server without a migration. */
+  /** Returns whether a version is a server without a migration. */
   #keepsData(version: number): boolean {
     const recipe = this.#context.clusters?.recipeOf(version)
     return recipe !== undefined && recipe.migrates !== true
   }
 
-  /** After the commit the files of such a version are installed next to the data, which resumes after a crash. */
+  /** Installs a version without a migration next to the existing data. This happens after the commit, and is resumed after a crash. */
   #installInPlace(hosted: SimulatedObject, attempt: number, version: number): void {
     const directory = hosted.attempts.get(attempt)
     if (directory !== undefined && directory.version < version && this.#keepsData(version)) directory.version = version
@@ -367,7 +373,7 @@ export class SimulatedHost {
     { command, attempt, version }: Extract<HostCommand, { command: 'copy' | 'warm' }>
   ): string | undefined {
     this.#context.onRuns(version)
-    // Both may go on with what the other has begun.
+    // `copy` and `warm` may each continue an attempt that the other command started.
     const reused = attempt !== hosted.copied && attempt <= hosted.highestAttempt
     hosted.highestAttempt = Math.max(hosted.highestAttempt, attempt)
     hosted.copied = attempt
@@ -383,7 +389,7 @@ export class SimulatedHost {
     const { attempt, version, from } = command
     this.#context.onRuns(version)
     hosted.copied = 0
-    // An object whose process had died is down for the upgrade from now on; others are since they were drained.
+    // If the object's process had died, its upgrade downtime starts now. Otherwise it started when the object was drained.
     if (from !== null) this.#context.onDown(command.object)
     const reused = attempt < hosted.highestAttempt || hosted.attempts.has(attempt)
     hosted.highestAttempt = Math.max(hosted.highestAttempt, attempt)
@@ -422,7 +428,7 @@ export class SimulatedHost {
     return undefined
   }
 
-  /** Whether the process that a command has opened, or is about to let serve, still exists. */
+  /** Returns whether the process that a command has started, or is about to put into service, still exists. */
   #isOpenFor(
     { open }: SimulatedObject,
     command: Extract<HostCommand, { command: 'start' | 'prove' | 'serve' }>
@@ -455,7 +461,7 @@ export class SimulatedHost {
     return hosted.open === null || hosted.open.attempt === keep ? undefined : `attempt ${hosted.open.attempt} is open`
   }
 
-  /** The last effect of a command. Returns why it failed, or ''. */
+  /** Applies the final effect of a command. Returns the reason if it failed, or an empty string. */
   #end(hosted: SimulatedObject, command: HostCommand): string {
     switch (command.command) {
       case 'start':
@@ -502,13 +508,13 @@ export class SimulatedHost {
     }
   }
 
-  /** Undoes the first effect of a command that failed. */
+  /** Reverts the immediate effect of a command that failed. */
   #undo(hosted: SimulatedObject, command: HostCommand): void {
     const opens = command.command === 'start' || command.command === 'prove' || command.command === 'serve'
     if (opens && this.#isOpenFor(hosted, command)) hosted.open = null
   }
 
-  /** Removes SOs with their state: retired past ones, or future ones that an operator discarded. */
+  /** Removes simulation objects and their state: past ones that were retired, or future ones that an operator discarded. */
   #remove(
     hosted: SimulatedObject,
     open: Links,
@@ -530,19 +536,19 @@ export class SimulatedHost {
     return ''
   }
 
-  /** Future SOs with state of their own that the object was started without (L14). */
+  /** Returns the future simulation objects that have state of their own but were not started with the object (L14). */
   #stale({ acknowledged, open }: SimulatedObject): number[] {
     return open === null ? [] : acknowledged.above(open.version).filter((version) => !open.future.includes(version))
   }
 
-  /** Checks that the state of an object that comes to serve has all acknowledged writes. */
+  /** Checks that an object has all acknowledged writes when it starts serving. */
   #checkWrites(hosted: SimulatedObject, object: string): void {
     const open = hosted.open!
     const held = hosted.attempts.get(open.attempt)?.contents ?? new Contents()
     const wrong = lost(open, held, hosted.acknowledged, this.#context.withheld(object))
     if (wrong !== undefined) this.#context.violation('M14', `${object} ${wrong}`)
     if (hosted.acknowledged.own.size === 0) return
-    // Past versions that are no longer served cannot be read.
+    // Forget the state of past versions that are no longer served, since it cannot be read.
     const gone = [...hosted.acknowledged.own.keys()].filter(
       (version) => version < open.version && !open.past.includes(version)
     )
@@ -550,7 +556,7 @@ export class SimulatedHost {
   }
 }
 
-/** The past SO of version p came with the upgrade to p + 1: its code lies in that one's bundle. */
+/** Returns the bundles that past simulation objects need. The code that simulates version p is in the bundle of version p + 1. */
 const needs = (past: readonly number[]): number[] => past.map((version) => version + 1)
 
 export function describe(command: HostCommand): string {

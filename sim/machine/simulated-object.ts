@@ -1,6 +1,6 @@
 /**
- * The objects of a simulated host: their state directories, processes and commands (SPEC M8). Nearly all objects of a fleet have one
- * directory, serve from it, and do nothing else; hosts whose only object is in such a state share it until one of them changes it.
+ * The state of the objects on a simulated host: their directories, processes and pending commands (SPEC M8). Nearly all objects
+ * in a fleet simply serve from a single directory. To save memory, hosts share this state and copy it on write.
  */
 import type { CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import type { HostCommand } from '../../src/overlay/protocol/events.ts'
@@ -12,38 +12,38 @@ import { Contents, type Links } from './reference-object.ts'
 export interface Attempt {
   version: number
   contents: Contents
-  /** Whether the whole state was synced; false after a TF that failed or was interrupted. */
+  /** Whether the state is complete and synced. It is false after a transform function failed or was interrupted. */
   complete: boolean
-  /** A server has run on it, so clients and other members may have seen it. */
+  /** Set once a server has run on the directory, since clients and other members may then have seen its data. */
   isSeen?: true
 }
 
-/** A command that the host carries out. */
+/** A command that the host is running. */
 export interface InFlight {
   command: HostCommand
   cancelled: boolean
-  /** Its process was killed from outside. */
+  /** Whether the command's process was killed externally. */
   killed: boolean
-  /** It is a hook that runs until the host kills it. */
+  /** Set for a hook that hangs until the host kills it. */
   hangs?: true
 }
 
 export class SimulatedObject {
-  /** State directories by attempt. */
+  /** The state directories, by attempt number. */
   attempts = new SmallMap<number, Attempt>()
   highestAttempt = 0
-  /** The attempt to which the state is copied while the object serves; 0 if there is none. */
+  /** The attempt into which the state is being copied while the object serves, or 0 if there is none. */
   copied = 0
-  /** Writes that clients got an answer to. */
+  /** The writes that were acknowledged to clients. */
   acknowledged = new Contents()
-  /** The process that has the state of an attempt open: there may be one. */
+  /** The process that has a state directory open, or null. There is at most one such process. */
   open: (Links & { attempt: number; state: 'starting' | 'serving' | 'draining' | 'proving' | 'proven' }) | null = null
   inFlight = new SmallSet<InFlight>()
-  /** The last attempt whose process ended by itself. */
+  /** The attempt whose process most recently died. */
   died = 0
-  /** Writes that the process of this attempt answered, and that its peer has not been told of. */
+  /** The writes that this attempt's process has handled but not yet reported to the peer. */
   rate: { attempt: number; window: CallWindow } | undefined
-  /** Other hosts have it too: it must be copied before a change. */
+  /** Whether other hosts share this instance, in which case it must be copied before it is modified. */
   isShared = false
 
   copy(): SimulatedObject {
@@ -53,7 +53,7 @@ export class SimulatedObject {
     return copy
   }
 
-  /** What a copy of the machine's data directory has of the object: no process. */
+  /** Copies the object as a backup would: with its directories, but without its processes. */
   copyDirectories(): SimulatedObject {
     const copy = new SimulatedObject()
     for (const [attempt, directory] of this.attempts)
@@ -69,25 +69,26 @@ const NO_OBJECTS: Objects = new SmallMap()
 const IDLE = new SharedValues<Objects>()
 const INSTALLED = new SharedValues<Objects>()
 
+/** The objects of one host, with copy-on-write sharing between hosts. Every change must go through `edit`. */
 export class ObjectTable {
-  /** Never changed, but replaced, since hosts share it. */
+  /** Hosts share this map, so it is replaced instead of modified. */
   #objects = NO_OBJECTS
 
   names(): IterableIterator<string> {
     return this.#objects.keys()
   }
-  /** The same, without a list. */
+  /** Calls `action` with the name of each object, without allocating an iterator. */
   forEach(action: (object: string) => void): void {
     this.#objects.forEach((_, object) => {
       action(object)
     })
   }
-  /** To be read only. */
+  /** Returns an object that may be shared. The caller must not modify it. */
   get(object: string): SimulatedObject | undefined {
     return this.#objects.get(object)
   }
 
-  /** The object, for this host to change; a new one if there is none. */
+  /** Returns a private copy of the object that this host may modify. Creates the object if it does not exist. */
   edit(object: string): SimulatedObject {
     const known = this.#objects.get(object)
     if (known?.isShared === false) return known
@@ -96,7 +97,7 @@ export class ObjectTable {
     return own
   }
 
-  /** Adds an object, which is set up once for all hosts that have it as their first one. */
+  /** Adds an object. If it is the host's first object, `setUp` runs only once for the fleet, and the hosts share the result. */
   install(object: string, setUp: (own: SimulatedObject) => void): void {
     const setUpHere = (): Objects => {
       setUp(this.edit(object))
@@ -106,7 +107,7 @@ export class ObjectTable {
     this.#objects = this.#objects === NO_OBJECTS ? INSTALLED.share(object, setUpHere) : setUpHere()
   }
 
-  /** After a change: if the host's only object is idle now, its state is shared with other hosts. */
+  /** Shares the host's state with other hosts again if its only object has become idle. */
   share(object: string): void {
     const own = this.#objects.get(object)
     if (this.#objects.size !== 1 || own === undefined || own.isShared) return
@@ -126,7 +127,7 @@ export class ObjectTable {
   }
 }
 
-/** All that the state of an idle object consists of; undefined if the object is not idle. */
+/** Returns a key that fully describes an idle object, or undefined if the object is not idle. */
 function idleState(object: SimulatedObject): string | undefined {
   const { attempts, rate, highestAttempt, acknowledged, open, inFlight, died } = object
   if (inFlight.size > 0 || attempts.size !== 1 || (open !== null && open.state !== 'serving')) return undefined

@@ -1,6 +1,7 @@
 /**
- * Keys and signatures of a simulated fleet (SPEC M4). `SigningWorld` stands for all signers: it opens the bytes that it made, and refuses
- * all others, so that signatures cost nothing and cannot be forged. Entries, statements and records are those of the production code.
+ * Simulates the keys and signatures of a fleet (SPEC M4). `SigningWorld` acts for all signers. It accepts only bytes that it
+ * created itself, so signatures cost no CPU time and cannot be forged. Entries, statements and records use the production
+ * types.
  */
 
 import { Refusal } from '../../src/errors.ts'
@@ -30,26 +31,26 @@ export interface SimulatedBundle {
 }
 
 export interface EntryRequest {
-  /** One class of each lineage: Thingv1, Thingv2 … */
+  /** The lineages to upgrade. Each gets one class per version, such as Thingv1 and Thingv2. */
   lineages: string[]
   schedule: Schedule
-  /** When future SOs start without a call. @default never */
+  /** The condition under which future simulation objects start without waiting for a call. @default never */
   simulate?: Condition | undefined
-  /** Permissions that the code needs (SPEC H11). */
+  /** The permissions that the code needs (SPEC H11). */
   needs?: Needs | undefined
-  /** Schedules of single lineages. */
+  /** Schedules that override `schedule` for individual lineages. */
   schedules?: Record<string, Schedule>
-  /** Lineage → the lineages whose new version its code calls. @default none */
+  /** For each lineage, the lineages whose new version it calls. @default none */
   calls?: Record<string, string[]>
   /** @default none */
   code?: ScheduleCode | undefined
   pieces: number
-  /** Length of a piece. @default the least that a bundle may have */
+  /** The size of each piece. @default the smallest allowed piece size */
   pieceBytes?: number
-  /** Whether the class upgrades bring a future and a past SO. */
+  /** Whether the class upgrades include a future and a past simulation object. */
   future: boolean
   past: boolean
-  /** Entries that it replaces (SPEC R). */
+  /** The entries that this entry replaces (SPEC R). */
   replaces?: Entry[]
   /** @default its classes are ordinary objects */
   server?: ServerVersion | undefined
@@ -58,11 +59,11 @@ export interface EntryRequest {
 const transformOf = ({ server }: EntryRequest): string | null =>
   server === undefined || server.migrates === true ? 'transform.js' : null
 
-/** Trust in a chain of roots; peers that know the same roots share it. */
+/** An immutable chain of trust roots. Peers that know the same roots share one instance. */
 class SimulatedTrust implements Trusted {
   readonly roots: readonly SimulatedRoot[]
   readonly #world: SigningWorld
-  /** By the next root. */
+  /** Caches the result of `withRoot` for each next root. */
   readonly #next = new Map<SimulatedRoot, SimulatedTrust>()
 
   constructor(world: SigningWorld, roots: readonly SimulatedRoot[]) {
@@ -104,7 +105,7 @@ class SimulatedTrust implements Trusted {
   }
 
   covers(kind: 'entry' | 'statement', bytes: Uint8Array): boolean {
-    // As in the production code: before the first rotation everything is covered.
+    // As in the production code, everything is covered until the first key rotation.
     return this.roots.length === 1 || this.#world.isCovered(kind, bytes, this.roots)
   }
 
@@ -125,36 +126,37 @@ function underOf(bytes: Uint8Array): number {
   return signed instanceof OtherBytes ? signed.under : 0
 }
 
+/** The source of truth for everything that was signed in a run. It also records the simulated defects and costs of each version. */
 export class SigningWorld {
   readonly logs = new SharedLogs()
-  /** Statements that any peer holds. */
+  /** The statements that at least one peer holds. */
   readonly known = new StatementIndex(hash53)
   readonly fleet: string
   readonly entries: Entry[] = []
-  /** Entries with the parent of an entry of the chain: forks (T6). */
+  /** The entries that fork the upgrade log: each has the same parent as an entry in `entries` (T6). */
   readonly rivals: Entry[] = []
-  /** Statements that the operator made, whether a peer holds them or not. */
+  /** All statements that the operator has made, whether or not a peer holds them. */
   readonly made = new StatementIndex(hash53)
-  /** Whether peers need tickets (A1); set before the first peer is made. */
+  /** Whether peers need tickets (A1). This must be set before the first peer is created. */
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
   readonly bundles = new Map<string, SimulatedBundle>()
-  /** Hash of a bundle → the code of its schedules. */
+  /** The code of custom schedules, by bundle hash. */
   readonly schedules = new Map<string, ScheduleCode>()
-  /** Version → share of the peers on which its objects do not prove their health. */
+  /** For each version, the fraction of peers on which it fails its health check. */
   readonly broken = new Map<number, number>()
   /** The versions that are servers. */
   readonly servers = new Map<number, ServerVersion>()
   readonly efforts = new Map<number, Effort>()
-  /** Version → share of the calls that its objects let fail. */
+  /** For each version, the fraction of calls that fail. */
   readonly errors = new Map<number, number>()
-  /** Version → how many times longer its objects take for a request. */
+  /** For each version, the factor by which it makes requests slower. */
   readonly slowdowns = new Map<number, number>()
-  /** Trust in the first root. */
+  /** The initial trust, which contains only the first root. */
   readonly trust: Trusted
   readonly roots: SimulatedRoot[]
   readonly #pieceHashes = new WeakMap<Uint8Array, string>()
-  /** Copy what is signed, so that a peer which changes a signed record is found. */
+  /** Whether to copy records when they are signed, which detects a peer that modifies a record afterwards. */
   readonly #strict: boolean
 
   constructor(seed: number, strict: boolean) {
@@ -168,7 +170,7 @@ export class SigningWorld {
     return this.made.all
   }
 
-  /** The next root, with new keys. It vouches for all that was made so far. */
+  /** Creates the next trust root, with new keys. It vouches for everything that has been signed so far. */
   makeRoot(): SimulatedRoot {
     const version = this.roots.length + 1
     const made = new Set([...this.entries, ...this.rivals, ...this.statements].map((one) => one.hash))
@@ -183,34 +185,34 @@ export class SigningWorld {
     return root
   }
 
-  /** T14: whether the keys of the newest of these roots signed it, or one of the roots vouches for it. */
+  /** Returns whether the bytes were signed with the keys of the newest of these roots, or one of the roots vouches for them (T14). */
   isCovered(kind: 'entry' | 'statement', bytes: Uint8Array, roots: readonly SimulatedRoot[]): boolean {
     const { hash } = this.open(kind, bytes) as Entry | Statement
     return underOf(bytes) === roots.length || roots.some(({ vouches }) => vouches.has(hash))
   }
 
-  /** The next entry of the chain. */
+  /** Creates the next entry of the upgrade log. */
   makeEntry(request: EntryRequest): Entry {
     const entry = this.#entryAfter(this.entries.at(-1), request, '')
     this.entries.push(entry)
     return this.#release(entry, request)
   }
 
-  /** Another entry on the parent of the chain's last: a fork. */
+  /** Forks the upgrade log by creating an entry with the same parent as the latest entry. */
   makeRival(request: EntryRequest): Entry {
     const entry = this.#entryAfter(this.entries.at(-2), request, 'rival')
     this.rivals.push(entry)
     return this.#release(entry, request)
   }
 
-  /** Exchanges an entry of the chain and its rival. Returns the entries after it: they end with their parent. */
+  /** Swaps an entry of the upgrade log with its rival. Returns the later entries, which are dropped because they have lost their parent. */
   replaceBy(rival: Entry): Entry[] {
     const [replaced, ...orphans] = this.entries.splice(rival.version - 1, this.entries.length, rival)
     this.rivals[this.rivals.indexOf(rival)] = replaced!
     return orphans
   }
 
-  /** All entries of a version, forks included. */
+  /** Returns all entries for a version, including forks. */
   entriesOf(version: number): Entry[] {
     const chained = this.entries[version - 1]
     const rivals = this.rivals.filter((one) => one.version === version)
@@ -236,12 +238,12 @@ export class SigningWorld {
     return entry
   }
 
-  /** A well-formed entry without a signature. */
+  /** Creates a well-formed entry without a signature. */
   forgeEntry(request: EntryRequest): Entry {
     return this.#entryAfter(this.entries.at(-1), request, 'forged')
   }
 
-  /** An entry signed by the keys of the root before the newest, which an attacker has stolen. */
+  /** Creates an entry that an attacker has signed with the stolen keys of the previous trust root. */
   stealEntry(request: EntryRequest): Entry {
     const entry = this.#entryAfter(this.entries.at(-1), request, 'stolen')
     this.#sign('entry', entry.bytes, entry)
@@ -260,7 +262,7 @@ export class SigningWorld {
     return statement
   }
 
-  /** S63: evaluates a custom schedule with the scenario's code. */
+  /** Evaluates a custom schedule using the scenario's code (S63). */
   answerOf({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>): Event {
     try {
       const code = this.schedules.get(bundle)?.[module]
@@ -271,7 +273,7 @@ export class SigningWorld {
     }
   }
 
-  /** The hash of a piece; undefined for other bytes. */
+  /** Returns the hash of a piece, or undefined if the bytes are not a genuine piece. */
   pieceHash(bytes: Uint8Array): string | undefined {
     return this.#pieceHashes.get(bytes)
   }
@@ -281,15 +283,15 @@ export class SigningWorld {
     return known?.signer === this && known.kind === kind
   }
 
-  /** Whether objects of a version do not prove their health on a peer. */
+  /** Returns whether a version fails its health check on a peer. */
   breaks(version: number, { peer, labels }: Pick<PeerInit, 'peer' | 'labels'>): boolean {
     const rule = this.efforts.get(version)?.fails?.find(({ where }) => matches(labels, where))
-    // The fleet's name follows from the seed: shares of a scenario file fall on other peers in each run.
+    // The fleet id depends on the seed, so a `fails` rule hits different peers in each run.
     if (rule !== undefined) return hash53(`${this.fleet} ${peer} ${version}`) / 2 ** 53 < rule.share
     return hash53(`${peer} ${version}`) / 2 ** 53 < (this.broken.get(version) ?? 0)
   }
 
-  /** Real length of a bundle's pieces, and of all of them. */
+  /** Returns the size that each piece of the bundle would have in reality. */
   pieceBytes(bundle: string): number {
     return this.bundles.get(bundle)?.pieceBytes ?? MIN_PIECE_BYTES
   }
@@ -297,10 +299,7 @@ export class SigningWorld {
     return this.pieceBytes(bundle) * (this.bundles.get(bundle)?.pieces.length ?? 0)
   }
 
-  /**
-   * Signs records and opens what others signed. One authority serves all peers.
-   * @param sealed called with every record that a peer signs
-   */
+  /** Creates the authority with which all peers sign and verify records. @param sealed called with every record that a peer signs */
   authorityOf(sealed: (signed: SignedRecord) => void, epochMs = 0): Authority {
     return {
       fleet: this.fleet,
@@ -332,7 +331,7 @@ export class SigningWorld {
     return bytes
   }
 
-  /** Makes a ticket for a peer. */
+  /** Issues a ticket for a peer. */
   admit(peer: string, change: Partial<Ticket> = {}): string {
     const number = change.number ?? 1
     const text = `ticket ${number} of ${peer}`
@@ -376,14 +375,14 @@ export class SigningWorld {
     signed.under = this.roots?.length ?? 0
   }
 
-  /** Transforms from every earlier entry, since peers may be that far behind. */
+  /** Lists a transform from each earlier entry, because a peer may still be on any of them. */
   #waysOf(request: EntryRequest): { ways?: { entry: string; transform: string | null }[] } {
     if (request.replaces === undefined) return {}
     const held = [...this.entries, ...this.rivals].slice(-32)
     return { ways: held.map((one) => ({ entry: one.hash, transform: transformOf(request) })) }
   }
 
-  /** The schedule with the constraints that `pack` adds for a server. */
+  /** Returns a lineage's schedule, including the constraints that `pack` adds for a server. */
   #scheduleOf(lineage: string, { schedules, schedule: usual, server, replaces = [] }: EntryRequest): Schedule {
     const schedule = schedules?.[lineage] ?? usual
     if (server === undefined) return schedule

@@ -1,6 +1,7 @@
 /**
- * Runs machines through the time before a run (SPEC M32), one at a time and without events: disk and host complete at once what they
- * are given, and messages are dropped, since the warm start itself delivers what a peer would have received.
+ * Runs machines through the time before a run begins (SPEC M32), one at a time and without the event queue. Disk and host
+ * operations complete immediately. Outgoing messages are dropped, because the warm start itself delivers what each peer would
+ * have received.
  */
 
 import type { Event, HostCommandName } from '../../src/overlay/protocol/events.ts'
@@ -11,26 +12,26 @@ import { peerName } from '../names.ts'
 import type { Machine, MachineContext } from './machine.ts'
 import type { InFlight } from './simulated-object.ts'
 
-/** An event that disk or host have scheduled. */
+/** An event that the disk or the host has scheduled. */
 interface Completion {
   kind: EventKind
   about: number
   payload: unknown
 }
 
-/** What a peer orders when it starts. The host has done it. */
+/** The host commands that a peer issues at startup. They are skipped, because the objects are already serving. */
 const STARTS: ReadonlySet<HostCommandName> = new Set(['clean', 'start'])
 const REQUEST: Message = { kind: 'request', records: [] }
 
 export class WarmStartMachine {
-  /** Virtual time, ms; below zero. */
+  /** The virtual time, which is negative before the run. */
   now = 0
-  /** When each machine wants to wake, virtual ms. */
+  /** The virtual time at which each machine wants to wake up. */
   readonly #wakes: Float64Array
-  /** The peer that the current machine asked for contacts last; −1: none. */
+  /** The peer that the current machine last asked for contacts, or −1 if there is none. */
   #asked = -1
   readonly #completions: Completion[] = []
-  /** Dials of peers that lack neighbours, by machine. */
+  /** The connection attempts of peers with too few neighbours, by machine. They are deferred until the run begins. */
   readonly #dials = new Map<number, [to: number, reachable: boolean][]>()
   readonly #present: MachineContext
   readonly #past: MachineContext
@@ -38,7 +39,7 @@ export class WarmStartMachine {
   constructor(present: MachineContext, peers: number) {
     this.#wakes = new Float64Array(peers).fill(Number.POSITIVE_INFINITY)
     this.#present = present
-    // Failures and power cuts belong to the run.
+    // Failures and power cuts happen only during the run.
     this.#past = {
       ...present,
       ...this.#pastClock(),
@@ -47,7 +48,7 @@ export class WarmStartMachine {
     }
   }
 
-  /** Moves a machine into the past while `act` runs. */
+  /** Runs `act` with the machine's clock set to a time before the run. */
   runAt(atMs: number, machine: Machine, act: () => void): void {
     this.now = atMs
     this.#asked = -1
@@ -57,17 +58,17 @@ export class WarmStartMachine {
   }
 
   /**
-   * Starts a machine whose objects serve already. The peer takes these events together with its first one, among them what the host
-   * answers to its first commands.
+   * Starts a machine whose objects are already serving. The peer processes `events` in the same step as its boot event. They
+   * include the host's responses to its first commands.
    */
   boot(machine: Machine, events: readonly Event[]): void {
     machine.boot(events)
     this.#complete(machine)
-    // A peer signs its record when another one may need it.
+    // A peer signs its record only when another peer may need it, so request the record.
     this.step(machine, { type: 'message', from: machine.id, message: REQUEST })
   }
 
-  /** The same for a peer that has met its neighbours: it needs no messages of them. */
+  /** Like `boot`, but tells the peer about its neighbours directly, without any messages from them. */
   bootBeside(machine: Machine, acquaintance: Acquaintance, events: readonly Event[]): void {
     machine.boot(events, acquaintance)
     this.#complete(machine)
@@ -93,7 +94,7 @@ export class WarmStartMachine {
     return this.#wakes[index]!
   }
 
-  /** Answers the machine's last shuffle without contacts. */
+  /** Responds to the machine's last shuffle request with an empty list of contacts. */
   answerShuffle(machine: Machine): void {
     if (this.#asked < 0) return
     const from = peerName(this.#asked)
@@ -101,7 +102,7 @@ export class WarmStartMachine {
     this.step(machine, { type: 'message', from, message: { kind: 'shuffle', contacts: [], answer: false } })
   }
 
-  /** The run begins: the machine's next wake and its dials become events. */
+  /** Hands the machine over to the run by scheduling its deferred connection attempts and its next wake-up. */
   end({ index }: Machine): void {
     for (const [to, reachable] of this.#dials.get(index) ?? []) this.#present.network.dial(index, to, reachable)
     const at = this.#wakes[index]!
@@ -109,7 +110,7 @@ export class WarmStartMachine {
   }
 
   #complete(machine: Machine): void {
-    // Each completion may schedule others.
+    // A completion may append further completions, which this loop also handles.
     for (const { kind, about, payload } of this.#completions) {
       if (kind === EventKind.synced) machine.onSynced(about)
       else if (kind === EventKind.hostDone) machine.onHostDone(about, payload as InFlight)

@@ -1,6 +1,6 @@
 /**
- * Random statements and other events beside upgrades (SPEC M45, M46): forks, bad versions, exclusions, pauses, rotations, hostile peers,
- * tickets. Each part draws from a stream of its own, so that a change of one does not change the others.
+ * Adds random events other than plain upgrades to a scenario: forks, bad versions, exclusions, pauses, key rotations, hostile
+ * peers and tickets (SPEC M45, M46). Each kind has its own random stream, so that changing one kind does not affect the others.
  */
 
 import { Generator } from '../../src/prng.ts'
@@ -28,7 +28,7 @@ export function drawStatements(draft: Draft): void {
   drawRotations(new Generator(draft.seed, 39), draft)
 }
 
-/** T13, T14: new roots, in some runs several. */
+/** Adds one or more key rotations to some runs (T13, T14). */
 function drawRotations(random: Generator, { actions, untilMs }: Draft): void {
   if (!random.chance(0.2)) return
   for (let left = random.pick([1, 1, 2, 5]); left > 0; left--)
@@ -38,7 +38,7 @@ function drawRotations(random: Generator, { actions, untilMs }: Draft): void {
 const upgradesIn = (actions: readonly Action[]): UpgradeAction[] =>
   actions.filter((one): one is UpgradeAction => one.what === 'upgrade' && one.schedule !== immediateSchedule)
 
-/** The last upgrade but one may be forked, or bad; the last one then replaces it. */
+/** May append a forked or bad upgrade, followed by an upgrade that replaces it. */
 function drawLastUpgrades(random: Generator, { actions, untilMs }: Draft): void {
   const upgrades = upgradesIn(actions)
   const last = upgrades.at(-1)
@@ -58,7 +58,8 @@ function drawLastUpgrades(random: Generator, { actions, untilMs }: Draft): void 
   const endMs = atMs + random.between(20_000, 120_000)
   actions.push({ ...common, atMs: endMs, schedule: calm, replaces: first })
   if (what === 'bad') return
-  // R3: only an operator can discard the future SOs of the losing branch: once soon, and once when all peers know of the end.
+  // Only an operator can discard the future simulation objects of the losing branch (R3). Do so twice: once early, and once
+  // after all peers know that the fork is resolved.
   for (const laterMs of [60_000, 400_000]) {
     const afterMs = Math.max(endMs, untilMs) + laterMs
     actions.push({ atMs: afterMs, what: 'retry', upgrade: first, peer: null, discardFuture: true })
@@ -75,7 +76,7 @@ function firstCanaries(random: Generator): Condition {
   return random.pick<Condition>([canary, canary, waves, { kind: 'sequence', of: [canary, { kind: 'immediately' }] }])
 }
 
-/** Some upgrades wait for an approval, which follows. */
+/** Makes some upgrades wait for a manual approval, and schedules that approval. */
 function waitForApproval(random: Generator, { actions }: Draft): void {
   for (const action of upgradesIn(actions)) {
     if (action.broken !== undefined || !random.chance(0.12)) continue
@@ -86,7 +87,7 @@ function waitForApproval(random: Generator, { actions }: Draft): void {
   }
 }
 
-/** A member departs without a statement; the operator excludes it, and states a roster without it. */
+/** May make a member disappear without notice. The operator then excludes it and issues a roster without it. */
 function drawExclusion(random: Generator, { actions, faults, groups, groupSize, untilMs }: Draft): void {
   const isForked = actions.some((one) => one.what === 'upgrade' && one.rival === true)
   if (isForked || !random.chance(0.2)) return
@@ -94,7 +95,7 @@ function drawExclusion(random: Generator, { actions, faults, groups, groupSize, 
   const isChanged = actions.some((one) => one.what === 'roster' && one.group === group && one.number > 1)
   if (isChanged || actions.some((one) => one.what === 'leave')) return
   const members = Array.from({ length: groupSize }, (_, member) => group * groupSize + member)
-  // Peer 0 stays: it is the first contact of all others.
+  // Peer 0 must stay, because it is the first contact of all other peers.
   const node = random.pick(members.filter((one) => one > 0))
   const atMs = random.between(20_000, untilMs - 1)
   faults.push({ atMs, what: 'depart', node })
@@ -103,7 +104,7 @@ function drawExclusion(random: Generator, { actions, faults, groups, groupSize, 
   actions.push({ atMs: atMs + random.between(1, 40_000), what: 'roster', group, number: 2, members: left })
 }
 
-/** Pauses of some peers or classes, and two statements with one sequence number. */
+/** Adds pauses for selected peers or classes, and sometimes two statements with the same sequence number. */
 function drawPauses(random: Generator, { actions, groups, groupSize, untilMs }: Draft): void {
   for (let left = random.pick([0, 0, 1, 2]); left > 0; left--) {
     const of = random.pick<PausedOf>([
@@ -133,7 +134,7 @@ function drawRest(random: Generator, { actions, groups, groupSize, untilMs }: Dr
   if (random.chance(0.2)) actions.push({ atMs: anyTime(), what: 'forget', upgrade: random.pick(upgrades) })
 }
 
-/** One or two peers are hostile for a while. */
+/** May make one or two peers hostile for a while. */
 export function drawHostility({ seed, groups, groupSize, untilMs, faults }: Draft): void {
   const random = new Generator(seed, 36)
   for (let left = random.pick([0, 0, 0, 1, 2]); left > 0; left--) {
@@ -143,7 +144,7 @@ export function drawHostility({ seed, groups, groupSize, untilMs, faults }: Draf
   }
 }
 
-/** Some fleets are private; in some of these a ticket is revoked, and its peer receives a new one before or after all peers know. */
+/** Decides whether the fleet is private. In some private fleets, a ticket is revoked, and its peer gets a new ticket at a random time. */
 export function drawTickets({ seed, groups, groupSize, untilMs, actions, faults }: Draft): boolean {
   const random = new Generator(seed, 40)
   if (!random.chance(0.2)) return false

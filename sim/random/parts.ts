@@ -1,15 +1,15 @@
 /**
- * Parts of a scenario (SPEC M47): the same without some actions, some faults, or a group. What refers to a removed part is removed, too, so
- * that the rest is still a valid scenario.
+ * Removes actions, faults or groups from a scenario, in order to shrink a failing scenario (SPEC M47). Anything that refers to
+ * a removed part is removed as well, so that the result is still a valid scenario.
  */
 
 import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Action, Fault, Scenario, UpgradeAction } from '../scenario.ts'
 
 /**
- * The scenario with these actions only, and without those that depend on a removed one. Each group keeps its first roster, without which it
- * would wait for ever.
- * @param gone a group that is removed, with its roster
+ * Returns the scenario with only the `kept` actions, minus any that depend on a removed action. Every group keeps its first
+ * roster, because it would wait forever without it.
+ * @param gone a group that is being removed, whose roster is not kept
  */
 export function withActions(from: Scenario, kept: readonly Action[], gone = -1): Scenario {
   const isNeeded = (one: Action) => one.what === 'roster' && one.number === 1 && one.group !== gone
@@ -20,7 +20,7 @@ export function withActions(from: Scenario, kept: readonly Action[], gone = -1):
   }
   const place = (index: number) => actions.indexOf(from.actions[index]!)
   const moved = actions.map((action) => withReferences(membersOf(action, actions), place))
-  // A group would wait for a departed member that is not excluded, so that member stays.
+  // If a member's exclusion was removed, remove its departure too. Otherwise its group would wait for it forever.
   const isSaid = (node: number, all: readonly Action[]) =>
     all.some((one) => one.what === 'exclude' && one.node === node)
   const faults = from.faults.filter(
@@ -29,7 +29,7 @@ export function withActions(from: Scenario, kept: readonly Action[], gone = -1):
   return { ...from, faults, actions: renumbered(moved) }
 }
 
-/** A roster without a member that stays, since its leaving was removed, lists all members. */
+/** Resets a roster to the whole group if the action that removed one of its members is no longer in the scenario. */
 function membersOf(action: Action, kept: readonly Action[]): Action {
   if (action.what !== 'roster' || action.members === undefined) return action
   const { members, ...whole } = action
@@ -37,7 +37,7 @@ function membersOf(action: Action, kept: readonly Action[]): Action {
   return goes ? action : whole
 }
 
-/** Whether all actions that this one depends on are kept. */
+/** Returns whether all actions that this action depends on are kept. */
 function isComplete(action: Action, kept: readonly Action[], all: readonly Action[]): boolean {
   const at = all.indexOf(action)
   const has = (index: number) => kept.includes(all[index]!)
@@ -76,7 +76,7 @@ const isWithout = ({ members }: { members?: number[] }, node: number): boolean =
 
 const isManual = (when: Condition): boolean => JSON.stringify(when).includes('"manual"')
 
-/** The action with its references moved to the new indexes. */
+/** Updates an action's references to other actions to their new indexes. */
 function withReferences(action: Action, place: (index: number) => number): Action {
   if ('upgrade' in action) return { ...action, upgrade: place(action.upgrade) }
   if ('pause' in action) return { ...action, pause: place(action.pause) }
@@ -85,7 +85,7 @@ function withReferences(action: Action, place: (index: number) => number): Actio
   return place(replaces) < 0 ? rest : { ...rest, replaces: place(replaces) }
 }
 
-/** Rosters of a group are numbered without gaps (T9). */
+/** Renumbers the rosters of each group, because their numbers must have no gaps (T9). */
 function renumbered(actions: readonly Action[]): Action[] {
   return actions.map((action) => {
     if (action.what !== 'roster') return action
@@ -94,10 +94,10 @@ function renumbered(actions: readonly Action[]): Action[] {
   })
 }
 
-/** Faults that others depend on stay: the end of the safety phase, departures that are excluded, new tickets. */
+/** Returns false for the faults that the rest of a scenario depends on: the end of all faults, departures and new tickets. */
 export const isRemovable = ({ what }: Fault): boolean => what !== 'stop' && what !== 'depart' && what !== 'ticket'
 
-/** The scenario without a group and all that refers to it; undefined if it is the last one. */
+/** Returns the scenario without a group and everything that refers to it, or undefined if it is the only group left. */
 export function withoutGroup(from: Scenario, group: number): Scenario | undefined {
   const { groupSize, peers } = from
   const size = groupSize > 0 ? groupSize : 1

@@ -1,6 +1,6 @@
 /**
- * A scenario drawn from one seed (SPEC M11): size, upgrades, statements, faults. It has a safety phase in which anything may happen
- * at any time, upgrades included; then faults stop, and everything must converge.
+ * Generates a random scenario from a seed, including the fleet size, upgrades, statements and faults (SPEC M11). In the first
+ * phase, anything may happen at any time, and the safety rules must hold. Then the faults stop, and the fleet must converge.
  */
 import { Generator } from '../../src/prng.ts'
 import type { Condition, Constraint } from '../../src/schedule/schedule.ts'
@@ -17,20 +17,20 @@ import {
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { addPeerConditions, REGIONS } from './schedules.ts'
 
-/** A seed that no earlier run has used, from the time in seconds: short enough to be typed again. */
+/** Derives a new seed from the current time in seconds. The seed is short enough to retype. */
 export const freshSeed = (nowMs: number): number => 1_000_000 + (Math.floor(nowMs / 1000) % 1_000_000_000)
 
 export interface RandomScenario {
   scenario: Scenario
-  /** One line for reports. */
+  /** A one-line description for reports. */
   summary: string
 }
 
-/** A size of groups without a rest, if there is one: a last group of one member would wait for others. */
+/** Returns a group size that divides the fleet evenly, if possible. A leftover group of one member would wait for other members. */
 const fitting = (drawn: number, peers = 0): number =>
   [drawn, 3, 4, 5].find((size) => peers % size === 0 && peers >= size) ?? drawn
 
-/** @param peers size of the fleet, which has whole groups only. @default random */
+/** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawScenario(seed: number, peers?: number): RandomScenario {
   const random = new Generator(seed, 5)
   const groupSize = fitting(random.pick([3, 3, 3, 4, 5]), peers)
@@ -41,7 +41,7 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
   const actions = drawActions(random, groups, groupSize, unavailable, untilMs)
   addCanaries(new Generator(seed, 6), actions)
   addConstraints(new Generator(seed, 8), actions)
-  // Parts that were added later have streams of their own, so that seeds which found a defect still do.
+  // Each of these steps has its own random stream, so that adding a step does not invalidate seeds that reproduce known bugs.
   const keepMs = dropPastSos(new Generator(seed, 7), actions)
   startFutures(new Generator(seed, 21), actions)
   addCode(new Generator(seed, 22), actions)
@@ -107,13 +107,14 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
       actions,
       faults: [...faults, { atMs: untilMs, what: 'stop' }],
       calls: { perSecond: new Generator(seed, 37).pick([0, 1, 4]), deadlineMs: 5000 },
-      // A peer with a small view receives records every half hour, and may wait for several of them in turn, an hour each.
+      // A peer with a small view gets records every half hour, and may have to wait up to an hour for each of several records
+      // in turn.
       durationMs: untilMs + 4 * 3_600_000
     })
   }
 }
 
-/** A member leaves: the statement and the roster without it, in either order. */
+/** Makes a member leave. The `leave` statement and the new roster may come in either order. */
 function drawLeave(random: Generator, group: number, groupSize: number, untilMs: number): Action[] {
   const members = Array.from({ length: groupSize }, (_, member) => group * groupSize + member)
   const node = random.pick(members)
@@ -155,14 +156,14 @@ function drawActions(
   const actions: Action[] = [{ atMs: 1500, ...upgrade(), schedule: immediateSchedule }]
   for (let group = 0; group < groups; group++) {
     actions.push({ atMs: random.between(1000, 20_000), what: 'roster', group, number: 1 })
-    // A second roster with the same members hands grants over (P5, P6).
+    // A second roster with the same members exercises the hand-over of grants (P5, P6).
     if (random.chance(0.3)) actions.push({ atMs: random.between(20_000, untilMs), what: 'roster', group, number: 2 })
     else if (random.chance(0.15)) actions.push(...drawLeave(random, group, groupSize, untilMs))
   }
   for (let left = random.between(1, 3); left > 0; left--) {
     actions.push({ atMs: random.between(5000, untilMs), ...upgrade(), schedule: { ...rolling, when: when() } })
   }
-  // An upgrade is aborted while it rolls out; another one replaces it, and perhaps one that was chained on it.
+  // Abort an upgrade during its roll-out, and then replace it, along with any upgrade that was built on it.
   if (random.chance(0.4)) {
     const first = actions.length
     const atMs = untilMs + random.between(-50_000, -20_000)
@@ -182,7 +183,7 @@ function drawActions(
   return actions
 }
 
-/** Some upgrades have canaries. */
+/** Adds canaries to some upgrades. */
 function addCanaries(random: Generator, actions: Action[]): void {
   for (const action of actions) {
     if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.3)) continue
@@ -194,7 +195,7 @@ function addCanaries(random: Generator, actions: Action[]): void {
   }
 }
 
-/** Some future SOs start without a call. */
+/** Makes some future simulation objects start without waiting for a call. */
 function startFutures(random: Generator, actions: Action[]): void {
   for (const action of actions) {
     if (action.what !== 'upgrade' || !random.chance(0.4)) continue
@@ -206,7 +207,7 @@ function startFutures(random: Generator, actions: Action[]): void {
   }
 }
 
-/** Code of a schedule that throws, contradicts itself, and asks to be evaluated again and again. */
+/** A misbehaving custom schedule that throws, contradicts itself, and keeps asking to be re-evaluated. */
 const moody: ScheduleCode = {
   'moody.js': ({ random, neighbours }) => {
     const mood = random()
@@ -216,10 +217,10 @@ const moody: ScheduleCode = {
   }
 }
 
-/** Code of schedules by the name that files of scenarios use. */
+/** The custom schedules, by the names that replay files use for them. */
 export const scheduleCodes: Readonly<Record<string, ScheduleCode>> = { moody }
 
-/** Some upgrades have a custom schedule. */
+/** Adds a custom schedule to some upgrades. */
 function addCode(random: Generator, actions: Action[]): void {
   for (const action of actions) {
     if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.2)) continue
@@ -229,7 +230,7 @@ function addCode(random: Generator, actions: Action[]): void {
   }
 }
 
-/** Some upgrades have constraints beside the permit. Each is satisfied after some time, or M18 accepts the wait. */
+/** Adds further constraints to some upgrades. Each is eventually satisfied, or causes a wait that the convergence check accepts (M18). */
 function addConstraints(random: Generator, actions: Action[]): void {
   for (const action of actions) {
     if (action.what !== 'upgrade' || action.schedule === immediateSchedule) continue
@@ -253,13 +254,16 @@ function addConstraints(random: Generator, actions: Action[]): void {
   }
 }
 
-/** Some upgrades have no past SOs, so that old bundles are no longer needed. Returns how long peers keep those, ms. */
+/** Removes the past simulation objects of some upgrades, which makes old bundles unnecessary. Returns how long peers keep such bundles. */
 function dropPastSos(random: Generator, actions: Action[]): number {
   for (const action of actions) if (action.what === 'upgrade' && random.chance(0.4)) action.past = false
   return random.pick([30_000, 60_000, 600_000])
 }
 
-/** How often each kind of fault strikes; random for each scenario, so that some have crashes only, others all kinds. */
+/**
+ * The relative frequency of each kind of fault. The weights are random, so some scenarios have only crashes while others have
+ * every kind.
+ */
 type Weights = Record<
   Exclude<
     Fault['what'],
@@ -284,7 +288,7 @@ function drawEvents(random: Generator, weights: Weights, count: number, untilMs:
   return faults.sort((a, b) => a.atMs - b.atMs)
 }
 
-/** Load, upgrade locks, and restored copies of data directories. */
+/** Adds load, upgrade locks, and restores from backups. */
 function addDisturbances(seed: number, faults: Fault[], count: number, untilMs: number): void {
   const random = new Generator(seed, 9)
   restoreCopies(new Generator(seed, 43), faults, count, untilMs)
@@ -297,7 +301,7 @@ function addDisturbances(seed: number, faults: Fault[], count: number, untilMs: 
   }
 }
 
-/** Data directories are copied, and some machines restart from the copies, perhaps twice. */
+/** Backs up some data directories, and later restores each machine from its backup once or twice. */
 function restoreCopies(random: Generator, faults: Fault[], count: number, untilMs: number): void {
   if (!random.chance(0.4)) return
   for (let left = random.between(1, 4); left > 0; left--) {

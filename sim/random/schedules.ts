@@ -1,13 +1,13 @@
-/** Random conditions on other peers (SPEC M11, S40 to S44): waves, domains, signals, other classes. */
+/** Generates random schedule conditions that depend on other peers: waves, domains, signals and other classes (SPEC M11, S40 to S44). */
 import { Generator } from '../../src/prng.ts'
 import { type Condition, MILLION, type Schedule } from '../../src/schedule/schedule.ts'
 import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'
 import { type Action, immediateSchedule } from '../scenario.ts'
 
-/** Values of the label `region` in random scenarios. */
+/** The values of the label `region` in random scenarios. */
 export const REGIONS = ['eu', 'us', 'asia']
 
-/** Adds such a condition to some of the upgrades. */
+/** Adds a condition that depends on other peers to some of the upgrades. */
 export function addPeerConditions(seed: number, actions: Action[], lineages: readonly string[], untilMs: number): void {
   const random = new Generator(seed, 11)
   for (const action of actions) {
@@ -38,15 +38,15 @@ function drawCondition(random: Generator, when: Condition, lineages: readonly st
   const chosen = conflictingOrders({ kind: 'all', of: [picked, when] }) === undefined ? picked : waves
   const [before, later] = lineages
   if (before === undefined || later === undefined) return chosen
-  // Version 0 stands for the upgrade's own version, which is not known before it is made.
+  // Version 0 is a placeholder for the upgrade's own version, which is not known until the upgrade is created.
   const after = { kind: 'afterClass', class: `${before}v1`, version: 0, success } as const
   return { kind: 'byClass', classes: { [`${later}v1`]: random.pick<Condition>([after, chosen]) }, otherwise: when }
 }
 
-/** A region that no peer is of, as a name may be misspelt. */
+/** A region that has no peers. It simulates a misspelt name. */
 const NOWHERE = 'atlantis'
 
-/** Some upgrades wait for a domain without peers, until an operator lets them go (S47). */
+/** Makes some upgrades wait for a domain that has no peers, until an operator hastens them (S47). */
 function misspellDomains(random: Generator, actions: Action[], untilMs: number): void {
   for (const [upgrade, action] of actions.entries()) {
     if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.06)) continue
@@ -58,7 +58,7 @@ function misspellDomains(random: Generator, actions: Action[], untilMs: number):
   }
 }
 
-/** The schedule with the upgrade's version in place of 0. */
+/** Replaces the placeholder version 0 in a schedule with the upgrade's version. */
 export const atVersion = (schedule: Schedule, version: number): Schedule =>
   JSON.parse(JSON.stringify(schedule), (_key, value) =>
     value?.kind === 'afterClass' && value.version === 0 ? { ...value, version } : value

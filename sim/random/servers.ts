@@ -1,6 +1,6 @@
 /**
- * Random scenarios with servers (SPEC M11). Each is the ordinary scenario of its seed, with all of its faults and statements, whose classes
- * are turned into servers. Seeds therefore keep their meaning for fleets without servers.
+ * Generates random scenarios with servers (SPEC M11). It takes the ordinary scenario for a seed, with all its faults and
+ * statements, and turns the classes into servers. The scenarios without servers are therefore unaffected.
  */
 
 import { Generator } from '../../src/prng.ts'
@@ -11,7 +11,7 @@ import { drawScenario, type RandomScenario } from './scenario.ts'
 
 const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
 
-/** @param peers size of the fleet, which has whole groups only. @default random */
+/** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawServerScenario(seed: number, peers?: number): RandomScenario {
   const random = new Generator(seed, 61)
   const { scenario: drawn, summary } = drawScenario(seed, peers)
@@ -22,7 +22,7 @@ export function drawServerScenario(seed: number, peers?: number): RandomScenario
   if (!actions.some((one) => isUpgrade(one) && one.replaces !== undefined) && random.chance(0.7))
     addReplacement(random, actions, actions.findLastIndex(isUpgrade))
   const repair = actions.findLast((one) => isUpgrade(one) && one.replaces !== undefined) as UpgradeAction | undefined
-  // An operator whose rollback is refused, or is bad itself, goes forward instead.
+  // If the rollback is refused or is itself bad, the operator rolls forward with another upgrade.
   if (repair !== undefined && random.chance(0.4))
     addReplacement(random, actions, random.pick([repair.replaces!, actions.indexOf(repair)]))
   makeServers(random, actions)
@@ -41,7 +41,7 @@ export function drawServerScenario(seed: number, peers?: number): RandomScenario
   }
 }
 
-/** The order of the members is checked only in such runs (M80). */
+/** Removes all faults from a scenario. The rule that the leader upgrades last is checked only in fault-free runs (M80). */
 function withoutFaults(scenario: Scenario): Scenario {
   const isPlain = (one: Action): boolean =>
     (isUpgrade(one) && one.rival !== true) || (one.what === 'roster' && one.members === undefined)
@@ -57,7 +57,7 @@ function withoutFaults(scenario: Scenario): Scenario {
   }
 }
 
-/** Appends an upgrade that replaces the one with this index, and all later ones. */
+/** Appends an upgrade that replaces the upgrade with this index and all later upgrades. */
 function addReplacement(random: Generator, actions: Action[], replaces: number): void {
   const upgrades = actions.filter(isUpgrade)
   if (upgrades.length < 2) return
@@ -93,7 +93,7 @@ function makeServers(random: Generator, actions: Action[]): void {
   }
 }
 
-/** The operator finishes each version at any time, and retries each after the faults, so that no random failure excuses a deadlock. */
+/** Finishes each version at a random time, and retries it after the faults stop, so that a random failure cannot mask a deadlock. */
 function addStatements(random: Generator, actions: Action[], untilMs: number): void {
   for (const [upgrade, action] of [...actions.entries()]) {
     if (!isUpgrade(action)) continue

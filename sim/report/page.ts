@@ -1,4 +1,4 @@
-/** The report: one HTML page without scripts, fonts or other files (SPEC M31). */
+/** Renders the report as a self-contained HTML page, without scripts, web fonts or other files (SPEC M31). */
 import { briefingOf } from '../runs/briefing.ts'
 import type { Run } from '../runs/outcome.ts'
 import { isTime, MEASURES, nameOf, type Spread, summarize } from '../runs/statistics.ts'
@@ -33,7 +33,7 @@ function spread(measure: string, one: Spread | undefined): string {
   return p50 === p95 ? p50! : `${p50} / ${p95}`
 }
 
-/** What the runs of each variant measured: p50 and p95 over runs. */
+/** Renders a table with the p50 and p95 of each measure over the runs of each variant. */
 function table(runs: readonly Run[]): string {
   const summaries = summarize(runs.map(({ outcome }) => outcome))
   const row = (cells: readonly string[], tag = 'td') =>
@@ -66,7 +66,7 @@ function troubles(runs: readonly Run[]): string {
 
 export interface Report {
   html: string
-  /** Each plot alone, by file name. */
+  /** Each plot as a standalone SVG, by file name. */
   plots: Record<string, string>
 }
 
@@ -100,7 +100,7 @@ ${compared.length === 0 ? '' : sections.join('\n')}`
   return { html: framed(`${scenario}: simulated roll-out`, body), plots }
 }
 
-/** A page around what is already HTML. */
+/** Wraps HTML in a complete page. `body` is not escaped. */
 export const framed = (title: string, body: string): string => `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'; img-src data:">

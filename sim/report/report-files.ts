@@ -1,4 +1,4 @@
-/** The files that `--out DIR` writes (SPEC M31): the report, its plots, and the data as CSV and JSON. */
+/** Writes the files for `--out DIR`: the report, its plots, and the data as CSV and JSON (SPEC M31). */
 
 import { constants } from 'node:fs'
 import { access, mkdir, writeFile } from 'node:fs/promises'
@@ -11,7 +11,7 @@ import { reportOf } from './page.ts'
 import { svgOf } from './svg-plot.ts'
 import { sweepPlot } from './sweep-plots.ts'
 
-/** Called before the runs, which may take hours. @throws Refusal Usage: the directory is not writable */
+/** Creates the output directory. Call this before the runs, which may take hours. @throws Refusal Usage if the directory is not writable */
 export const prepareReport = (directory: string): Promise<void> =>
   refusing(directory, async () => {
     await mkdir(directory, { recursive: true })
@@ -63,13 +63,13 @@ export async function writeReport(
   })
 }
 
-/** Also before the runs, which may take hours. @throws Refusal Usage: there is nothing to draw a measure over */
+/** Checks that the runs can be plotted. Call this before the runs, which may take hours. @throws Refusal Usage if no field is swept */
 export function checkSwept(runs: readonly Pick<Summary, 'variant'>[], measure: string): void {
   if (new Set(runs.map(({ variant }) => nameOf(variant))).size < 2)
     throw new Refusal('Usage', `--plot ${measure}: no two runs differ in a field`, { fix: 'add --sweep field=a,b,c' })
 }
 
-/** @returns its path @throws Refusal Usage: the runs differ in no field */
+/** Writes the plot of a measure and returns its path. @throws Refusal Usage if no field is swept, or no run has the measure */
 export async function writeSweepPlot(
   directory: string,
   summaries: readonly Summary[],
@@ -99,7 +99,7 @@ export const csvOf = (rows: readonly (readonly (string | number)[])[]): string =
 
 const COUNTS = ['informed', 'fetched', 'upgraded', 'bytes', 'calls', 'failed', 'down', 'asked'] as const
 
-/** A line for every point of every run; one column for every version, phase and reason that occurs. */
+/** Returns a CSV with one row per point of each run, and one column for each version, phase and waiting reason that occurs. */
 export function seriesOf(runs: readonly Run[]): string {
   const points = runs.flatMap(({ curves }) => curves.points)
   const all = (of: 'versions' | 'phases' | 'reasons') =>

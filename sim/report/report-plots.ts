@@ -1,4 +1,4 @@
-/** The plots of a report (SPEC M31). */
+/** Defines the plots in a report (SPEC M31). */
 
 import { formatPercent } from '../../src/format.ts'
 import type { Point } from '../checks/measures.ts'
@@ -8,9 +8,9 @@ import { bytesOf } from '../span.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 
 const DOWN = ['draining', 'transforming', 'proving', 'activating', 'returning']
-/** Reasons that are drawn; the rarer ones are one area. */
+/** The number of waiting reasons that are drawn separately. Rarer reasons are combined into one area. */
 const MOST_REASONS = 7
-/** Runs that are compared in one plot. */
+/** The maximum number of runs that one plot compares. */
 const MOST_LINES = 10
 
 const time = (ms: number): string => {
@@ -24,7 +24,7 @@ const time = (ms: number): string => {
   return `${Number((ms / length).toPrecision(3))} ${unit}`
 }
 
-/** Of each variant the run in the middle: the one that a sentence about it would mean. */
+/** Returns the median run of each variant, by the time that 99% of its peers took to upgrade. */
 export function middleRuns(runs: readonly Run[]): Run[] {
   const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
   const reached = ({ outcome }: Run) => outcome.upgraded.p99
@@ -33,7 +33,7 @@ export function middleRuns(runs: readonly Run[]): Run[] {
   )
 }
 
-/** Plots of one run. */
+/** Returns the plots for a single run. */
 export function plotsOf(run: Run): Plot[] {
   const { curves } = run
   const { points } = curves
@@ -50,10 +50,10 @@ export function plotsOf(run: Run): Plot[] {
   ].filter((plot) => plot.lines.some((one) => one.points.length > 0))
 }
 
-/** News take milliseconds, schedules hours, so time is logarithmic. */
+/** The time axis is logarithmic, because gossip takes milliseconds while schedules take hours. */
 const since = { label: 'since the upgrade was accepted (logarithmic)', format: time, time: true, log: true }
 
-/** The share of the peers that had reached a step by each time. A time of 0 is drawn as half a millisecond, since the axis is logarithmic. */
+/** Plots the fraction of peers that have reached a stage over time. A time of 0 is drawn as 0.5 ms, because the axis is logarithmic. */
 function reachedLine(name: string, { reached }: Curves, step: (typeof STEPS)[number]): Line {
   const { share, quantilesMs } = reached[step]
   const last = quantilesMs.length - 1
@@ -72,7 +72,7 @@ function spread({ curves }: Run): Plot {
   }
 }
 
-/** One line or area for every name that occurs. */
+/** Returns one series for each name. */
 const named = (
   points: readonly Point[],
   names: readonly string[],
@@ -95,7 +95,7 @@ function versions(points: readonly Point[]): Plot {
   }
 }
 
-/** Peers that do not serve. Releases that did not count them tell only who was down for the upgrade. */
+/** Returns the number of peers that are not serving. Results from earlier releases only have the peers that are down for an upgrade. */
 const downIn = ({ down, phases: of }: Point): number => down ?? DOWN.reduce((sum, phase) => sum + (of[phase] ?? 0), 0)
 
 function phases(points: readonly Point[]): Plot {
@@ -141,7 +141,7 @@ function waiting(points: readonly Point[]): Plot {
   }
 }
 
-/** Differences of counters from point to point, at the later one. */
+/** Applies `of` to each pair of consecutive points, and places the result at the time of the later point. */
 function rates(points: readonly Point[], of: (before: Point, after: Point) => number): XY[] {
   return points.slice(1).flatMap((after, index): XY[] => {
     const before = points[index]!
@@ -166,7 +166,7 @@ function service(points: readonly Point[]): Plot {
   }
 }
 
-/** Only where it changes over the day. */
+/** Plots the client load. The plot is empty if the load is constant. */
 function load(points: readonly Point[]): Plot {
   const asked = points.flatMap(({ atMs, asked: perSecond }): XY[] =>
     perSecond === undefined ? [] : [[atMs, perSecond]]
@@ -207,7 +207,7 @@ function perPeer({ sentBytes }: Curves): Plot {
   }
 }
 
-/** Where several variants ran: how each of them spread. */
+/** Returns plots that compare the progress of several variants, or an empty array if there is only one variant. */
 export function comparisons(runs: readonly Run[]): Plot[] {
   const shown = middleRuns(runs).slice(0, MOST_LINES)
   if (shown.length < 2 || shown.some(({ curves }) => curves.points.length < 2)) return []

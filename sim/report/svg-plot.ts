@@ -1,6 +1,6 @@
 /**
- * Plots as static SVG text (SPEC M31): axes and paths are d3's (d3-scale, d3-shape: functions, no document), so that they
- * stand in a report, in a page of docs, or alone, without a script or a font of anybody's.
+ * Renders plots as static SVG (SPEC M31). It uses d3-scale and d3-shape, which need no DOM. The output needs no scripts or web
+ * fonts, so it can be embedded in a report or in the docs, or be used as a standalone file.
  */
 import { scaleLinear, scaleLog } from 'd3-scale'
 import { area, curveStepAfter, line, stack } from 'd3-shape'
@@ -9,7 +9,7 @@ const WIDTH = 640
 const HEIGHT = 300
 const MARGIN = { top: 40, right: 16, bottom: 40, left: 64 }
 const LEGEND_ROW = 16
-/** The palette of Okabe and Ito, which colour-blind readers can distinguish. */
+/** Based on the Okabe-Ito palette, whose colours are distinguishable for colour-blind readers. */
 const COLOURS = [
   '#0072b2',
   '#e69f00',
@@ -33,27 +33,27 @@ export interface Line {
 export interface Axis {
   label: string
   format?: (value: number) => string
-  /** Values are ms: ticks stand at times that people name. */
+  /** Whether the values are milliseconds. If so, ticks are placed at round durations. */
   time?: boolean
   log?: boolean
-  /** The values at which ticks stand. @default round numbers */
+  /** The positions of the ticks. @default round numbers */
   ticks?: readonly number[]
-  /** Of the vertical axis: it begins at the least value, not at 0. */
+  /** Whether the vertical axis starts at the smallest value instead of at 0. */
   isTight?: boolean
 }
 
 export interface Plot {
-  /** File name, and what links name. */
+  /** The name that is used for the plot's file and in links. */
   name: string
   title: string
-  /** What to see in it, in a sentence. */
+  /** One sentence that explains what the plot shows. */
   caption: string
   x: Axis
   y: Axis
   lines: readonly Line[]
-  /** Areas on top of each other, all with the same x. */
+  /** Whether to draw stacked areas. All series must then have the same x values. */
   stacked?: boolean
-  /** Values hold until the next one. */
+  /** Whether to draw a step line, where each value holds until the next point. */
   steps?: boolean
 }
 
@@ -105,13 +105,13 @@ const steps = [
 ]
 const MOST_TICKS = 8
 
-/** d3's are of the decimal system; of times they would be 1.67 min and 3.33 min. */
+/** Chooses the ticks of an axis. For times, d3's decimal ticks would give labels such as 1.67 min and 3.33 min. */
 function ticksOf(scale: Scale, count: number, { time = false, log = false, ticks }: Axis): number[] {
   if (ticks !== undefined) return [...ticks]
   const [least = 0, most = 0] = scale.domain()
   if (!time) {
     if (!log) return scale.ticks(count)
-    // Those of one decade lie so close at its end that their labels would lie on each other.
+    // On a logarithmic axis, the ticks near the end of a decade are so close together that their labels would overlap.
     const leading = most / least > 1000 ? [1] : [1, 2, 5]
     return scale.ticks(count).filter((one) => leading.includes(Number(one.toExponential(0)[0])))
   }
@@ -124,7 +124,7 @@ function ticksOf(scale: Scale, count: number, { time = false, log = false, ticks
   return Array.from({ length: Math.floor(most / step) - first + 1 }, (_, index) => (first + index) * step)
 }
 
-/** About so wide is a letter, px. */
+/** The approximate width of a character in pixels. */
 const LETTER = 6.2
 
 const plain = (value: number): string => value.toLocaleString('en', { maximumFractionDigits: 3 })
@@ -154,7 +154,7 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
   ].join('')
 }
 
-/** Rows are filled to the edge. */
+/** Lays out the legend, wrapping to a new row at the right edge. */
 function legend(names: readonly string[]): { text: string; rows: number } {
   let [left, row] = [MARGIN.left, 0]
   const items = names.map((name, index) => {
@@ -201,7 +201,7 @@ function shapes(plot: Plot, toX: Scale, toY: Scale): string {
     .join('')
 }
 
-/** One SVG element that stands alone. */
+/** Renders a plot as a standalone SVG element. */
 export function svgOf(plot: Plot): string {
   const { text, rows } = legend(plot.lines.map(({ name }) => name))
   const top = MARGIN.top + rows * LEGEND_ROW

@@ -1,14 +1,14 @@
-/** A measure over a swept field (SPEC M31): one line for each combination of the other fields. */
+/** Plots a measure against a swept field, with one line for each combination of the other fields (SPEC M31). */
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { isTime, nameOf, type Summary } from '../runs/statistics.ts'
 import { spanOf } from '../span.ts'
 import type { Plot, XY } from './svg-plot.ts'
 
-/** Undefined: the runs do not differ in a field with two values. */
+/** Returns the plot, or undefined if no field varies between the runs or no run has the measure. */
 export function sweepPlot(summaries: readonly Summary[], measure: string): Plot | undefined {
   const valuesOf = (key: string) => [...new Set(summaries.map(({ variant }) => variant[key]!))]
   const keys = Object.keys(summaries[0]?.variant ?? {}).filter((key) => valuesOf(key).length > 1)
-  // Schedules have no order: a number or a time is the better axis.
+  // Prefer a number or a duration for the x axis, because values such as schedules have no natural order.
   const key = keys.find((one) => valuesOf(one).every((value) => numberIn(value) !== undefined)) ?? keys[0]
   if (key === undefined) return undefined
   const values = valuesOf(key)
@@ -40,7 +40,7 @@ export function sweepPlot(summaries: readonly Summary[], measure: string): Plot 
   }
 }
 
-/** Of 0.1, 10% and 5m. */
+/** Parses a number (0.1), a percentage (10%) or a duration (5m). */
 function numberIn(value: string): number | undefined {
   const [, digits, percent] = /^(-?\d+(?:\.\d+)?)(%?)$/.exec(value) ?? []
   if (digits !== undefined) return Number(digits) / (percent === '' ? 1 : 100)

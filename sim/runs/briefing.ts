@@ -1,12 +1,12 @@
-/** A run in ten lines for those who decide (SPEC M75): what happens, when, at what risk. */
+/** Summarises a run in about ten lines for decision makers: what happens, when, and at what risk (SPEC M75). */
 import { formatPercent } from '../../src/format.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
 import type { Outcome } from './outcome.ts'
 
-/** A fault on so many of the peers is the example. */
+/** The fraction of peers that the example of a rare bug affects. */
 const RARE = 0.01
 
-/** Empty for a run of an earlier release, which measured less. */
+/** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
 export function briefingOf(outcome: Outcome): string[] {
   if (outcome.mostDown === undefined) return []
   const { peers, sites, scenario, upgraded, availability, mostDown, seed } = outcome
@@ -57,7 +57,7 @@ function networkIn({ sites, messages, peers, cost }: Outcome): string {
   return `${all}; ${peak}.`
 }
 
-/** By (1 − x)ⁿ. */
+/** Describes the chance (1 − x)ⁿ that the first n peers miss a bug which affects a fraction x of all peers. */
 function rareFault(first: number | undefined): string {
   if (first === undefined) return 'it is found only where it strikes.'
   const missed = Math.round((1 - RARE) ** first * 100)

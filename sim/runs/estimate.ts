@@ -1,6 +1,7 @@
 /**
- * Estimates time and memory of runs before they begin (SPEC M35), so that an operator with a huge fleet learns that a smaller one is enough.
- * The figures are fitted to runs on one machine, which the tests list; `pilot.ts` corrects them for another one.
+ * Estimates the time and memory that runs will need (SPEC M35), so that a user with a huge fleet can be advised up front to
+ * simulate a smaller one. The constants were fitted to runs on one machine, which are listed in the tests. `pilot.ts` adjusts
+ * the estimate to the current machine.
  */
 
 import { totalmem } from 'node:os'
@@ -18,73 +19,79 @@ import { MOST_SIMULATED } from '../fleet/clients.ts'
 import type { Scenario, UpgradeAction } from '../scenario.ts'
 import { expectedEndMs, presenceUntil } from '../scenario-file/expected-duration.ts'
 
-/** Events for each peer. */
+/** The number of events per peer, by cause. */
 const EVENTS = {
-  /** For an upgrade, and in an hour without one. */
+  /** The events for one upgrade, and for one idle hour. */
   upgrade: 34,
   hour: 39,
-  /** In a fleet that starts empty: to join, and for the roster of each group. */
+  /** In a fleet that starts empty, the events for joining and for each group's roster. */
   join: 260,
   roster: 7,
-  /** For an upgrade with permits; for each panel of peers that a schedule waits for, and for that in each hour. */
+  /** The extra events for an upgrade with permits. A panel (see `panelsOf`) costs `panel` events once, plus `panelHour` per hour. */
   permit: 160,
   panel: 70,
   panelHour: 45,
-  /** For an absence of a peer, its neighbours' included, and for a split of the network. */
+  /** The events for a period offline, including the events of the peer's neighbours, and for a network partition. */
   absence: 300,
   partition: 900,
-  /** For a piece of a bundle; the first few are part of an upgrade. There are twice as many, which cost less than others. */
+  /** The events for each piece beyond `USUAL_PIECES`. The real number is twice as high, but these events are cheaper than average. */
   piece: 3,
-  /** The same where lines are limited: requests wait, are told for how long, and move. */
+  /** Replaces `piece` if bandwidth is limited, because requests are then queued, given a waiting time, and redirected. */
   queuedPiece: 10
 }
-/** On limited lines all peers fetch at once. Above so many, whose transfers are not in a cache, a piece costs more by this power of their number, up to a factor. */
+/**
+ * With limited bandwidth, all peers download at once. Above `CACHED_TRANSFERS` peers, the transfers no longer fit into the CPU
+ * cache. The cost of a piece then grows with the fleet size to the power of `MISSING_TRANSFERS`, by at most `MOST_FACTOR`.
+ */
 const [CACHED_TRANSFERS, MISSING_TRANSFERS, MOST_FACTOR] = [400, 0.25, 1.7]
-/** Processor time of a call, and of a client's write, µs. */
+/** The CPU time of a call and of a client write, in microseconds. */
 const [CALL_US, WRITE_US] = [4, 3]
-/** Processor time of an event, µs. Above so many peers, which no longer fit into the caches, it grows with this power of their number. */
+/**
+ * The CPU time of an event in microseconds. Above `CACHED_PEERS` peers, cache misses make it grow with the fleet size to the
+ * power of `MISSING`.
+ */
 const [EVENT_US, CACHED_PEERS, MISSING] = [12, 50_000, 0.2]
 /**
- * Peers that wait for others compare whole views: an event takes so much longer for each record in one, µs. Above so many peers that grows
- * with this power of their number, since fewer records are in a cache.
+ * Peers that wait for other peers compare whole views, which adds `RECORD_US` microseconds per record to an event. Above
+ * `CACHED_RECORDS` peers, cache misses make this grow with the fleet size to the power of `MISSING_RECORDS`.
  */
 const [RECORD_US, CACHED_RECORDS, MISSING_RECORDS] = [0.25, 600, 0.15]
-/** Memory of the program. */
+/** The memory that the simulator needs without any peers. */
 const BARE_BYTES = 200e6
-/** Memory of each peer: what it holds, and what others hold of it. */
+/** The memory per peer, including what other peers store about it. */
 const BYTES = {
   peer: 9e3,
-  /** Of each record in its view. */
+  /** The bytes for each record in the peer's view. */
   record: 90,
-  /** Of an upgrade; of each record in its view for each panel. */
+  /** The bytes for each upgrade, and for each record in the view per panel. */
   upgrade: 4e3,
   panel: 150,
   absence: 20e3,
-  /** Of a roster that it has from the start, and of one that it receives during the run. */
+  /** The bytes for each roster that the peer has from the start, and for each roster that it receives during the run. */
   roster: 0.5,
   received: 350
 }
 /**
- * Memory that an event leaves behind until it is searched for. That begins when the heap has reached a size (`node/cli/sim-launcher.ts`), or has
- * grown by a share of what is in use (`optimizing.ts`).
+ * Each event leaves `LEFT_BYTES` of garbage. A full garbage collection starts when the heap reaches `FIRST_SEARCH_BYTES`
+ * (`node/cli/sim-launcher.ts`), or has grown by the fraction `GROWTH` of its live size (`optimizing.ts`).
  */
 const [LEFT_BYTES, FIRST_SEARCH_BYTES, GROWTH] = [170, 512e6, 0.8]
 
 const HOUR_MS = 3_600_000
-/** Pieces of the bundles with which `EVENTS.upgrade` was measured. */
+/** The number of pieces in the bundles with which `EVENTS.upgrade` was measured. */
 const USUAL_PIECES = 4
-/** More panels share the same room in a view. */
+/** Additional panels cost nothing, because they share the same space in a view. */
 const MOST_PANELS = 3
 
 export interface Estimate {
   peers: number
-  /** Processor time, and the part of it until the fleet has formed. */
+  /** The total CPU time, and the part of it that is spent forming the fleet. */
   seconds: number
   startSeconds: number
   bytes: number
 }
 
-/** Canaries, and each wave or domain that others wait for. */
+/** Counts the panels in a schedule. A panel is a set of peers that other peers wait for: the canaries, a wave or a domain. */
 function panelsOf(when: Condition): number {
   if (!dependsOnPeers(when)) return 0
   return Math.min(MOST_PANELS, Math.max(1, [...conditionsOf(when)].flatMap(filtersOf).length))
@@ -112,7 +119,7 @@ export function estimateOf(scenario: Scenario): Estimate {
   const absences = faults.filter(({ what }) => what === 'crash' || what === 'depart').length / peers + sessions
   const splits = faults.filter(({ what }) => what === 'partition').length
   const rested = (onMs / HOUR_MS) * EVENTS.hour
-  // In events of the usual cost.
+  // Convert to the equivalent number of ordinary events.
   const judgedEvents = judged * (1 + comparedUs / eventUs)
   const events = started + upgraded + judgedEvents + rested + absences * EVENTS.absence + splits * EVENTS.partition
   const called =
@@ -130,22 +137,19 @@ export function estimateOf(scenario: Scenario): Estimate {
 }
 
 export interface Means {
-  /** Runs at a time. */
+  /** The number of concurrent runs. */
   jobs: number
   memoryBytes: number
 }
 
 const QUIET_SECONDS = 60
 const QUIET_SHARE = 1 / 3
-/** No run needs less than this share of the estimate. */
+/** No run needs less than this fraction of its estimated memory. */
 const LEAST = 1 / 3
-/** Size of a fleet that answers most questions. */
+/** A fleet size that is large enough for most purposes. */
 const ENOUGH = 10_000
 
-/**
- * A warning before long runs; undefined for short ones.
- * @throws Refusal Usage: the memory will not be enough
- */
+/** Returns a warning if the runs will be long or large, and undefined otherwise. @throws Refusal Usage if there is not enough memory */
 export function warningOf(runs: readonly Estimate[], { jobs, memoryBytes }: Means): string | undefined {
   if (runs.length === 0) return undefined
   const largest = runs.reduce((most, one) => (one.bytes > most.bytes ? one : most))
@@ -175,7 +179,7 @@ export function warningOf(runs: readonly Estimate[], { jobs, memoryBytes }: Mean
   )
 }
 
-/** Memory of the machine, or the limit of its container, bytes. */
+/** Returns the machine's memory, or the container's limit if that is lower, in bytes. */
 export function memoryHere(): number {
   const constrained = process.constrainedMemory()
   return constrained > 0 ? Math.min(constrained, totalmem()) : totalmem()

@@ -1,8 +1,8 @@
-/** How many peers try the last upgrade before the others judge them (SPEC M75): what a faulty version costs. */
+/** Computes how many peers try the latest upgrade before the others check the result (SPEC M75). A bad version affects these peers. */
 import { type Condition, combinedCondition, conditionsOf, MILLION } from '../../src/schedule/schedule.ts'
 import type { Scenario } from '../scenario.ts'
 
-/** Undefined: no peer waits for others. */
+/** Returns the number of peers that upgrade first, or undefined if the schedule has no canaries or waves. */
 export function firstPeers({ actions, peers }: Scenario): number | undefined {
   const last = actions.findLast((one) => one.what === 'upgrade')
   if (last?.what !== 'upgrade') return undefined

@@ -1,7 +1,7 @@
-/** The commit of this checkout, which failures name so that they can be repeated. */
+/** Finds the git commit of this checkout. Failure reports include it, so that they can be reproduced. */
 import { execFileSync } from 'node:child_process'
 
-/** `none` for an installed package, which is not in a repository. */
+/** Returns the short commit hash, `none` outside a repository (as in an installed package), or `no git` if git cannot be run. */
 export function commitOf(): string {
   try {
     const git = ['rev-parse', '--short', 'HEAD']

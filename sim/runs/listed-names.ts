@@ -1,12 +1,12 @@
-/** Peers and groups of an inventory by its names, in texts that call them as the simulator does (SPEC M64). */
+/** Replaces the simulator's internal names of peers and groups with their names from the inventory (SPEC M64). */
 import { listedPeer, membersOf } from '../inventory.ts'
 import { peerName } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 
-/** A peer, its short form in sentences, or a group. */
+/** Matches a peer id, its abbreviated form, or a group name. */
 const SIMULATED = /\bP(\d{7,})\b|…(\d{6})\b|\bG(\d+)\b/g
 
-/** Replaces them in all texts of a plain value. Without an inventory there are no other names. */
+/** Replaces the names in all strings within a plain value. Without an inventory, the value is returned unchanged. */
 export function withListedNames<T>(value: T, scenario: Scenario): T {
   return scenario.inventory === undefined ? value : (renamed(value, scenario) as T)
 }
@@ -23,7 +23,7 @@ function renamed(value: unknown, scenario: Scenario): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, renamed(one, scenario)]))
 }
 
-/** Where the fleet is larger than the list several peers have one row: all but the first have a number, too. */
+/** Returns a peer's inventory name. If several peers share a row, all except the first also get their peer id as a suffix. */
 function nameOf(scenario: Scenario, node: number): string | undefined {
   const { inventory } = scenario
   const name = listedPeer(scenario, node)?.name ?? undefined

@@ -1,20 +1,20 @@
-/** What V8 is told before a run. Node is started with room for young objects that only huge fleets are to use. */
+/** Tunes V8 for a run. Node is started with a large maximum size for the young generation, which only huge fleets should use. */
 import { setFlagsFromString } from 'node:v8'
 
-/** From here on a run is long enough, and its peers are alike enough. */
+/** The fleet size from which a run is long and uniform enough to benefit from delayed optimisation. */
 const LARGE = 3000
-/** How often a function runs before it is optimized most thoroughly; V8's own number is 3000. */
+/** The number of calls after which TurboFan optimises a function. V8's default is 3000. */
 const RUNS = 60_000
-/** From here on the heap has so many pages that to look at each of them is most of a collection of young objects. */
+/** The fleet size from which a minor garbage collection spends most of its time iterating over the pages of the heap. */
 const HUGE = 50_000
 /**
- * By so much the heap may grow from one search through all of it to the next. V8 itself lets it grow by up to 300 %, and a run needs half as
- * much memory again. In a huge fleet a search takes long, and finds little: a run begins with peers that all stay.
+ * How much the heap may grow between full garbage collections. V8's default of up to 300% increases a run's memory by half. A
+ * huge fleet uses 300% anyway, because a full collection is slow there and frees little: all peers stay alive.
  */
 const [GROWTH_PERCENT, HUGE_GROWTH_PERCENT] = [80, 300]
 /**
- * Sketches of the census are outside of the heap. By default every 30 % more of them cause a search through it, which takes a minute in a
- * fleet of a million. V8 writes an error to stderr for an option that it does not know: node 24 has no such factor.
+ * The census sketches live outside the heap. By default, each 30% growth of external memory triggers a full garbage collection,
+ * which takes a minute with a million peers. The second flag is omitted on Node 24, where V8 would print an error for it.
  */
 const OUTSIDE_OF_HEAP = [
   '--external-memory-accounted-in-global-limit',
@@ -22,11 +22,13 @@ const OUTSIDE_OF_HEAP = [
 ]
 
 /**
- * Every function of a peer runs thousands of times in a large fleet, and optimizing all of them takes a quarter of the
- * processor time of ten thousand peers. So only those are optimized that the run spends its time in.
+ * Sets the V8 flags for a fleet size.
  *
- * The space for young objects stays small, so that it is in the processor's cache. In a huge fleet it grows, since it is
- * cleared the more rarely the larger it is.
+ * In a large fleet, every function of a peer runs thousands of times. With 10,000 peers, optimising all these functions takes a
+ * quarter of the CPU time, so only the hottest functions are optimised.
+ *
+ * The young generation is kept small so that it fits into the CPU cache. In a huge fleet it may grow, which makes collections
+ * less frequent.
  */
 export function optimizeFor(peers: number): void {
   for (const option of OUTSIDE_OF_HEAP) setFlagsFromString(option)

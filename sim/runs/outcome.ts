@@ -1,4 +1,7 @@
-/** The outcome of one run (SPEC M29): the object of `--json`, and the curves for a report. Plain data, so that threads can send it. */
+/**
+ * Performs one run and builds its outcome: the object that `--json` prints, and the curves for the report (SPEC M29). Both are
+ * plain data, so that they can be sent between threads.
+ */
 
 import { type CensusError, censusError } from '../checks/census-error.ts'
 import { type Percentiles, type Point, quantilesOf, type Reached } from '../checks/measures.ts'
@@ -14,30 +17,37 @@ import { firstPeers } from './first-peers.ts'
 import { withListedNames } from './listed-names.ts'
 import { optimizeFor } from './optimizing.ts'
 
-/** The fields that a sweep varies, with this run's values as they were written. */
+/** The fields that a sweep varies, with this run's values as the user wrote them. */
 export type Variant = Readonly<Record<string, string>>
 
-/** Number of a run in its sweep, from 1 on, and how many runs the sweep has in all shards. */
+/** The one-based number of a run in its sweep, and the total number of runs across all shards. */
 export interface Place {
   number: number
   of: number
 }
 
-/** What a worker thread runs. */
+/** The description of a run, which can be sent to a worker thread. */
 export type Task = { variant: Variant; seed: number; commit: string; scenario: string; run?: Place } & (
   | { document: Document; enclosed: Enclosed }
-  /** A scenario drawn from the seed; undefined peers: the size, too. `rechecks`: as in `RunOptions`. */
+  /**
+   * A random scenario that is generated from the seed. If `peers` is undefined, the size is random too. For `rechecks`, see
+   * `RunOptions`.
+   */
   | { faults: true; peers: number | undefined; rechecks?: number; servers?: boolean }
 )
 
 /**
- * How a run ended: every peer runs the newest version, or will never try it again; some wait for what will not happen (`halted` says for what);
- * nothing happens any more, though something should; its duration is over; a rule was broken.
+ * How a run ended.
+ * - `finished`: every peer runs the newest version or will never try it again.
+ * - `halted`: some peers wait for something that will never happen. The field `halted` says what.
+ * - `stuck`: no peer makes progress any more, although some should.
+ * - `time over`: the run reached its time limit.
+ * - `rule broken`: an invariant was violated.
  */
 export type End = 'finished' | 'halted' | 'stuck' | 'time over' | 'rule broken'
 
 interface ReachedInRounds extends Reached {
-  /** The same, in rounds: mean times of one broadcast from neighbour to neighbour. */
+  /** The same percentiles in rounds. A round is the mean time that a broadcast takes for one hop. */
   rounds: Percentiles
 }
 
@@ -46,13 +56,13 @@ export interface Outcome
   scenario: string
   variant: Variant
   run: Place
-  /** Absent in runs of earlier releases. */
+  /** Absent from results that earlier releases wrote. */
   outcome?: End
-  /** Wall-clock time at which the run begins, and when the last upgrade was injected. Absent in runs of earlier releases. */
+  /** The wall-clock start of the run, and when the latest upgrade was injected. Absent from results that earlier releases wrote. */
   start?: { at: string; timezone: string; injectedMs: number }
-  /** Peers that try the last upgrade before others judge them; absent where none are judged. */
+  /** The number of peers that try the latest upgrade first. Absent if the schedule has no canaries or waves. */
   first?: number
-  /** Describes a scenario that was drawn from the seed. */
+  /** The description of a random scenario, or an empty string for a scenario file. */
   summary: string
   eventsPerSecond: number
   wallMs: number
@@ -62,14 +72,14 @@ export interface Outcome
   upgraded: ReachedInRounds
   availability: Result['availability'] & {
     groupDownMax: number
-    /** Shares of the calls that were answered, and of the time. */
+    /** The fraction of calls that succeeded, and the uptime of services and peers. */
     served: { calls: number; time: number; peerTime: number }
     longestOutageMs: number
     outageAtMs: number
   }
-  /** What all lines cost; absent if no price is known. */
+  /** The total cost of traffic. Absent if the scenario specifies no prices. */
   cost?: number
-  /** Absent if no peer has a reading. */
+  /** Absent if no peer has a census estimate. */
   census?: CensusError
   messages: { sent: number; perPeer: number; bytesPerPeer: number; duplicates: number }
   /** How many peers did not converge, and the first few of them. */
@@ -78,19 +88,19 @@ export interface Outcome
 
 export const STEPS = ['informed', 'fetched', 'upgraded'] as const
 
-/** Data of the plots; quantiles are in ascending order. */
+/** The data for the plots. Quantiles are in ascending order. */
 export interface Curves {
   points: Point[]
-  /** When the last upgrade was accepted, ms. */
+  /** The virtual time at which the latest upgrade was accepted. */
   acceptedAtMs: number
-  /** By step: times of the peers that reached it, ms since then, and their share of all peers. */
+  /** For each stage, the fraction of peers that reached it, and the quantiles of their times after `acceptedAtMs`. */
   reached: Record<(typeof STEPS)[number], { share: number; quantilesMs: number[] }>
-  /** Percentiles of the bytes that a peer sent. */
+  /** The percentiles of the number of bytes that each peer sent. */
   sentBytes: number[]
 }
 
 const NO_PEERS = { share: 0, quantilesMs: [] }
-/** For runs without a report. */
+/** A placeholder for runs that need no report. */
 export const NO_CURVES: Curves = {
   points: [],
   acceptedAtMs: 0,
@@ -105,9 +115,9 @@ export interface Run {
 
 export interface RunProgress {
   atMs: number
-  /** Expected end, virtual ms. */
+  /** The virtual time at which the run is expected to end. */
   endMs: number
-  /** Wall-clock time until now, ms. */
+  /** The wall-clock time that the run has taken so far. */
   tookMs: number
   events: number
   upgraded: number
@@ -220,7 +230,7 @@ function availabilityOf({ availability, groupDownMax, served }: Result): Outcome
   }
 }
 
-/** Mean time of one broadcast from neighbour to neighbour (SPEC M26). */
+/** Returns the mean time that a broadcast takes for one hop (SPEC M26). */
 export function roundMsOf(scenario: Scenario): number {
   const { jitterMs, passMs } = scenario.network
   return meanDelayMs(scenario) + jitterMs / 2 + passMs
@@ -231,7 +241,7 @@ const inRounds = ({ p50, p95 = 0, p99, p9999, max }: Percentiles, roundMs: numbe
   return { p50: rounds(p50), p95: rounds(p95), p99: rounds(p99), p9999: rounds(p9999), max: rounds(max) }
 }
 
-/** Between two peers picked at random. */
+/** Returns the mean one-way delay between two random peers. */
 function meanDelayMs({ places, network }: Scenario): number {
   if (places === null) return Math.max(network.delayMs, Number.MIN_VALUE)
   const { shares, delaysMs } = places

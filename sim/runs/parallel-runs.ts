@@ -1,11 +1,11 @@
-/** Performs many runs, one after another or in worker threads (SPEC M30). A single run uses one thread. */
+/** Performs multiple runs, either sequentially or in worker threads (SPEC M30). Each run is single-threaded. */
 import { extname } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { perform, type Run, type RunProgress, type Task } from './outcome.ts'
 
 export interface Watching {
-  /** A run has ended; called in the order of the tasks. */
+  /** Called for each finished run, in the order of the tasks. */
   run(run: Run, index: number): void
   progress(index: number, progress: RunProgress): void
 }
@@ -17,7 +17,7 @@ export async function performAll(tasks: readonly Task[], jobs: number, watching:
         perform(task, (progress) => watching.progress(index, progress)),
         index
       )
-      // Lets the process handle events, for example that the reader of its output has closed the pipe.
+      // Yield to the event loop, so that the process notices events such as a closed output pipe.
       await setImmediate()
     }
     return
@@ -37,7 +37,7 @@ export async function performAll(tasks: readonly Task[], jobs: number, watching:
   }
 }
 
-/** TypeScript in a checkout, JavaScript in a build. */
+/** The worker's entry point, which is a TypeScript file in a checkout and a JavaScript file in a build. */
 const workerFile = new URL(`./worker${extname(import.meta.url)}`, import.meta.url)
 
 export type FromWorker = { run: Run } | { progress: RunProgress }
@@ -60,7 +60,7 @@ function performIn(worker: Worker, task: Task, watch: (progress: RunProgress) =>
   })
 }
 
-/** Reports runs in the order of their tasks, so that the output does not depend on the threads. */
+/** Reports runs in the order of their tasks, so that the output does not depend on which thread finishes first. */
 function ordered({ run }: Watching): (made: Run, index: number) => void {
   const early = new Map<number, Run>()
   let due = 0

@@ -1,6 +1,7 @@
 /**
- * Corrects the estimate of long runs by a small fleet of the same scenario, which runs first (SPEC M35). The formula knows how the work grows
- * with the size of a fleet, the small one what a peer of this scenario costs on this machine.
+ * Calibrates the time estimate for long runs by first running the same scenario with a small pilot fleet (SPEC M35). The
+ * formula predicts how the work grows with the fleet size, and the pilot measures what one peer costs in this scenario on this
+ * machine.
  */
 import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
@@ -9,12 +10,12 @@ import { type Estimate, estimateOf } from './estimate.ts'
 import { optimizeFor } from './optimizing.ts'
 import type { Task } from './outcome.ts'
 
-/** Shorter runs are over before a small one has told anything, s. */
+/** Runs that are shorter than this are not worth a pilot. */
 const WORTH_SECONDS = 10
-/** Peers of the small fleet: a share of the fleet, within these bounds. */
+/** The size of the pilot fleet: a fraction of the real fleet, with a minimum and a maximum. */
 const [SHARE, LEAST, MOST] = [1 / 20, 300, 1000]
 
-/** The same estimates, corrected by the longest of them. */
+/** Runs a pilot of the longest task, and scales all time estimates by the result. */
 export function correctedByPilot(tasks: readonly Task[], estimates: readonly Estimate[]): readonly Estimate[] {
   const longest = estimates.reduce((at, one, index) => (one.seconds > estimates[at]!.seconds ? index : at), 0)
   const [task, estimate] = [tasks[longest], estimates[longest]]
@@ -29,7 +30,7 @@ export function correctedByPilot(tasks: readonly Task[], estimates: readonly Est
   }))
 }
 
-/** How much longer the small fleet takes than the formula says, at least 1; 1 where the scenario names peers that it does not have. */
+/** Returns how much longer the pilot takes than predicted, as a factor of at least 1. Returns 1 if the scenario cannot be scaled down. */
 function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknown }>, peers: number): number {
   let scenario: ReturnType<typeof compile>
   try {
@@ -38,9 +39,9 @@ function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknow
     if (error instanceof FieldError) return 1
     throw error
   }
-  // V8 would give young objects more room for good, which the large fleet is not to have.
+  // Without this, V8 would permanently enlarge the young generation during the pilot, which would slow down the real run.
   optimizeFor(peers)
-  // While functions are not optimized yet an event takes several times as long: the later half counts.
+  // Measure only the second half of the run, because events are several times slower until the code has been optimised.
   const seen: { events: number; ms: number }[] = []
   const look = ({ kernel }: Simulator) => seen.push({ events: kernel.events, ms: processorMs() })
   const simulator = new Simulator(scenario, { watch: look })
@@ -50,7 +51,7 @@ function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknow
   const [middle, last] = [seen[Math.floor((seen.length - 1) / 2)]!, seen.at(-1)!]
   if (last.events <= middle.events) return 1
   const seconds = ((last.ms - middle.ms) / (last.events - middle.events)) * (last.events / 1000)
-  // A small fleet fits into the caches, so it never shows that a large one takes less.
+  // Never lower the estimate. The pilot fits into the CPU cache, so a fast pilot says nothing about a large fleet.
   return Math.max(1, seconds / estimateOf(scenario).seconds)
 }
 

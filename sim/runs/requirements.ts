@@ -1,4 +1,4 @@
-/** What a planner requires of each run (SPEC M75): `--require 'served >= 99.9%'`. */
+/** Parses and evaluates conditions that every run must meet, such as `--require 'served >= 99.9%'` (SPEC M75). */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
@@ -6,14 +6,14 @@ import { spanOf } from '../span.ts'
 import type { Outcome } from './outcome.ts'
 import { isTime, MEASURES } from './statistics.ts'
 
-/** Short names for what is asked most: shares of the time in which each service was served, of the calls, and of the peers. */
+/** Short names for the most common measures: service uptime, the fraction of successful calls, and the fraction of upgraded peers. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
   ['served', 'availability.served.time'],
   ['answered', 'availability.served.calls'],
   ['upgraded', 'upgraded.peers']
 ])
 
-/** The measure that `--require` or `--plot` means by a name. @param refusal makes what is thrown for an unknown one */
+/** Resolves a name given to `--require` or `--plot` to a measure. @param refusal creates the error for an unknown name */
 export function measureNamed(name: string, refusal: (problem: string) => Error): string {
   const measure = ALIASES.get(name) ?? name
   if (Object.hasOwn(MEASURES, measure)) return measure
@@ -62,7 +62,7 @@ function limitOf(written: string, isDuration: boolean): number | undefined {
   return digits === undefined ? undefined : Number(digits) / (percent === '' ? 1 : 100)
 }
 
-/** What a run does not fulfil, in words. A measure that it lacks is not fulfilled. */
+/** Describes the requirements that a run does not meet. A requirement on a missing measure counts as not met. */
 export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]): string[] {
   return requirements.flatMap(({ text, measure, of, holds }) => {
     const value = of(outcome)

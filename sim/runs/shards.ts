@@ -1,8 +1,8 @@
-/** Sweeps that several processes share (SPEC M30): which runs are this process's, and the results of all of them merged. */
+/** Splits a sweep across several processes, and merges their results (SPEC M30). */
 import { Refusal } from '../../src/errors.ts'
 import { NO_CURVES, type Outcome, type Run } from './outcome.ts'
 
-/** One of `count` shards; `index` counts from 0. */
+/** One of `count` shards. `index` is zero-based. */
 export interface Shard {
   index: number
   count: number
@@ -11,7 +11,7 @@ export interface Shard {
 const wholeIn = (text: string | undefined): number | undefined =>
   text !== undefined && /^\d{1,9}$/.test(text) ? Number(text) : undefined
 
-/** `2/8`: the second of eight. @throws Refusal Usage */
+/** Parses a shard such as `2/8`, which is the second of eight. @throws Refusal Usage */
 export function parseShard(text: string): Shard {
   const [index, count, ...more] = text.split('/').map(wholeIn)
   if (index === undefined || count === undefined || more.length > 0 || index < 1 || index > count)
@@ -20,8 +20,9 @@ export function parseShard(text: string): Shard {
 }
 
 /**
- * The shard that a batch system assigned to this process; undefined outside of one. A Kubernetes Indexed Job numbers its pods from 0 but
- * does not tell how many there are: the manifest has to pass its `completions` as JOB_COMPLETIONS. A Slurm array may begin at any number.
+ * Returns the shard that a batch system has assigned to this process, or undefined outside a batch system. A Kubernetes Indexed
+ * Job numbers its pods from 0 but does not expose their count, so its manifest has to pass `completions` as JOB_COMPLETIONS. A
+ * Slurm array may start at any number.
  */
 export function assignedShard(environment: NodeJS.ProcessEnv): Shard | undefined {
   const { JOB_COMPLETION_INDEX, JOB_COMPLETIONS } = environment
@@ -36,15 +37,15 @@ export function assignedShard(environment: NodeJS.ProcessEnv): Shard | undefined
 const within = (index: number | undefined, count: number | undefined): Shard | undefined =>
   index !== undefined && count !== undefined && index >= 0 && index < count ? { index, count } : undefined
 
-/** Every count-th run: neighbouring runs are of one variant and take equally long, so that shards take equally long, too. */
+/** Assigns runs to shards round-robin. Adjacent runs are usually of the same variant and take equally long, so this balances the shards. */
 export const runsOfShard = <T>(all: readonly T[], { index, count }: Shard): T[] =>
   all.filter((_, at) => at % count === index)
 
 /**
- * The runs in files that shards wrote, in the order in which one process would have run them: by variant, then by seed. Lines without a run
- * are skipped.
- *
- * @throws Refusal Malformed: a line that is no JSON or of an earlier release, no run at all, or a run with two different results
+ * Merges the runs in the shards' output files, ordered by variant and then by seed, as a single process would have run them.
+ * Lines that do not contain a run are skipped.
+ * @throws Refusal Malformed if a line is not JSON or is in an older format, if there are no runs, or if a run has two different
+ * results
  */
 export function mergeRuns(files: readonly { file: string; text: string }[]): Run[] {
   const runs = new Map<string, Run>()
@@ -71,7 +72,7 @@ export function mergeRuns(files: readonly { file: string; text: string }[]): Run
         fix: 'run its shard again'
       })
   }
-  /** Variant → number of its first run. */
+  /** The number of the first run of each variant. */
   const order = new Map<string, number>()
   for (const { outcome } of runs.values()) {
     const key = JSON.stringify(outcome.variant)
@@ -93,9 +94,9 @@ const runsIn = ({ file, text }: { file: string; text: string }): Found[] =>
     return run === undefined ? [] : [{ file, run }]
   })
 
-/** Runs of several sizes, by `--peers`, are a sweep over them. */
+/** If the runs have different fleet sizes because of `--peers`, treats them as a sweep over `peers`. */
 function withSizes(all: Found[]): Found[] {
-  // Of scenarios that are drawn from the seed each has a size of its own.
+  // Random scenarios, which have a summary, differ in size anyway and are not a sweep.
   const isSwept = all.some(({ run: { outcome } }) => 'peers' in outcome.variant || outcome.summary !== '')
   if (isSwept || new Set(all.map(({ run }) => run.outcome.peers)).size <= 1) return all
   return all.map(({ file, run }) => {
@@ -104,7 +105,7 @@ function withSizes(all: Found[]): Found[] {
   })
 }
 
-/** Every release has written these. */
+/** The fields that every release writes. */
 const NEEDED = [
   'scenario',
   'variant',
@@ -126,7 +127,8 @@ function parseRun(line: string, where: string): Run | undefined {
   } catch (error) {
     throw new Refusal('Malformed', `${where}: not JSON (${(error as Error).message})`, { fix: 'run this shard again' })
   }
-  // A run of `runs.jsonl` has its curves beside it; an outcome alone has a field of the same name, which says how it ended.
+  // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the line is the outcome, and that field
+  // is a string.
   const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
   if (typeof outcome?.trace !== 'string') return undefined
   if (outcome.run === undefined)
@@ -136,7 +138,7 @@ function parseRun(line: string, where: string): Run | undefined {
   return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }
 }
 
-/** How many runs of the sweep no shard has; 0 where several sweeps are merged. */
+/** Returns the number of runs in the sweep that no shard contains. The result is 0 if several sweeps were merged. */
 export function countMissing(runs: readonly Run[]): number {
   const of = Math.max(...runs.map(({ outcome }) => outcome.run.of))
   return Math.max(0, of - runs.length)

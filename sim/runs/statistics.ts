@@ -1,4 +1,4 @@
-/** Statistics over many runs (SPEC M30): the spread of each measure over the runs of a variant, and a table that compares variants. */
+/** Computes the distribution of each measure over the runs of a variant, and formats a table that compares variants (SPEC M30). */
 import type { Reached } from '../checks/measures.ts'
 import type { SiteBytes } from '../network/site-traffic.ts'
 import { spanOf } from '../span.ts'
@@ -15,22 +15,22 @@ export interface Summary {
   variant: Variant
   runs: number
   seeds: number[]
-  /** Runs with a violation. */
+  /** The number of runs with a violation. */
   failed: number
   measures: Record<string, Spread>
 }
 
-/** Without peers the times are 0, which would look like the best of all runs. */
+/** Returns NaN if no peer reached the stage. The time would otherwise be 0, and the run would look like the best one. */
 const ofSome = ({ peers }: Reached, ms: number | undefined): number => (peers === 0 ? Number.NaN : (ms ?? Number.NaN))
 
-/** The bad version that most peers tried. */
+/** Returns the bad version that the largest number of peers tried. */
 const worstVersion = ({ versions }: Outcome) =>
   versions?.filter(({ isBad }) => isBad).toSorted((one, other) => other.tried - one.tried)[0]
 
 const peakOf = (site: SiteBytes | undefined): number =>
   site === undefined ? Number.NaN : Math.max(site.peakSent.bytesPerSecond, site.peakReceived.bytesPerSecond)
 
-/** The measures of tables by name. NaN: not measured, as in runs of earlier releases that are merged. */
+/** The measures that tables show, by name. NaN means that a value was not measured, for example in a run from an earlier release. */
 export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = {
   'informed.p50': ({ informed }) => ofSome(informed, informed.p50),
   'informed.p95': ({ informed }) => ofSome(informed, informed.p95),
@@ -75,7 +75,7 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   stuck: (one) => one.stuck.peers
 }
 
-/** Measured in ms. */
+/** Returns whether a measure is a time in milliseconds. */
 export const isTime = (measure: string): boolean => /Ms$|^(informed|fetched|upgraded)\.(p\d+|max)$/.test(measure)
 
 export function spreadOf(values: readonly number[]): Spread {
@@ -84,7 +84,7 @@ export function spreadOf(values: readonly number[]): Spread {
   return { p50: at(0.5), p95: at(0.95), least: at(0), most: at(1) }
 }
 
-/** One summary for each variant, in the order of their first runs. */
+/** Returns one summary per variant, in the order in which the variants first appear. */
 export function summarize(outcomes: readonly Outcome[]): Summary[] {
   const variants = Map.groupBy(outcomes, ({ variant }) => JSON.stringify(variant))
   return [...variants.values()].map((runs) => ({
@@ -106,13 +106,13 @@ export const nameOf = (variant: Variant): string =>
     .map(([key, value]) => `${key}=${value}`)
     .join(' ') || 'all runs'
 
-/** Fields by the last part of their path, if it tells them apart: a terminal is narrow. */
+/** Shortens field paths to their last segment to save terminal width, unless that would make them ambiguous. */
 function shortened(variant: Variant): Variant {
   const short = Object.entries(variant).map(([key, value]) => [key.split('.').at(-1)!, value] as const)
   return new Set(short.map(([key]) => key)).size < short.length ? variant : Object.fromEntries(short)
 }
 
-/** Measures that differ between variants; for a single variant all that are not 0. */
+/** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
 export function tableOf(summaries: readonly Summary[]): string {
   const many = summaries.length > 1
   const say = (measure: string, spread: Spread | undefined) => {
@@ -135,7 +135,7 @@ export function tableOf(summaries: readonly Summary[]): string {
 const short = (number: number): string =>
   Number.isInteger(number) ? String(number) : number.toFixed(number >= 1 ? 1 : number > 0.99 ? 6 : 4)
 
-/** The first column is aligned to the left, the others to the right. */
+/** Formats rows as a table, with the first column aligned left and the other columns aligned right. */
 export function aligned(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)))
   const cell = (text: string, column: number) =>

@@ -1,4 +1,4 @@
-/** What a terminal shows of runs (SPEC M29): a progress bar while they go on, and a summary of each. Nothing is drawn into a pipe. */
+/** Formats the terminal output: a progress bar during the runs, and a summary of each run (SPEC M29). The bar is drawn only on a TTY. */
 
 import { createLogUpdate } from 'log-update'
 import { formatPercent } from '../../src/format.ts'
@@ -20,7 +20,7 @@ const silent: ProgressDisplay = { progress: () => {}, ended: () => {}, done: () 
 
 export function progressOn(stream: NodeJS.WriteStream, runs: number): ProgressDisplay {
   if (!stream.isTTY) return silent
-  // Hiding the cursor would install signal handlers, and a run that never yields would then ignore Ctrl-C until its end.
+  // Hiding the cursor would install signal handlers, and a run that never yields would then ignore Ctrl-C until it finishes.
   const draw = createLogUpdate(stream, { showCursor: true })
   const running = new Map<number, { progress: RunProgress; first: RunProgress; firstMs: number }>()
   let ended = 0
@@ -47,10 +47,10 @@ export function progressOn(stream: NodeJS.WriteStream, runs: number): ProgressDi
   }
 }
 
-/** Estimates are shown only above this time, and after this share of the simulated time. */
+/** The remaining time is shown only if it exceeds `MIN_LEFT_MS`, and only after the fraction `MIN_PASSED` of the run. */
 const [MIN_LEFT_MS, MIN_PASSED] = [10_000, 0.05]
 
-/** Assumes that simulated time passes evenly. */
+/** Estimates the remaining time, assuming that virtual time advances at a constant rate. */
 function timeLeft({ atMs, endMs, tookMs }: RunProgress): string {
   const leftMs = (tookMs * (endMs - atMs)) / atMs
   return atMs < endMs * MIN_PASSED || leftMs < MIN_LEFT_MS ? '' : ` · about ${formatDuration(leftMs)} left`
@@ -69,7 +69,7 @@ const bar = (share: number): string => {
   return `${'█'.repeat(full)}${'░'.repeat(BAR_WIDTH - full)}`
 }
 
-/** How a run ended, and when peers had upgraded. */
+/** Describes how a run ended, and how long the peers took to upgrade. */
 export function resultOf(outcome: Outcome): string {
   const { peers, upgraded } = outcome
   const ended = spanOf(outcome.endedAtMs)
@@ -91,13 +91,14 @@ export function resultOf(outcome: Outcome): string {
   return `${outcome.summary || `${peers} peers`}; ${end}; ${upgraded.peers} upgraded${went}`
 }
 
-/** One run in words: its result, the shape of the overlay, and what went wrong. */
+/** Summarises a run: its result, the shape of the overlay, and anything that went wrong. */
 export function summaryOf(outcome: Outcome): string {
   const { seed, commit, events, wallMs, violations, stuck, overlay } = outcome
   const variant = Object.entries(outcome.variant)
     .map(([key, value]) => `${key}=${value} `)
     .join('')
-  // Peers in a soak break no rule by outlasting a duration that the user chose. A drawn scenario has time enough.
+  // Exceeding a time limit that the user chose is not a violation: peers may just be soaking. Random scenarios always have
+  // enough time.
   const isTimeOver = outcome.gaveUp?.because === 'duration' && outcome.summary === ''
   const { components, oneSided, neighbours, known } = overlay
   return [
@@ -110,7 +111,7 @@ export function summaryOf(outcome: Outcome): string {
       .filter(({ rule }) => !isTimeOver || rule !== 'M18')
       .flatMap((one) => [
         `  VIOLATION ${one.rule} seed ${seed} commit ${commit} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
-        // The last events of one peer do not tell why the time was too short.
+        // If the run was abandoned, one peer's recent events do not explain why, so omit them.
         ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
       ]),
     ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'on its way' : 'STUCK'} ${peer}: ${why}`),
@@ -119,7 +120,7 @@ export function summaryOf(outcome: Outcome): string {
   ].join('\n')
 }
 
-/** What planners ask of a run; nothing of a run of an earlier release, which measured less. */
+/** Returns the report lines that matter for planning a roll-out. A run from an earlier release lacks the measures and gets no lines. */
 export function answersOf(outcome: Outcome): string[] {
   if (outcome.mostDown === undefined) return []
   return [
@@ -133,7 +134,7 @@ export function answersOf(outcome: Outcome): string[] {
   ]
 }
 
-/** Whether lines are wide enough, where peers wait for something else. */
+/** Reports when peers had the bundle. This shows whether bandwidth is sufficient, even if the schedule delays the upgrade itself. */
 const bundleOf = ({ fetched }: Outcome): string[] =>
   fetched.peers === 0
     ? []
@@ -141,7 +142,7 @@ const bundleOf = ({ fetched }: Outcome): string[] =>
 
 const TIMES = ['never', 'once', 'twice']
 
-/** Of several upgrades: a peer may skip one, or be transformed by each. */
+/** If there were several upgrades, reports how many peers ran or skipped each version. */
 function historyOf({ versions, changed }: Outcome): string[] {
   if (versions.length <= 2) return []
   const ran = versions
@@ -151,7 +152,7 @@ function historyOf({ versions, changed }: Outcome): string[] {
   return [`  ${ran.join('; ')}; peers transformed: ${often.join(', ')}`]
 }
 
-/** How far a bad version came, and whether the peers that went first kept it from the others. */
+/** Reports how many peers each bad version reached, and whether the canaries stopped it. */
 function badVersionsOf({ versions, peers, gaveUp }: Outcome): string[] {
   return versions.slice(1).flatMap(({ version, isBad, tried, canaries, failed }) => {
     if (!isBad || tried === 0) return []
@@ -161,7 +162,7 @@ function badVersionsOf({ versions, peers, gaveUp }: Outcome): string[] {
   })
 }
 
-/** Only where lines differ, or have a price. */
+/** Reports traffic by kind of link, but only if there are several kinds or traffic has a price. */
 function linesOf({ lines, cost }: Outcome): string[] {
   if (lines.length < 2 && cost === undefined) return []
   const each = lines.map(
@@ -174,7 +175,7 @@ function linesOf({ lines, cost }: Outcome): string[] {
 const peakIn = (peak: Peak | undefined): string =>
   peak === undefined || peak.bytesPerSecond === 0 ? '' : ` (at most ${rateOf(peak.bytesPerSecond)})`
 
-/** Where the upgrade came from, and the site whose line has most to carry. */
+/** Reports the site at which the upgrade was injected, and the site with the busiest link. */
 function sitesOf({ sites }: Outcome): string[] {
   const [busiest] = sites?.busiest ?? []
   if (sites === undefined || busiest === undefined) return []
@@ -192,7 +193,7 @@ function sitesOf({ sites }: Outcome): string[] {
   return [`  sites: ${from}the busiest of ${sites.sites}, ${site}, ${what} up to ${rateOf(rate)} (${when})`]
 }
 
-/** What clients had of the fleet: calls, outages, load. */
+/** Reports what clients experienced: calls, outages and load. */
 function serviceOf({ availability, mostDown, load }: Outcome): string[] {
   const { calls, failed, refused, disallowed, served, longestMs, longestOutageMs, outageAtMs } = availability
   const isRefused = refused > 0 ? `, ${refused} of them for the load` : ''
@@ -224,7 +225,7 @@ function haltedBy({ halted, peers }: Outcome): string[] {
   return [`  halted: ${halted.peers} of ${peers} peers wait, and nothing will change that by itself: ${halted.why}`]
 }
 
-/** What gives a run longer. */
+/** Explains why a run was abandoned, and how to give it more time. */
 function givenUp({ gaveUp, endedAtMs, stuck, peers }: Outcome): string[] {
   if (gaveUp === undefined) return []
   const quiet = endedAtMs - gaveUp.progressMs
@@ -236,7 +237,7 @@ function givenUp({ gaveUp, endedAtMs, stuck, peers }: Outcome): string[] {
   return [`  given up with ${stuck.peers} of ${peers} peers on their way: ${why}; --duration ${longer} gives it longer`]
 }
 
-/** A run may converge with most peers at the old version, for example because a canary failed. */
+/** Reports the peers that never upgraded. A run can converge with most peers on the old version, for example after a canary failed. */
 function leftBehind({ peers, upgraded, waiting, alarms }: Outcome): string[] {
   if (upgraded.peers === peers) return []
   const told = (all: Record<string, number>) => Object.entries(all).map(([what, count]) => `${count}: ${what}`)

@@ -1,4 +1,4 @@
-/** One worker thread of `performAll`: a task in, its run out. */
+/** The worker thread for `performAll`. It receives tasks, and sends back their progress and results. */
 import { parentPort } from 'node:worker_threads'
 import { perform, type Task } from './outcome.ts'
 import type { FromWorker } from './parallel-runs.ts'

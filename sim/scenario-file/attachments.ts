@@ -1,4 +1,7 @@
-/** The content of files that a scenario names: packed upgrades, and results of rehearsals. Plain data, for worker threads. */
+/**
+ * The contents of the files that a scenario refers to, such as packed upgrades and rehearsal results. They are plain data, so
+ * that they can be sent to worker threads.
+ */
 import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import type { PeerList } from './inventory.ts'
@@ -17,19 +20,19 @@ export interface RealUpgrade {
   pieceBytes: number
 }
 
-/** The longest times of any object, ms. */
+/** The longest times that any object took in a rehearsal. */
 export interface RealRehearsal {
   transformMs: number
   proveMs: number
 }
 
-/** By the name in the scenario. */
+/** The contents of the referenced files, keyed by the names that the scenario uses for them. */
 export interface Enclosed {
   upgrades: Record<string, RealUpgrade>
   rehearsals: Record<string, RealRehearsal>
-  /** Code of custom conditions, by the module that they name. */
+  /** The source code of custom conditions, by module name. */
   code?: Record<string, string>
-  /** The peers that the scenario lists. */
+  /** The peers in the scenario's inventory. */
   inventory?: PeerList
 }
 
@@ -45,7 +48,7 @@ export function realUpgrade({ version, classes, bundle }: Manifest): RealUpgrade
       past: past !== null
     })),
     pieces: bundle.pieces.length,
-    // Real pieces differ in length, simulated ones do not.
+    // Real pieces vary in size, but simulated pieces do not, so use the average.
     pieceBytes: Math.ceil(bundle.length / bundle.pieces.length)
   }
 }

@@ -1,4 +1,4 @@
-/** Makes the scenario of one run from a checked document (SPEC M28). Equal documents and seeds give equal scenarios. */
+/** Compiles a validated scenario file into the `Scenario` for one run (SPEC M28). The result depends only on the files and the seed. */
 
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
@@ -34,20 +34,20 @@ import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
 import { FieldError } from './yaml-parser.ts'
 
-/** Peers of a fleet that installs version 1 start spread over this time. */
+/** In a fleet that starts empty, the starts of the peers are spread over this period by default. */
 const STARTS_WITHIN_MS = 1000
 const INSTALL_MS = 1500
 const ROSTERS_MS = 2000
 const FIRST_UPGRADE_MS = 20_000
-/** After this time a fleet has installed version 1. */
+/** The time that a fleet is given to install version 1 before the first upgrade. */
 const INSTALLED_MS = 18_000
 const BETWEEN_UPGRADES_MS = 60_000
-/** Names the schedule of upgrades that have none of their own. */
+/** The name of the schedule that an upgrade gets if it specifies none. */
 const DEFAULT = 'default'
-/** Larger fleets run without histories and copies, which would be most of their cost. */
+/** Larger fleets run without event histories and defensive copies, which would dominate their cost. */
 const STRICT_PEERS = 300
 
-/** @throws FieldError with the path of the field. */
+/** @throws FieldError if fields contradict each other */
 export function compile(document: Document, enclosed: Enclosed, seed: number): Scenario {
   const { peers, groups, late, disk } = document
   const start = startingOf(document)
@@ -106,7 +106,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
 }
 
-/** Without requests a slow version would go unnoticed, and a schedule that requires calls would wait for ever. */
+/** Adds request traffic if it is needed. Without it, a slow version would go unnoticed, and `minimumCalls` would never be reached. */
 function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pick<Scenario, 'requests'> {
   const schedules = made.flatMap(schedulesOf)
   const areNeeded =
@@ -140,7 +140,7 @@ function callsOf({ calls, upgrades }: Document): CallOptions {
   }
 }
 
-/** Members of a group that may be down at once by any of the schedules; Infinity if one of them has no bound. */
+/** Returns the most members of a group that any schedule allows to be down at once, or Infinity if a schedule has no limit. */
 function mostDown(made: readonly UpgradeAction[]): number {
   const schedules = made.flatMap(schedulesOf)
   const bounds = schedules.map(({ constraints }) =>
@@ -149,7 +149,7 @@ function mostDown(made: readonly UpgradeAction[]): number {
   return Math.max(1, ...bounds)
 }
 
-/** Lineages are named after the class from which the scenario's first upgrade starts. */
+/** Returns the lineage names. If the scenario uses upgrade files, these are the classes from which the first file upgrades. */
 function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }: Enclosed): string[] {
   const named = upgrades.flatMap((one, index) => (one.file === undefined ? [] : [{ index, file: real[one.file]! }]))
   if (install.file !== undefined)
@@ -170,18 +170,18 @@ function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }
 const mapValues = <A, B>(map: Record<string, A>, of: (value: A) => B): Record<string, B> =>
   Object.fromEntries(Object.entries(map).map(([key, value]) => [key, of(value)]))
 
-/** A scenario that says how version 1 comes is to show that; else the upgrades are the question, and the fleet runs already. */
+/** Decides how the fleet starts. It starts empty if the scenario configures the installation or has servers, and formed otherwise. */
 function startingOf({ start, install, servers }: Document): 'formed' | number {
   const isInstalled = Object.values(install).some((one) => one !== undefined && one !== false)
   return start ?? (isInstalled || servers !== undefined ? STARTS_WITHIN_MS : 'formed')
 }
 
-/** When each version is injected, ms. Versions are numbered in the order of the file, so their times must ascend. */
+/** Returns the injection time of each version. Versions are numbered in the order of the file, so their times must be ascending. */
 function timesOf(document: Document): number[] {
   const { install, upgrades } = document
   const times = [install.at ?? INSTALL_MS]
   for (const [index, { at }] of upgrades.entries()) {
-    // A formed fleet was installed before the run.
+    // In a formed fleet, version 1 was installed before the run.
     const before = index === 0 && startingOf(document) === 'formed' ? 0 : times[index]!
     if (at !== undefined && at < before) {
       const text = `version ${index + 2} comes after version ${index + 1}, which is injected at ${formatDuration(before)}; this says ${formatDuration(at)}`
@@ -192,7 +192,7 @@ function timesOf(document: Document): number[] {
   return times
 }
 
-/** @param index of the upgrade: version 1 has 0 */
+/** @param index the zero-based index of the upgrade, where 0 is the installation of version 1 */
 function upgradeAction(
   document: Document,
   enclosed: Enclosed,
@@ -253,11 +253,11 @@ function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {
   return { pieces: Math.ceil(bundleBytes / pieceBytes), pieceBytes }
 }
 
-/** What `upstart pack` adds to a condition without constraints. */
+/** Returns the constraints that `upstart pack` adds to a schedule that specifies none. */
 const usualConstraints = ({ groups }: Document): Constraint[] =>
   groups.size === 0 ? [] : [{ kind: 'rolling', by: 'group', unavailable: groups.unavailable }]
 
-/** The default schedule of docs/schedules.md, with as many members of a group down as the scenario allows. */
+/** Returns the default schedule from docs/schedules.md, with the scenario's limit on unavailable group members. */
 function productsDefault(document: Document, isRepair: boolean): Schedule {
   const { when, constraints } = defaultSchedule(isRepair || document.servers !== undefined)
   return { when, constraints: [...usualConstraints(document), ...constraints.filter(({ kind }) => kind !== 'rolling')] }
@@ -285,11 +285,11 @@ function scheduleOf(
     return scheduleOf(document, read, isRepair, path)
   }
   const { when, constraints = usualConstraints(document) } = written
-  // As `upstart pack` writes it.
+  // Add the guard for waves, as `upstart pack` does.
   return withWaveGuard({ when, constraints }, [])
 }
 
-/** A quarter more or less than a rehearsal took, since machines and states differ. */
+/** Varies a rehearsal's duration by ±25%, because machines and their data differ. */
 const around = (ms: number): Curve => [
   [0, ms * 0.75],
   [1, ms * 1.25]
@@ -337,7 +337,7 @@ function timezonesOf({ timezone }: Document): TimeZones {
   return { label, zones, otherwise: 'UTC' }
 }
 
-/** Regions of an inventory, with the number of peers in each. */
+/** Returns the number of peers in each region of an inventory. */
 function listedRegions({ peers }: PeerList): Record<string, number> {
   const counts: Record<string, number> = {}
   for (const [index, { labels, name }] of peers.entries()) {
@@ -450,7 +450,7 @@ function limitsOf({ limits }: Document): Partial<PeerLimits> {
   return Object.fromEntries(Object.entries(renamed).filter(([, value]) => value !== undefined))
 }
 
-/** Also refuses what would be stuck until the end of the run. @throws FieldError */
+/** Validates the groups, and rejects a setup in which a peer without a group would wait forever. @throws FieldError */
 function checkGroups({ groups }: Document, inventory: PeerList | undefined, made: readonly UpgradeAction[]): void {
   const { size, unavailable } = groups
   if (unavailable > Math.max(1, size)) {
@@ -468,7 +468,7 @@ function checkGroups({ groups }: Document, inventory: PeerList | undefined, made
   }
 }
 
-/** A selection by a label that no peer has is a typing error. Faults check theirs against the peers. @throws FieldError with its path */
+/** Rejects selectors that use a label which no peer has, since that is likely a typo. Faults are checked separately. @throws FieldError */
 function checkLabels(
   document: Document,
   places: Places | null,

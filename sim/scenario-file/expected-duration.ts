@@ -1,6 +1,6 @@
 /**
- * How long a scenario takes in virtual time, by its actions, faults and schedules (SPEC M35). For estimates, and rough: what others do may
- * hold an upgrade up for longer. When a run is given up is in `fleet/patience.ts`.
+ * Roughly predicts a scenario's length in virtual time from its actions, faults and schedules (SPEC M35). The result is used
+ * only for estimates, because other peers may delay an upgrade further. `fleet/patience.ts` decides when a run is abandoned.
  */
 
 import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
@@ -10,17 +10,17 @@ import { OnlineSessions } from '../network/online-times.ts'
 import type { Scenario } from '../scenario.ts'
 import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 
-/** What never happens by itself needs no time: an operator does it, or the run ends. */
+/** Counts an endless wait as 0, because either an operator ends it or the run stops. */
 const finite = (ms: number): number => (ms === Number.POSITIVE_INFINITY ? 0 : ms)
 
-/** So many peers are looked at for the times of all. */
+/** The number of peers whose online hours are sampled. */
 const SAMPLED = 500
 
 export interface Presence {
-  /** How long a peer is on until a moment, ms, and in how many sessions: means over the fleet. 0 sessions: it is always on. */
+  /** The mean time that a peer is online, and the mean number of its sessions. A peer that is always online has 0 sessions. */
   onMs: number
   sessions: number
-  /** When the last peer has been on at that moment or later, virtual ms. */
+  /** The virtual time by which every peer has been online at or after `untilMs`. */
   allSeenMs: number
 }
 
@@ -44,7 +44,7 @@ export function presenceUntil(scenario: Scenario, untilMs: number): Presence {
   return { onMs: sum.onMs / count, sessions: sum.sessions / count, allSeenMs: sum.allSeenMs }
 }
 
-/** When a scenario has come to its end if nothing holds it up: its last action or fault, and all that schedules take. */
+/** Returns when a scenario ends if nothing delays it: the time of its last action or fault, plus the duration of all schedules. */
 export function expectedEndMs(scenario: Scenario): number {
   const { actions, faults, lateMs } = scenario
   let lastMs = lateMs
@@ -54,11 +54,11 @@ export function expectedEndMs(scenario: Scenario): number {
     lastMs = Math.max(lastMs, one.atMs)
     if (one.what === 'upgrade') longestMs += finite(longestOf(one, scenario))
   }
-  // Peers that are off by then upgrade when they come back.
+  // Peers that are offline at that time upgrade when they come back.
   return presenceUntil(scenario, lastMs + longestMs).allSeenMs
 }
 
-/** Until the last peer goes; members of a group then go one after another. */
+/** Returns the duration of an upgrade: the wait until the last peer may start, plus the time for a group to upgrade in turns. */
 function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: Scenario): number {
   const waitMs = Math.max(
     ...schedulesOf(one).map((schedule) => lastOf(combinedCondition(schedule), startsAtMs + one.atMs))
@@ -67,7 +67,7 @@ function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: S
   return waitMs + Math.max(1, groupSize / Math.min(unavailable, groupSize || 1)) * slowMs
 }
 
-/** When the last peer goes if no other fails, ms from now; Infinity: it never does by itself. */
+/** Returns the milliseconds until the last peer may start if nothing fails, or Infinity if that requires an operator. */
 function lastOf(when: Condition, now: number): number {
   switch (when.kind) {
     case 'never':
@@ -106,7 +106,7 @@ function lastOf(when: Condition, now: number): number {
   }
 }
 
-/** Until it opens; of one that is open, until it closes. */
+/** Returns the milliseconds until a window opens or, if it is open, until it closes. */
 function untilItTurns(window: Parameters<typeof windowAt>[0], now: number): number {
   const { untilMs } = windowAt(window, now)
   return untilMs === Number.POSITIVE_INFINITY ? 0 : untilMs - now

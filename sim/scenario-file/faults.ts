@@ -1,4 +1,4 @@
-/** The faults of a scenario file for one run: peers and times are drawn from its seed (SPEC M28). */
+/** Expands the faults in a scenario file into concrete faults. The affected peers and times are derived from the seed (SPEC M28). */
 import { Generator } from '../../src/prng.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import type { Fault, Scenario } from '../scenario.ts'
@@ -67,7 +67,7 @@ function one(
   }
 }
 
-/** A duration with a sign, ms. */
+/** Parses a signed duration into milliseconds. */
 function signed(by: string | number, path: (string | number)[]): number {
   const found = /^\s*([+-]?)(\d+)\s*(ms|s|m|h)?\s*$/.exec(String(by))
   if (found === null)
@@ -103,11 +103,11 @@ function chosen(
   if (count === undefined && share === undefined) return alike
   if (count !== undefined && count > alike.length)
     throw new FieldError([...path, 'count'], `there are ${alike.length} such peers; write at most that`)
-  // Of a small fleet at least one, as of canaries: else the fault would be missing without a word.
+  // Select at least one peer, as for canaries. Otherwise the fault would be silently dropped in a small fleet.
   return random.sample(alike, count ?? Math.max(share! > 0 ? 1 : 0, Math.round(alike.length * share!)))
 }
 
-/** Peers stay for a while, are away for a while, and return or not. Peer 0 always stays. */
+/** Generates churn: peers alternate between being online and offline, and some never return. Peer 0 always stays online. */
 function churn(document: Document, { seed, peers }: Scenario): Fault[] {
   if (document.churn === undefined) return []
   const { stay, away, forever, from, until } = document.churn

@@ -1,4 +1,4 @@
-/** Reads scenario files, and the files that they name (SPEC M28). All I/O is done before a run begins (M1). */
+/** Reads scenario files and the files that they refer to (SPEC M28). All I/O is done before a run begins (M1). */
 
 import { open, readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, extname, resolve } from 'node:path'
@@ -21,10 +21,10 @@ import { FieldError, type Override, overrideOf, ScenarioText } from './yaml-pars
 
 const MAX_SCENARIO_BYTES = 4 * 1024 * 1024
 const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
-/** A tar header, the entry, and the padding of its last block. */
+/** The prefix of an upgrade file that contains its log entry: a tar header, the entry, and the padding of its last block. */
 const HEAD_BYTES = 512 + MAX_ENTRY_BYTES + 512
 
-/** The scenarios that come with the tool, seen from the sources and from a build. */
+/** The directory of the built-in scenarios, relative to the source tree and to a build. */
 const READY = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
 
 async function readyFolder(): Promise<{ folder: URL; names: string[] }> {
@@ -52,21 +52,21 @@ export async function readyScenarios(): Promise<ReadyScenario[]> {
 }
 
 export interface Loaded {
-  /** Name in results. */
+  /** The name that identifies the scenario in results. */
   name: string
   text: ScenarioText
   document: Document
   enclosed: Enclosed
 }
 
-/** @param named a file, or the name of a ready scenario; undefined: the calm fleet that an empty file describes. */
+/** @param named a file path or the name of a built-in scenario, or undefined for the default fault-free fleet */
 export async function loadScenario(named: string | undefined, overrides: readonly Override[]): Promise<Loaded> {
   if (named?.endsWith('.upgrade'))
     throw new Refusal('Usage', `${named} is an upgrade, and no scenario`, { fix: `write --upgrade ${named}` })
   const { name, text: written, folder, own = folder } = named === undefined ? empty() : await textOf(named)
   if (/\.[ct]sv$/i.test(named ?? '')) throw listsPeers(named!)
   const text = new ScenarioText(named ?? 'flags', written, overrides)
-  // The output of `upstart status --json`.
+  // A `peers` array means that the file is the output of `upstart status --json`.
   if (Array.isArray((text.plain as { peers?: unknown }).peers)) throw listsPeers(named!)
   const document = text.document()
   const enclosed: Enclosed = { upgrades: {}, rehearsals: {} }
@@ -96,7 +96,7 @@ export async function loadScenario(named: string | undefined, overrides: readonl
   return { name, text, document, enclosed }
 }
 
-/** An inventory says how many peers there are and in which groups, where the scenario does not. */
+/** Takes the number of peers and the group size from the inventory, unless the scenario sets them. */
 function withInventory(text: ScenarioText, document: Document, enclosed: Enclosed, list: PeerList): PeerList {
   const { peers, groups } = text.plain as { peers?: unknown; groups?: { size?: unknown } }
   const sizes = new Map<string, number>()
@@ -120,15 +120,15 @@ const listsPeers = (named: string): Refusal =>
 interface Written {
   name: string
   text: string
-  /** Files that the scenario names are relative to it; of a ready one those that options name, too. */
+  /** The directory against which relative paths are resolved. For a built-in scenario, this is the working directory. */
   folder: string
-  /** Where a ready scenario has its own files. */
+  /** The directory that contains a built-in scenario's own files. */
   own?: string
 }
 
 const empty = (): Written => ({ name: 'calm', text: '', folder: process.cwd() })
 
-/** Reports errors of a file at the field that names it. */
+/** Attributes an error in a referenced file to the scenario field that refers to the file. */
 async function about<T>(text: ScenarioText, path: (string | number)[], read: Promise<T>): Promise<T> {
   try {
     return await read
@@ -138,7 +138,7 @@ async function about<T>(text: ScenarioText, path: (string | number)[], read: Pro
   }
 }
 
-/** @throws Refusal with the place of the field that does not fit. */
+/** Runs `compiled`, and converts a `FieldError` into a `Refusal` that gives the field's position in the file. */
 export function fitting<T>({ text }: Loaded, compiled: () => T): T {
   try {
     return compiled()
@@ -166,7 +166,7 @@ async function textOf(named: string): Promise<Written> {
   return { name: basename(named, extname(named)), text: normalText(named, bytes), folder: dirname(resolve(named)) }
 }
 
-/** The first bytes of a file, `most` at most. */
+/** Reads up to `most` bytes from the start of a file. */
 async function bytesOf(path: string, most: number, fix: string): Promise<Buffer> {
   try {
     const file = await open(path, 'r')
@@ -185,7 +185,7 @@ async function bytesOf(path: string, most: number, fix: string): Promise<Buffer>
   }
 }
 
-/** Reads the entry, which is the first member of an upgrade file. Signatures do not matter to a simulation. */
+/** Reads the log entry, which is the first member of an upgrade file. Signatures are irrelevant to a simulation and are not verified. */
 async function readUpgrade(path: string): Promise<RealUpgrade> {
   const head = await bytesOf(path, HEAD_BYTES, 'name a file that "upstart pack" wrote')
   const archive = extract()
@@ -207,7 +207,7 @@ async function readUpgrade(path: string): Promise<RealUpgrade> {
   throw refusal('it does not begin with entry.json')
 }
 
-/** A schedule for --compare: of an upgrade file, of a YAML file, or what can stand in a scenario (a name, a condition). */
+/** Loads a schedule for --compare from an upgrade file, from a YAML file, or from an inline name or condition. */
 export async function scheduleIn(written: string): Promise<unknown> {
   if (written.endsWith('.upgrade')) {
     const { classes } = await readUpgrade(resolve(written))

@@ -1,6 +1,9 @@
-/** Names of columns in other languages (SPEC M64): a label in their place would leave peers without their times, lines or groups. */
+/**
+ * Recognises inventory column names in other languages (SPEC M64). Such a column would otherwise be silently treated as a
+ * label, and the peers would lack their online hours, bandwidth or groups.
+ */
 
-/** By the name that an inventory has here: German, French, Spanish, Italian, Portuguese, Dutch. Without accents. */
+/** The German, French, Spanish, Italian, Portuguese and Dutch names of each column, without accents. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   name: ['nom', 'nombre', 'nome', 'naam', 'rechner'],
   group: ['gruppe', 'groupe', 'grupo', 'gruppo', 'groep'],
@@ -47,7 +50,7 @@ const plain = (title: string): string =>
     .normalize('NFD')
     .replaceAll(/[^\p{Letter}]/gu, '')
 
-/** The name that an inventory has for such a column; undefined: it is none of these. */
+/** Returns the English name of a column, or undefined if the title is not a known translation. */
 export function translated(title: string): string | undefined {
   const written = plain(title)
   return Object.keys(FOREIGN).find((name) => FOREIGN[name]!.includes(written))

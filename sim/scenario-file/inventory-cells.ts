@@ -1,29 +1,29 @@
-/** Numbers and speeds in the cells of an inventory (SPEC M64), as spreadsheets of any language write them. */
+/** Parses numbers and bandwidths in inventory cells, in the formats that spreadsheets use in different locales (SPEC M64). */
 
-/** Which sign a file has before its fractions; undefined: its numbers do not show it. */
+/** A file's decimal separator, or undefined if its numbers do not reveal it. */
 export type DecimalSign = '.' | ',' | undefined
 
-/** The sign of the first number that has only one meaning. */
+/** Infers the decimal separator from the first unambiguous number. */
 export function decimalSignOf(cells: Iterable<string>): DecimalSign {
   for (const cell of cells) {
     const [digits = ''] = /^[\d.,'\s]*\d/.exec(cell) ?? []
     const signs = digits.match(/[.,]/g) ?? []
     const last = signs.at(-1) as DecimalSign
     if (last === undefined || isAmbiguous(digits)) continue
-    // A sign that stands twice separates thousands.
+    // A separator that occurs more than once is a thousands separator.
     const isThousands = signs.length > 1 && signs.every((sign) => sign === last)
     return isThousands ? (last === '.' ? ',' : '.') : last
   }
   return undefined
 }
 
-/** 1.234 is more than a thousand in one language, and little more than one in another. */
+/** Returns whether a number such as 1.234 could mean either 1234 or a fraction, depending on the locale. */
 const isAmbiguous = (digits: string): boolean => /^[1-9]\d{0,2}[.,]\d{3}$/.test(digits)
 
-/** Large numbers have an exponent in some spreadsheets: 2,5E+03. */
+/** Allows an exponent, because some spreadsheets write large numbers as 2,5E+03. */
 const NUMBER = /^(\d[\d.,]*)(?:e([+-]?\d{1,2}))?$/i
 
-/** @returns undefined: no number; NaN: one with two meanings */
+/** Parses a number. Returns undefined if the string is not a number, and NaN if it is ambiguous. */
 export function parseNumber(text: string, sign: DecimalSign): number | undefined {
   const [, digits, exponent = '0'] = NUMBER.exec(text.replaceAll(/['\s]/g, '')) ?? []
   if (digits === undefined) return undefined
@@ -33,7 +33,7 @@ export function parseNumber(text: string, sign: DecimalSign): number | undefined
   return Number.isFinite(number) ? number : undefined
 }
 
-/** Bytes a ms of Mbit/s, Mbps, MB/s and the like: a small b and "bit" are bits, a large B is bytes. */
+/** Converts a unit such as Mbit/s, Mbps or MB/s to bytes per millisecond. "b" and "bit" mean bits, and "B" means bytes. */
 export function parseRateUnit(unit: string): number | undefined {
   const found = /^([kmg]?)(bits?|b)(?:\/s(?:ec)?|ps)?$/i.exec(unit.trim())
   if (found === null) return undefined
@@ -42,5 +42,5 @@ export function parseRateUnit(unit: string): number | undefined {
   return bytes / (what === 'B' ? 1 : 8) / 1000
 }
 
-/** Spreadsheets write "Time Zone" where others say timezone. */
+/** Normalises a column name, so that "Time Zone" matches "timezone". */
 export const simple = (text: string): string => text.toLowerCase().replaceAll(/[\s_-]/g, '')

@@ -1,13 +1,13 @@
-/** Makes the peers of a scenario from an inventory (SPEC M64): all of them, or so many that the shares of each kind stay. */
+/** Builds a scenario's fleet from an inventory (SPEC M64). A fleet that is scaled up or down keeps the proportions of each kind of peer. */
 import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Inventory, ListedPeer } from '../environment.ts'
 import type { PeerList } from './inventory.ts'
 import { simple } from './inventory-cells.ts'
 
-/** Peers that stay together: a group, or a single one. */
+/** Peers that are kept together when the fleet is scaled: a whole group, or a single peer without a group. */
 interface Unit {
   members: ListedPeer[]
-  /** What its peers are like. */
+  /** A key that is equal for units whose peers have the same properties. */
   kind: string
 }
 
@@ -29,7 +29,7 @@ function unitsOf(peers: readonly ListedPeer[]): Unit[] {
   return units.map((members) => ({ members, kind: members.map(kindOf).sort().join() }))
 }
 
-/** How often each unit is taken for a fleet of this size; those of one kind, which follow each other when sorted, have their share of it. */
+/** Returns how many copies of each unit a fleet of `wanted` peers contains. Sorting by kind gives each kind its proportional share. */
 function copiesOf(units: readonly Unit[], size: number, wanted: number): number[] {
   const copies = new Array<number>(units.length).fill(0)
   const order = units
@@ -47,11 +47,11 @@ function copiesOf(units: readonly Unit[], size: number, wanted: number): number[
   return copies
 }
 
-/** @param wanted peers; the last group is smaller where they do not suffice */
+/** @param wanted the number of peers in the fleet; the last group is truncated if necessary */
 export function fleetOf({ peers }: Pick<PeerList, 'peers'>, wanted: number): Inventory {
   const units = unitsOf(peers)
   const copies = wanted === peers.length ? units.map(() => 1) : copiesOf(units, peers.length, wanted)
-  // Rounding may leave the fleet short of half a group.
+  // Rounding may leave the fleet up to half a group short, so fill it up.
   const chosen = units.flatMap((unit, index) => new Array<Unit>(copies[index]!).fill(unit))
   for (let missing = wanted - chosen.reduce((sum, { members }) => sum + members.length, 0); missing > 0; ) {
     const unit = chosen.at(-1) ?? units[0]!
@@ -77,8 +77,8 @@ export function fleetOf({ peers }: Pick<PeerList, 'peers'>, wanted: number): Inv
 // ---- labels
 
 /**
- * Labels by which a scenario selects peers. Others need no place in records of peers, which have 16 at most.
- * @param plain documents, schedules: anything with conditions and selections in it
+ * Collects the labels by which a scenario selects peers. Other labels are dropped, because a record holds at most 16 labels.
+ * @param plain any plain data that contains conditions or selectors, such as a document or a schedule
  */
 export function labelsNamedIn(plain: unknown, found = new Set<string>()): Set<string> {
   if (Array.isArray(plain)) for (const one of plain) labelsNamedIn(one, found)
@@ -93,7 +93,7 @@ export function labelsNamedIn(plain: unknown, found = new Set<string>()): Set<st
   return found
 }
 
-/** Keeps the labels that a scenario names, spelled as it does: spreadsheets write "Region" where schedules say "region". */
+/** Keeps only the labels that the scenario uses, in the scenario's spelling: a column "Region" becomes the label "region". */
 export function withLabels({ peers, labels, ...others }: PeerList, named: ReadonlySet<string>): PeerList {
   const spelled = new Map([...named].map((label) => [simple(label), label]))
   const kept = labels.flatMap((label) => {

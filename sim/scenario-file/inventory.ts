@@ -1,6 +1,6 @@
 /**
- * Inventories (SPEC M64): what a planner has of a fleet, as a table of a spreadsheet or as the output of `upstart status --json`. Some
- * columns have a meaning, such as `group` or `up`; all others are labels.
+ * Parses an inventory, which lists the peers of a fleet as a spreadsheet export or as the output of `upstart status --json`
+ * (SPEC M64). Some columns, such as `group` and `up`, have a special meaning. All other columns become labels.
  */
 
 import { z } from 'zod'
@@ -24,16 +24,16 @@ import {
   TIME_OF_DAY_FORM
 } from './times-of-day.ts'
 
-/** Peers as they are listed, in their order; labels as their columns are called. */
+/** The peers in the order of the file. Labels are named after their columns. */
 export interface PeerList {
   peers: ListedPeer[]
-  /** Names of all labels. */
+  /** The names of all labels. */
   labels: string[]
-  /** Of a live fleet whose peers differ in it, ascending; each peer has its own as the label `version`. */
+  /** The versions in a live fleet that runs more than one, in ascending order. Each peer then has its version as the label `version`. */
   versions?: number[]
 }
 
-/** What columns mean, by their names in small letters without spaces and signs. */
+/** The accepted names of each special column, in lower case and without spaces, hyphens or underscores. */
 const MEANINGS = {
   name: ['name', 'peer', 'id', 'host', 'hostname', 'node'],
   group: ['group'],
@@ -49,18 +49,18 @@ const MEANINGS = {
 } as const
 type Meaning = keyof typeof MEANINGS
 
-/** Peers of one row: above this number it is a typing error. */
+/** The maximum number of peers in one row. A larger count is assumed to be a typo. */
 const MAX_COUNT = 10_000_000
 
 interface Column {
   index: number
   name: string
   meaning: Meaning | 'label'
-  /** Bytes a ms of the unit that the header names. */
+  /** The unit that the header specifies, in bytes per millisecond. */
   unit: number | undefined
 }
 
-/** @throws Refusal Malformed: names row, column, cause and fix */
+/** @throws Refusal Malformed, with the row, the column, the cause and a fix */
 export function parseInventory(name: string, bytes: Uint8Array): PeerList {
   const text = normalText(name, bytes)
   const list = /^\s*[[{]/.test(text) ? ofStatus(name, text) : ofTable(name, parseTable(name, text))
@@ -82,7 +82,7 @@ export function parseInventory(name: string, bytes: Uint8Array): PeerList {
 
 function ofTable(name: string, rows: TableRow[]): PeerList {
   const filled = ({ cells }: TableRow) => cells.filter((cell) => cell !== '')
-  // Above its header a table may have a title, which fills one cell.
+  // Skip any title rows above the header. A title fills only one cell.
   const isWide = rows.some((row) => filled(row).length > 1)
   const head = rows.findIndex((row) => !isWide || filled(row).length > 1 || meaningOf(filled(row)[0]!) !== 'label')
   if (head < 0) return { peers: [], labels: [] }
@@ -113,7 +113,7 @@ function ofTable(name: string, rows: TableRow[]): PeerList {
   return { peers, labels: columns.flatMap((one) => (one.meaning === 'label' ? [one.name] : [])) }
 }
 
-/** Totals, and what exports write below a table: a text alone, after an empty row or without the other cells of the row. */
+/** Detects a row of totals or a footer. A footer is a single cell that follows an empty row or lacks the other columns. */
 function isRemark([text = '', ...more]: string[], { number, cells }: TableRow, before: TableRow | undefined): boolean {
   if (/^(?:grand )?(?:totals?|sum):?$/i.test(text)) return true
   if (more.length > 0 || before === undefined || before.cells.length === 1) return false
@@ -125,7 +125,7 @@ function meaningOf(title: string): Column['meaning'] {
   return (found?.[0] as Meaning | undefined) ?? 'label'
 }
 
-/** The name and the unit of "up (Mbit/s)", "Up [Mbit/s]", "up in Mbit/s" or "up_mbit". */
+/** Splits a header such as "up (Mbit/s)", "Up [Mbit/s]", "up in Mbit/s" or "up_mbit" into its name and its unit. */
 function titleOf(header: string): [title: string, unit?: string] {
   const found =
     /^(.+?)\s*[([]([^)\]]*)[)\]]$/.exec(header) ??
@@ -137,7 +137,7 @@ function columnsOf(name: string, { number, cells }: TableRow, body: readonly Tab
   const width = Math.max(cells.length, ...body.slice(0, 1000).map((row) => row.cells.length))
   const columns: Column[] = []
   for (let index = 0; index < width; index++) {
-    // Keyboards of some languages have wide brackets and letters.
+    // NFKC converts the full-width brackets and letters that some keyboards produce.
     const written = (cells[index] ?? '').normalize('NFKC')
     if (written === '') {
       const first = body.find((row) => (row.cells[index] ?? '') !== '')
@@ -161,7 +161,7 @@ function columnsOf(name: string, { number, cells }: TableRow, body: readonly Tab
   return columns
 }
 
-/** What cells of a column are like, for those whose misspelt names would make labels of them without a word. */
+/** Recognises the values of special columns. This helps to detect a misspelt header, which would silently turn a column into a label. */
 const CELLS: Partial<Record<Meaning, (text: string, column: Column) => boolean>> = {
   up: isRate,
   down: isRate,
@@ -171,10 +171,10 @@ const CELLS: Partial<Record<Meaning, (text: string, column: Column) => boolean>>
   days: (text) => parseDays(text) !== undefined,
   session: (text) => parseDuration(text.toLowerCase()) !== undefined
 }
-/** Shorter names are similar to many others. */
+/** The minimum length of a name for fuzzy matching. Shorter names resemble too many other words. */
 const MIN_SIMILAR = 4
 
-/** 8 alone may be any number. */
+/** Returns whether a cell is clearly a time of day. A bare number such as 8 could mean anything. */
 function isClockTime(text: string): boolean {
   return !/^\d+$/.test(text) && parseTimeOfDay(text) !== undefined
 }
@@ -184,7 +184,7 @@ function isRate(text: string, { unit }: Column): boolean {
   return (own === '' ? unit : parseRateUnit(own)) !== undefined
 }
 
-/** @throws Refusal Malformed: a label looks like one of the columns with a meaning, by its name and by its cells */
+/** @throws Refusal Malformed if the name or the values of a label column suggest that it was meant to be a special column */
 function checkTitles(name: string, row: number, columns: readonly Column[], body: readonly TableRow[]): void {
   const cellsOf = ({ index }: Column) => body.map(({ cells }) => cells[index] ?? '').filter((text) => text !== '')
   const hasTimes = (column: Column) => cellsOf(column).length > 0 && cellsOf(column).every(isClockTime)
@@ -218,7 +218,7 @@ function checkTitles(name: string, row: number, columns: readonly Column[], body
   }
 }
 
-/** A misspelt name, or one among other words: "Upload speed". */
+/** Finds the name that a title misspells or contains, such as "upload" in "Upload speed". */
 function similarName(title: string, names: readonly string[]): string | undefined {
   const words = title.toLowerCase().split(/[^\p{L}]+/u)
   const long = names.filter((one) => one.length >= MIN_SIMILAR)
@@ -227,7 +227,7 @@ function similarName(title: string, names: readonly string[]): string | undefine
   )
 }
 
-/** Whether the header or the cell has a unit of speed; GB alone is a size. */
+/** Returns whether the header or the cell has a bandwidth unit. A plain "GB" is a size, not a bandwidth. */
 function isSpeed(text: string, column: Column): boolean {
   const [, unit] = titleOf(column.name)
   const [, own = ''] = /^[\d.,'\s]+(.*)$/.exec(text) ?? []
@@ -309,9 +309,9 @@ class RowReader {
     return this.#columns.find((one) => one.meaning === meaning)
   }
 
-  /** Null: the cell is empty. */
+  /** Returns the content of a cell, or null if it is empty. */
   #textOf({ index }: Column): string | null {
-    // Spreadsheets write a text that looks like a number as ="007".
+    // Spreadsheets export a string that looks like a number as ="007".
     const cell = (this.#row.cells[index] ?? '').replace(/^="(.*)"$/, '$1')
     return cell === '' ? null : cell
   }
@@ -343,11 +343,11 @@ class RowReader {
     return number
   }
 
-  /** Bytes a ms. */
+  /** Returns a bandwidth in bytes per millisecond. */
   #rate(meaning: 'up' | 'down'): number | null {
     const text = this.#text(meaning)
     if (text === null) return null
-    // Typed in East Asia, digits may be as wide as other signs.
+    // NFKC converts the full-width digits that East Asian input methods produce.
     const [, digits = '', unit = ''] = /^([\d.,'\s]*(?:E[+-]?\d+)?)\s*(.*)$/.exec(text.normalize('NFKC'))!
     const column = this.#column(meaning)!
     if (digits === '')
@@ -373,7 +373,7 @@ class RowReader {
 
 // ---- the live fleet
 
-/** What is used here of the output of `upstart status --json`. */
+/** The part of the output of `upstart status --json` that is used here. */
 const statusSchema = z.object({
   peers: z.array(
     z.object({
@@ -403,7 +403,7 @@ function ofStatus(name: string, text: string): PeerList {
     throw new Refusal('Malformed', `${name}: ${issue!.path.join('.') || 'it'}: ${issue!.message}`, { fix })
   }
   const there = parsed.data.peers.filter((one) => one.left !== true && one.excluded !== true && one.gone !== true)
-  // Classes have versions of their own: peers differ if one of them has several.
+  // Each class has its own version, so the fleet is mixed only if a single class runs several versions.
   const names = new Set(there.flatMap(({ objects }) => Object.keys(objects)))
   const versionsOf = (object: string) => new Set(there.flatMap(({ objects }) => objects[object]?.version || []))
   const mixed = [...names].find((object) => versionsOf(object).size > 1)

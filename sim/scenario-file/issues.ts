@@ -1,4 +1,7 @@
-/** What is told of a scenario that does not fit its schema (SPEC M28): one issue of several, its field, and what to write. */
+/**
+ * Turns the schema errors of a scenario into one message (SPEC M28). It picks the most relevant error, and says which field is
+ * wrong and what to write instead.
+ */
 import type { z } from 'zod'
 import { show } from './quantities.ts'
 
@@ -20,7 +23,7 @@ const KINDS: Readonly<Record<string, string>> = {
 
 const UNITS: Readonly<Record<string, string>> = { array: ' in the list', string: ' characters' }
 
-/** What to write, where the schema has no message of its own. */
+/** Returns the message for an error that has no custom message in the schema. */
 export function describeIssue(issue: z.core.$ZodRawIssue): string | undefined {
   const written = issue.input === undefined ? 'it is missing' : `${show(issue.input)} does not fit`
   const isQuoted = typeof issue.input === 'string' && /^[\d.,'\s]*\d$/.test(issue.input)
@@ -34,13 +37,14 @@ export function describeIssue(issue: z.core.$ZodRawIssue): string | undefined {
   return undefined
 }
 
-/** Unknown fields have paths of their own. */
+/** Returns the path of an error. For an unknown field, the path includes the field itself. */
 const pathOf = ({ code, path, keys }: Issue): readonly PropertyKey[] =>
   code === 'unrecognized_keys' ? [...path, keys![0]!] : path
 
 /**
- * What to tell of several issues. A misspelt field is missing, too, so unknown ones come first. For a value that fits no alternative of a
- * union: the issue of the alternative that matched deepest, or has the fewest unknown and missing fields, if there is one.
+ * Picks the error to report. Unknown fields come first, because a misspelt field also causes a "missing" error. If a value
+ * matches no alternative of a union, it picks the alternative that matched most deeply, and then the one with the fewest
+ * unknown and missing fields.
  */
 export function deepest(issues: readonly Issue[]): Pick<Issue, 'path' | 'message'> {
   const issue = issues.find(({ code }) => code === 'unrecognized_keys') ?? issues[0]!

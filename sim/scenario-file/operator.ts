@@ -1,4 +1,4 @@
-/** The operator's statements in a scenario file, as actions (SPEC M24). */
+/** Converts the operator commands in a scenario file into actions (SPEC M24). */
 
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'
@@ -12,9 +12,9 @@ type Written = Document['operator'][number]
 
 /**
  * @param fleet the scenario without its actions
- * @param upgrades how many the scenario makes: indexes of their actions are one less than their versions
- * @param rosters how many actions follow those, before the operator's
- * @throws FieldError for an action on something that does not exist
+ * @param upgrades the number of upgrades; the action for version v has the index v − 1
+ * @param rosters the number of roster actions, which come between the upgrades and the operator's actions
+ * @throws FieldError if an action refers to something that does not exist
  */
 export function operatorActions(document: Document, fleet: Scenario, upgrades: number, rosters: number): Action[] {
   const { operator } = document
@@ -51,7 +51,7 @@ function check(
     throw unfit('where', 'a hold takes one value of each label; write a hold for each value')
 }
 
-/** @param pause index of the action that made the pause before it */
+/** @param pause the index of the action that created the most recent pause */
 function actionOf(one: Written, fleet: Scenario, pause: number): Action {
   const { at: atMs } = one
   switch (one.do) {
@@ -98,7 +98,7 @@ function heldBy({ node, where, class: of }: Extract<Written, { do: 'hold' }>): P
   }
 }
 
-/** Without the approval that its schedule waits for, an upgrade would be stuck until the end of the run. @throws FieldError */
+/** Rejects a schedule that needs an approval which the scenario never gives, because the upgrade would wait forever. @throws FieldError */
 export function checkApprovals({ operator }: Document, made: readonly UpgradeAction[]): void {
   made.forEach((upgrade, index) => {
     const version = index + 1

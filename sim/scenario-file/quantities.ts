@@ -1,4 +1,4 @@
-/** Quantities in a scenario (SPEC M28): durations, sizes, rates and shares, each with its unit. */
+/** Schemas for the quantities in a scenario: durations, sizes, rates and fractions, each with its unit (SPEC M28). */
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../../src/schedule/duration.ts'
 
@@ -11,7 +11,7 @@ const SIZES: Readonly<Record<string, number>> = {
   MiB: 1024 ** 2,
   GiB: 1024 ** 3
 }
-/** Bytes a ms. */
+/** The value of each unit in bytes per millisecond. */
 const RATES: Readonly<Record<string, number>> = {
   'kbit/s': 0.125,
   'Mbit/s': 125,
@@ -22,7 +22,7 @@ const RATES: Readonly<Record<string, number>> = {
 }
 const PERCENT: Readonly<Record<string, number>> = { '%': 0.01 }
 
-/** A number with one of these units. `plain` is the unit of a bare number; without it a unit is required. */
+/** Returns a schema for a number with one of these units. `plain` is the factor for a bare number. Without it, a unit is required. */
 function quantity(units: Readonly<Record<string, number>>, what: string, plain?: number) {
   return z.unknown().transform((value, context): number => {
     const found = typeof value === 'string' ? /^\s*(\d+(?:\.\d+)?)\s*([A-Za-z/%]*)\s*$/.exec(value) : null
@@ -41,7 +41,7 @@ export const show = (value: unknown): string => {
   return text.length > 60 ? `${text.slice(0, 57)}…` : text
 }
 
-/** Milliseconds; a bare number is one of them. Fractions have one unit: 1.5h. */
+/** A duration, converted to milliseconds. A bare number means milliseconds. A fractional value must have a single unit, as in 1.5h. */
 export const duration = z.unknown().transform((value, context): number => {
   const fraction = typeof value === 'string' ? /^\s*(\d+\.\d+)\s*([a-z]+)\s*$/.exec(value) : null
   const written = typeof value === 'string' && /^\s*\d+(\.\d+)?\s*$/.test(value) ? Number(value) : value
@@ -59,16 +59,16 @@ export const duration = z.unknown().transform((value, context): number => {
   })
   return z.NEVER
 })
-/** Bytes. */
+/** A size, converted to bytes. */
 export const size = quantity(SIZES, 'size: write a number and B, kB, MB, GB, KiB, MiB or GiB (like 40MiB)', 1)
-/** Bytes a ms. */
+/** A bandwidth, converted to bytes per millisecond. */
 export const rate = quantity(
   RATES,
   'rate: write a number and kbit/s, Mbit/s, Gbit/s, kB/s or MB/s (like 100Mbit/s)'
 ).refine((one) => one > 0, 'a line carries more than 0; leave the field out if it is not limited')
-/** A share in relation to others: 3 and 1 mean the same as 75% and 25%. */
+/** A relative weight. Weights of 3 and 1 are equivalent to 75% and 25%. */
 export const weight = quantity(PERCENT, 'weight: write a number, or like 5%', 1)
-/** From 0 to 1. */
+/** A fraction between 0 and 1. */
 export const share = quantity(PERCENT, 'share: write a number from 0 to 1, or like 5%', 1).refine(
   (one) => one <= 1,
   'a share is at most 1, or 100%'
@@ -77,10 +77,10 @@ export const share = quantity(PERCENT, 'share: write a number from 0 to 1, or li
 const percentagesIn = (all: object): number[] =>
   Object.values(all).flatMap((one) => (/^\s*[\d.]+\s*%\s*$/.test(String(one)) ? [Number.parseFloat(one)] : []))
 const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, one) => sum + one, 0)
-/** Three thirds may be written as 33% each. */
+/** How far percentages may deviate from a total of 100, so that three thirds can be written as 33% each. */
 const ROUNDED_PERCENT = 1.5
 
-/** Shares by name: weights in relation to each other, or percentages, which are 100 together. */
+/** Returns a schema for named shares, given either as relative weights or as percentages that add up to 100. */
 export const sharesOf = (name: z.ZodType<string, string>) =>
   z
     .record(name, z.unknown())
@@ -100,7 +100,7 @@ export const sharesOf = (name: z.ZodType<string, string>) =>
     .pipe(z.record(name, weight))
     .refine((all) => sumOf(Object.values(all)) > 0, 'all are 0; write at least one above it')
 
-/** Two durations, or one that is both. */
+/** A minimum and a maximum duration, or a single duration that serves as both. */
 export const range = z.union(
   [
     z.tuple([duration, duration]).refine(([least, most]) => least <= most, 'write the least first: [least, most]'),

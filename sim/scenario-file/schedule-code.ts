@@ -1,11 +1,11 @@
-/** The code of custom conditions that a scenario names (SPEC M28, S60). It travels to threads as text. */
+/** Loads the code of a scenario's custom conditions (SPEC M28, S60). The code is sent to worker threads as a string. */
 import { runInThisContext } from 'node:vm'
 import { Refusal } from '../../src/errors.ts'
 import type { ScheduleCode } from '../scenario.ts'
 
 type Decide = ScheduleCode[string]
 
-/** Modules of all custom conditions within plain data. */
+/** Returns the modules of all custom conditions within a plain value. */
 export function customModulesIn(plain: unknown): string[] {
   if (typeof plain !== 'object' || plain === null) return []
   const { kind, module } = plain as { kind?: unknown; module?: unknown }
@@ -13,7 +13,7 @@ export function customModulesIn(plain: unknown): string[] {
   return [...own, ...Object.values(plain).flatMap(customModulesIn)]
 }
 
-/** One script of a module and what it imports. @throws Refusal Malformed: it does not compile, or is not there */
+/** Bundles a module and its imports into one script. @throws Refusal Malformed if the module is missing or does not compile */
 export async function readCode(path: string): Promise<string> {
   const { build } = await import('esbuild')
   try {
@@ -28,7 +28,7 @@ export async function readCode(path: string): Promise<string> {
 
 const compiled = new Map<string, Decide>()
 
-/** @throws Error if the module has no function as its default export */
+/** Evaluates a bundled module and returns its default export. @throws Error if the default export is not a function */
 export function functionOf(text: string): Decide {
   let found = compiled.get(text)
   if (found === undefined) {

@@ -1,7 +1,7 @@
 /**
- * Schedules in a scenario: the combinators of src/schedule as YAML (SPEC M28). `{ canary: { fraction: 0.05, soak: 1h } }` calls
- * canary({ fraction: 0.05, soak: '1h' }); a list gives several arguments, and a bare word calls a combinator without any. The form that
- * `upstart pack` stores (`kind: …`) is accepted, too.
+ * Parses the schedules in a scenario, which are the combinators of src/schedule written as YAML (SPEC M28). For example, `{
+ * canary: { fraction: 0.05, soak: 1h } }` calls canary({ fraction: 0.05, soak: '1h' }). A list passes several arguments, and a
+ * bare word passes none. The format that `upstart pack` stores (`kind: …`) is also accepted.
  */
 import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
@@ -15,7 +15,10 @@ const { durationMs: _, defaultSchedule: __, ...known } = combinators
 const functions = known as unknown as Readonly<Record<string, (...args: unknown[]) => object>>
 const names = Object.keys(functions).sort()
 
-/** Which arguments of a combinator are conditions, or maps of them; the last form is that of all further ones. Others are plain. */
+/**
+ * The kind of a combinator's argument: a condition, a map of conditions, or a plain value. In `FORMS`, the last kind also
+ * applies to all further arguments, and combinators that are not listed take plain values.
+ */
 type Form = 'condition' | 'conditions' | 'plain'
 const FORMS: Readonly<Record<string, readonly Form[]>> = {
   all: ['condition'],
@@ -28,16 +31,16 @@ const FORMS: Readonly<Record<string, readonly Form[]>> = {
   byClass: ['conditions', 'condition']
 }
 
-/** How those are written that take more than one map. */
+/** Examples for the error messages of combinators that take several arguments. */
 const EXAMPLES: Readonly<Record<string, string>> = {
   deadline: '{ deadline: [{ gradual: { over: 7d } }, { after: 2d }] }',
   byLabel: '{ byLabel: [region, { eu: immediately, us: { after: { delay: 1d } } }] }',
   byClass: '{ byClass: [{ Store: immediately }, { after: { delay: 1h } }] }',
   waves: '{ waves: [[0.1, 0.5, 1], { every: 1h }] }'
 }
-/** One of these says which peers are canaries. */
+/** The mutually exclusive options that select the canaries. */
 const CANARIES = ['fraction', 'count', 'where']
-/** They limit whatever the condition says, and cannot be one. */
+/** The combinators that create constraints. They cannot be used as conditions. */
 const CONSTRAINTS = ['rolling', 'notWhile', 'guard']
 
 class ScheduleError extends Error {
@@ -70,7 +73,7 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
     return functions[name]!(...args.map(read))
   } catch (error) {
     if (error instanceof ScheduleError) throw error
-    // Combinators refuse wrong values; arguments of another kind make them fail anywhere.
+    // A combinator throws a Refusal for an invalid value. Any other error means that an argument has the wrong type.
     const text = error instanceof Refusal ? error.message : 'it takes other arguments'
     const fix = EXAMPLES[name] === undefined ? '' : `; write it like ${EXAMPLES[name]}`
     throw new ScheduleError(`${text.startsWith(name) ? text : `${name}: ${text}`}${fix}`, path)
@@ -78,8 +81,9 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
 }
 
 /**
- * Arguments as upgrade.ts has them. YAML takes 1 and true for more than texts, which all values of labels are, and 5% for a text.
- * @param isLabel whether these are values of labels
+ * Converts a YAML value into the argument that upgrade.ts would pass. YAML parses 1 and true as a number and a boolean, but
+ * label values must be strings. Conversely, it parses 5% as a string, which must become a number.
+ * @param isLabel whether the value is a label value
  */
 function argumentOf(value: unknown, isLabel: boolean): unknown {
   if (Array.isArray(value)) return value.map((one) => argumentOf(one, isLabel))
@@ -139,13 +143,13 @@ function limitOrConditionOf(value: unknown, path: (string | number)[]): object {
   )
 }
 
-/** Undefined constraints: those of the scenario's groups. */
+/** A parsed schedule. If `constraints` is undefined, the limit in the scenario's `groups` applies. */
 export interface WrittenSchedule {
   when: Schedule['when']
   constraints: Schedule['constraints'] | undefined
 }
 
-/** The schedule that a bare word means, if it is a combinator without arguments. */
+/** Returns the schedule for a bare word, or undefined if the word is not a combinator without arguments. */
 export function bare(word: string): WrittenSchedule | undefined {
   if (!(word in functions) || functions[word]!.length > 0) return undefined
   return { when: functions[word]!() as Schedule['when'], constraints: undefined }
@@ -153,7 +157,10 @@ export function bare(word: string): WrittenSchedule | undefined {
 
 export const takesArguments = (word: string): boolean => word in functions && functions[word]!.length > 0
 
-/** A condition, or `{ when, constraints }`. A bare word may be the name of a schedule, which has precedence. */
+/**
+ * A condition, or `{ when, constraints }`. A bare word is returned as it is, because a named schedule takes precedence over a
+ * combinator.
+ */
 export const scheduleOrName = z.unknown().transform((value, context): WrittenSchedule | string => {
   if (typeof value === 'string') return value
   try {

@@ -1,4 +1,4 @@
-/** The fields of a scenario file (SPEC M28). Every field has a default: the empty file is a fleet of 30 without faults. */
+/** The schema of a scenario file (SPEC M28). Every top-level field is optional, and an empty file describes 30 peers without faults. */
 import { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
 import { MAX_LOCK_MS } from '../../src/overlay/rollout/upgrade-locks.ts'
@@ -20,10 +20,10 @@ import {
   timeZone
 } from './times-of-day.ts'
 
-/** More names do not tell which one is meant. */
+/** The maximum number of field names that an error lists. A longer list would not help. */
 const MAX_LISTED = 12
 
-/** A map that may have these fields only. */
+/** Returns a schema for a map that allows only these fields. */
 export function fields<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
   const names = Object.keys(shape)
   return z.strictObject(shape, {
@@ -34,11 +34,11 @@ export function fields<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
   })
 }
 
-/** The end of a message about an unknown name: the similar one, or all that there are. */
+/** Returns the end of an error message about an unknown name: a suggestion if a name is similar, or else all valid names. */
 export const meantAmong = (written: string, names: readonly string[]): string =>
   didYouMean(written, names) || `; there are ${names.join(', ')}`
 
-/** For maps that are told apart by one of their fields: what is wrong with it. */
+/** Builds the error message for a union whose discriminating field is missing or invalid. */
 const notOneOf = (what: string, example: string) => (issue: z.core.$ZodRawIssue) => {
   const { discriminator: field, options } = issue as { discriminator?: string; options?: string[] }
   if (field === undefined || options === undefined) return `write ${example}`
@@ -51,7 +51,7 @@ const notOneOf = (what: string, example: string) => (issue: z.core.$ZodRawIssue)
 }
 
 const label = z.string().min(1).max(64)
-/** YAML takes 1 and true for more than texts, which all values of labels are. */
+/** Label values are strings, but YAML parses 1 and true as a number and a boolean. */
 const labelValue = z.union([label, z.union([z.number(), z.boolean()]).transform(String)])
 const where = z.record(
   label,
@@ -63,7 +63,7 @@ const whole = z.int().min(0)
 const version = z.int().min(1)
 const shares = sharesOf(label)
 
-/** Of these the first that matches a peer counts: what follows one for all peers would be ignored. */
+/** A list of rules in which the first match applies. A rule after a catch-all rule is rejected, because it would never be used. */
 const firstMatching = <Item extends z.ZodType<object>>(item: Item) =>
   z.array(item).check(({ value, issues }) => {
     const forAll = value.findIndex((one) => !('where' in one) || Object.keys(one.where as object).length === 0)
@@ -72,7 +72,7 @@ const firstMatching = <Item extends z.ZodType<object>>(item: Item) =>
     issues.push({ code: 'custom', input: value, path: [forAll + 1], message })
   })
 
-/** Least and most; or quantiles: least, p50, p95, most; or a file with the output of `upstart rehearse --json`. */
+/** The duration of a migration: a range, a set of quantiles, or a file with the output of `upstart rehearse --json`. */
 const transform = z.union(
   [
     fields({ least: duration, p50: duration, p95: duration, most: duration }).refine(
@@ -94,14 +94,14 @@ const fails = z.union(
 )
 
 export const upgradeSchema = fields({
-  /** When the operator injects it. */
+  /** The time at which the operator injects the upgrade. */
   at: duration.optional(),
-  /** Where: at a peer with these labels, or at the one of this name in the inventory. @default anywhere */
+  /** The peer at which the upgrade is injected, given as labels or as a name in the inventory. @default any peer */
   from: z.union([z.string().min(1), where], 'write labels like { region: eu }, or a name of the inventory').optional(),
-  /** A file of `upstart pack`: classes, schedules, bundle and SOs are the real ones. */
+  /** A file from `upstart pack`, whose classes, schedules, bundle size and adapters the simulation uses. */
   file: z.string().min(1).optional(),
   schedule: scheduleOrName.optional(),
-  /** Its schedule's condition ends at the latest so long after a peer learned of it. */
+  /** The longest time that a peer waits for the schedule's condition after learning of the upgrade. */
   deadline: duration.optional(),
   bundle: size
     .refine((one) => one >= 1000 && one <= MAX_BUNDLE_BYTES, 'a bundle is 1 kB to 1 GiB; write its unit, like 40MiB')
@@ -109,19 +109,19 @@ export const upgradeSchema = fields({
   future: z.boolean().optional(),
   past: z.boolean().optional(),
   transform: transform.optional(),
-  /** Share of the peers where its objects do not prove their health. */
+  /** The fraction of peers on which the version fails its health check. */
   fails: fails.optional(),
-  /** Its objects prove their health on no peer. */
+  /** Whether the version fails its health check on every peer. */
   broken: z.boolean().default(false),
-  /** Share of the calls that its objects let fail. */
+  /** The fraction of calls that fail on this version. */
   errors: share.optional(),
-  /** How many times longer its objects take for a request. */
+  /** The factor by which this version makes requests slower. */
   slowdown: z.number().positive().max(10_000).optional(),
-  /** What an SO of it adds to a call, and the share of calls that it refuses. */
+  /** The latency that an adapter adds to each call, and the fraction of calls that it rejects. */
   simulation: fields({ cost: duration.default(0), disallows: share.default(0) }).optional(),
-  /** The version that it replaces. */
+  /** The version that this upgrade replaces. */
   replaces: version.optional(),
-  /** Needs `servers`. The data stays in place unless the upgrade has a `transform`. */
+  /** Server options, which require `servers`. The data stays in place unless the upgrade has a `transform`. */
   server: fields({
     finish: z.boolean().default(false),
     undo: z.enum(['never', 'while-mixed']).optional(),
@@ -164,7 +164,7 @@ const operatorSchema = z.discriminatedUnion(
   { error: notOneOf('action', '{ at: 10m, do: pause, for: 5m }') }
 )
 
-/** Selects peers: by index, number or share, among all or those with these labels. */
+/** The fields that select the affected peers by index, count or fraction. `where` restricts the choice to peers with certain labels. */
 const chosen = {
   nodes: z.array(whole).min(1).optional(),
   count: z.int().min(1).optional(),
@@ -187,7 +187,7 @@ const faultSchema = z.discriminatedUnion(
       for: duration.optional()
     }),
     fields({ ...struck, what: z.literal('skew'), by: z.string().or(z.number()) }),
-    /** Their clients make so many calls a second, for a time. */
+    /** The selected peers receive `calls` extra calls per second for a while. */
     fields({ ...struck, what: z.literal('load'), calls: z.number().min(0).max(1e6), for: duration }),
     /** A program on the machine takes an upgrade lock. */
     fields({
@@ -197,7 +197,7 @@ const faultSchema = z.discriminatedUnion(
     }),
     fields({ ...struck, what: z.literal('forge') }),
     fields({ ...struck, what: z.literal('rot') }),
-    /** An attacker has the peers for this time: they forge, replay, and offer pieces that they lack. */
+    /** An attacker controls the peers for a while. They forge and replay messages, and offer pieces that they do not have. */
     fields({ ...struck, what: z.literal('hostile'), for: duration }),
     /** Separates the selected peers from all others. */
     fields({ at, ...chosen, what: z.literal('partition'), for: duration }),
@@ -208,9 +208,9 @@ const faultSchema = z.discriminatedUnion(
 
 const regions = fields({
   kind: z.literal('regions'),
-  /** @default those of the column "region" of the inventory */
+  /** @default the proportions in the inventory's "region" column */
   shares: shares.optional(),
-  /** One way, of each pair of regions: eu: { eu: 5ms, us: 45ms }; one direction is enough. */
+  /** The one-way delay for each pair of regions, such as eu: { eu: 5ms, us: 45ms }. Each pair needs to be listed only once. */
   latency: z.record(label, z.record(label, duration)),
   local: share.default(0.7),
   groups: z.enum(['spread', 'together']).default('spread')
@@ -218,7 +218,7 @@ const regions = fields({
 const clusters = fields({
   kind: z.literal('clusters'),
   count: z.int().min(2).max(10_000),
-  /** What each cluster sends to, and receives from, all others together. */
+  /** The total bandwidth between one cluster and all other clusters, in each direction. */
   link: rate,
   delay: duration.default(20),
   within: duration.default(1),
@@ -239,12 +239,12 @@ const networkSchema = fields({
   delay: duration.default(5),
   jitter: duration.default(3),
   loss: share.default(0),
-  /** Single messages are lost, doubled and overtake each other; otherwise a loss breaks the connection, as with TCP. */
+  /** Whether individual messages are dropped, duplicated and reordered. Otherwise, a loss breaks the connection, as with TCP. */
   raw: z.boolean().default(false),
   duplication: share.default(0),
   detection: range.default([100, 5000]),
   dialTimeout: duration.default(3000),
-  /** For so long a peer opens a broadcast before it passes it on. */
+  /** The time that a peer takes to validate a broadcast before forwarding it. */
   pass: duration.default(1)
 })
 
@@ -277,7 +277,7 @@ const hostSchema = fields({
   }).default({})
 })
 
-/** Processors that peers share, and what each operation takes of one. */
+/** The CPUs that the peers share, and the CPU time of each operation. */
 const processorsSchema = fields({
   count: z.int().min(1).max(1_000_000),
   send: duration.default(0),
@@ -287,12 +287,12 @@ const processorsSchema = fields({
   copy: duration.default(0),
   open: duration.default(0),
   step: duration.default(0),
-  /** By event; of a message as "message piece". */
+  /** The cost of a step by event type. Messages use keys such as "message piece". */
   steps: z.record(label, duration).default({}),
   commit: duration.default(0),
   storeKib: duration.default(0),
   unpackKib: duration.default(0),
-  /** Of each second, for each peer. */
+  /** The CPU time per second that each peer uses even when idle. */
   rest: duration.default(0),
   host: fields(
     Object.fromEntries(HOST_COMMANDS.map((name) => [name, duration.optional()])) as Record<
@@ -318,7 +318,7 @@ const limitsSchema = fields({
 })
 
 const ONLINE_FORM = 'write { from: "08:00", to: "18:00", days: mon-fri }, or "20 minutes a day"'
-/** When peers are on; without a label all of them. */
+/** When peers are online. A rule without `where` applies to all peers. */
 const onlineSchema = z.union(
   [
     onceADay.transform((times) => ({ where: {} as Record<string, string[]>, times })),
@@ -327,9 +327,9 @@ const onlineSchema = z.union(
       from: timeOfDay.optional(),
       to: timeOfDay.optional(),
       days: daysOfWeek.optional(),
-      /** So long a day, at a random moment within these times. */
+      /** The length of one daily session, which starts at a random time between `from` and `to`. */
       for: sessionLength.optional(),
-      /** Each peer comes and goes up to so much later. */
+      /** Each peer's hours are delayed by a random offset of up to this duration. */
       spread: duration.optional()
     })
       .refine(({ from, to }) => (from === undefined) === (to === undefined), 'write both "from" and "to", or neither')
@@ -345,7 +345,7 @@ const onlineSchema = z.union(
   ONLINE_FORM
 )
 
-/** Of all peers, or by the values of a label. */
+/** One time zone for all peers, or a time zone for each value of a label. */
 const timezoneSchema = z.union(
   [
     timeZone,
@@ -365,7 +365,7 @@ const timezoneSchema = z.union(
 const notAStart = (input: unknown): string =>
   `${show(input)} is not a duration: write a number and ms, s, m, h or d (like 90s); or "formed"`
 
-/** Of a gigabyte: clouds charge for what is sent, mobile networks for both ways. */
+/** Prices are per gigabyte. Clouds charge only for outgoing traffic, while mobile networks charge for both directions. */
 const PRICE_FORM = 'a price is a number, of a gigabyte that is sent; or { sent: 5, received: 5 }'
 const amount = z.number(PRICE_FORM).min(0, PRICE_FORM)
 const price = z.union(
@@ -384,14 +384,14 @@ const line = {
 const factor = z.number('write a factor of "perSecond", like 0.5').min(0).max(1000)
 
 const callsSchema = fields({
-  /** Over the whole fleet. */
+  /** The number of calls per second across the fleet. */
   perSecond: z.number().min(0).max(1e6).default(20),
   deadline: duration.default(5000),
-  /** Programs outside of the fleet, which always call; or peers of the fleet, while they serve. */
+  /** Whether calls come from external clients, which call continuously, or from peers, which call only while they are serving. */
   from: z.enum(['clients', 'fleet'], 'calls come from: clients (outside of the fleet) or fleet').default('clients'),
-  /** At which clients call. @default they move on as the peers do */
+  /** The version at which clients call. @default clients upgrade at the same pace as the peers */
   version: version.optional(),
-  /** Factors of `perSecond` by the time of the day; between two times the load changes evenly. */
+  /** Factors for `perSecond` by time of day. The load is interpolated linearly between the given times. */
   overDay: z
     .record(
       z.string().refine((time) => parseTimeOfDay(time) !== undefined),
@@ -400,14 +400,14 @@ const callsSchema = fields({
     )
     .refine((all) => Object.keys(all).length > 0, 'name at least one time, like { "12:00": 2 }')
     .optional(),
-  /** Calls a second that one peer can answer. */
+  /** The number of calls per second that one peer can serve. */
   capacity: z.number().positive('a capacity is a number of calls a second, above 0').max(1e6).optional()
 })
 
 export const requestsSchema = fields({
-  /** On each peer. */
+  /** The number of requests per second on each peer. */
   perSecond: z.number().min(0).max(1000).default(5),
-  /** The median. */
+  /** The median latency of a request. */
   latency: duration.default(20),
   noise: z.number().min(0).max(3).default(0),
   outages: z
@@ -434,19 +434,19 @@ const uploadHours = z.string(UPLOAD_HOURS_FORM).transform((text, context) => {
 
 export const documentSchema = fields({
   description: z.string().max(2000).default(''),
-  /** When virtual time begins, by the clocks of `timezone` if that is one for all, else in UTC. */
+  /** The wall-clock time at which the run starts. It is in `timezone` if all peers share one time zone, and in UTC otherwise. */
   startsAt: z
     .string()
     .refine((text) => parseLocalTime(text, 'UTC') !== undefined, {
       error: ({ input }) => `${show(input)} is not ${START_FORM}`
     })
     .optional(),
-  /** @default 30, or all of the inventory */
+  /** @default the number of peers in the inventory, or 30 without an inventory */
   peers: z.int().min(1).max(10_000_000).default(30),
   /** A file that lists the peers: a table, or the output of `upstart status --json`. */
   inventory: z.string().min(1).optional(),
   timezone: timezoneSchema.default('UTC'),
-  /** The first whose labels match says when a peer is on. @default always */
+  /** When peers are online. The first rule that matches a peer's labels applies. @default always online */
   online: z.union([firstMatching(onlineSchema), onlineSchema.transform((one) => [one])], ONLINE_FORM).default([]),
   groups: fields({ size: z.int().min(0).max(64).default(3), unavailable: z.int().min(1).max(64).default(1) }).prefault(
     {}
@@ -460,18 +460,18 @@ export const documentSchema = fields({
   labels: z.record(label, shares).default({}),
   topology: topologySchema.default('random'),
   network: networkSchema.prefault({}),
-  /** The first whose labels match bounds a peer's line. */
+  /** Bandwidth limits. The first rule that matches a peer's labels applies. */
   bandwidth: z
     .union(
       [firstMatching(fields({ where: where.default({}), ...line })), fields(line)],
       'write { up: 10Mbit/s, down: 50Mbit/s }, or a list of such lines with "where"'
     )
     .default([]),
-  /** Peers that share one line, which `bandwidth` or the inventory describes: by `group`, by a label, or so many each. */
+  /** Which peers share a network link: `group`, a label name, or a number of peers. `bandwidth` or the inventory describes the link. */
   sites: z.union([z.int().min(1), label], 'write group, a label, or how many peers a site has').optional(),
-  /** The setting `uploadHours` of all peers: they send bundles of upgrades in these hours only. */
+  /** The `uploadHours` setting of all peers. They upload bundles only during these hours. */
   uploadHours: uploadHours.optional(),
-  /** Of a gigabyte on lines without a price of their own. */
+  /** The price per gigabyte on links that have no price of their own. */
   price: price.optional(),
   disk: fields({ sync: range.default([0.5, 3]), store: range.default([2, 10]) }).prefault({}),
   host: hostSchema.prefault({}),
@@ -481,17 +481,17 @@ export const documentSchema = fields({
     leaderMoves: duration.refine((ms) => ms >= 100, 'write at least 100ms').optional(),
     notYet: share.default(0)
   }).optional(),
-  /** Without them computing costs no time. */
+  /** Shared CPUs. If this field is omitted, computation takes no simulated time. */
   processors: processorsSchema.optional(),
   limits: limitsSchema.default({}),
   bootstrap: z.int().min(1).max(32).default(3),
   /**
-   * Peers start spread over this time; `formed`: they know each other and run version 1 before the run.
-   * @default formed; 1s where `install` says how version 1 comes
+   * The period over which the peers start, or `formed` if they already know each other and run version 1.
+   * @default formed, or 1s if `install` or `servers` is set
    */
   start: z.union([z.literal('formed'), duration], { error: ({ input }) => notAStart(input) }).optional(),
   late: fields({ share, at: duration }).optional(),
-  /** How long peers stay (mean, exponential), for how long they are away, and the share that never comes back. */
+  /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction that never comes back. */
   churn: fields({
     stay: duration.refine((ms) => ms > 0, 'peers stay for more than 0 ms'),
     away: duration.default(60_000),
@@ -499,24 +499,24 @@ export const documentSchema = fields({
     from: duration.default(0),
     until: duration
   }).optional(),
-  /** Version 1, installed from nothing. */
+  /** The initial installation of version 1. */
   install: upgradeSchema.prefault({}),
-  /** Version 2 and so on. */
+  /** The upgrades to version 2 and later. */
   upgrades: z.array(upgradeSchema).max(32).prefault([{}]),
   operator: z.array(operatorSchema).max(10_000).default([]),
   faults: z.array(faultSchema).max(10_000).default([]),
-  /** Named, for upgrades and for --compare. */
+  /** Named schedules that upgrades and --compare can refer to. */
   schedules: z.record(label, scheduleOrName).default({}),
   calls: callsSchema.prefault({}),
-  /** The traffic that guards judge. @default none, unless an upgrade has `slowdown` or a schedule has `minimumCalls` */
+  /** The traffic that guards evaluate. @default none, unless an upgrade has `slowdown` or a schedule has `minimumCalls` */
   requests: requestsSchema.optional(),
-  /** Of clients, a second, over the whole fleet. */
+  /** The number of client writes per second across the fleet. */
   writes: z.number().min(0).max(1e6).default(20),
-  /** Time after which a run that has not converged is given up. @default once no peer gets any further */
+  /** The time limit for convergence. @default the run continues until no peer makes progress */
   duration: duration.refine((ms) => ms >= 1000, 'a run lasts at least 1s; write its unit, like 2h').optional(),
-  /** Watched after everything converged. */
+  /** How long the run continues after the fleet has converged. */
   idle: duration.default(0),
-  /** Checks more, and records the last events of each peer. @default in small fleets */
+  /** Enables extra checks, and records the recent events of each peer. @default true for up to 300 peers */
   strict: z.boolean().optional()
 })
 

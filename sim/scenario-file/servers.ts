@@ -1,4 +1,4 @@
-/** The servers of a scenario file (SPEC M28). */
+/** Compiles the server settings of a scenario file (SPEC M28). */
 import type { Scenario, ServerVersion } from '../scenario.ts'
 import type { Document, DocumentUpgrade } from './schema.ts'
 import { FieldError } from './yaml-parser.ts'
@@ -15,7 +15,7 @@ export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers
   return { servers: { catchUpMs, hooks: { notYet }, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
 }
 
-/** The fields that make an upgrade a server. A server has no adapters. @throws FieldError */
+/** Returns the fields that make an upgrade a server. A server has no adapters. @throws FieldError */
 export function serverOf(
   { servers }: Document,
   { server, transform, replaces, file }: DocumentUpgrade,

@@ -1,21 +1,24 @@
-/** Tables as spreadsheets and people save them (SPEC M64): whatever separates the cells, encodes the text or ends a line. */
+/** Parses CSV-like tables, and detects their separator, encoding and line endings (SPEC M64). */
 import { Refusal } from '../../src/errors.ts'
 import { decodeText } from '../../src/text-decoding.ts'
 
 export interface TableRow {
-  /** As spreadsheets number it, from 1 on. */
+  /** The one-based row number, as a spreadsheet shows it. */
   number: number
   cells: string[]
 }
 
-/** Names are compared in one form: some systems write an accent as a letter of its own. @throws Refusal Malformed: neither UTF-8 nor UTF-16 */
+/**
+ * Decodes a file and normalises it to NFC, because some systems store accents as separate characters.
+ * @throws Refusal Malformed if the file is neither UTF-8 nor UTF-16
+ */
 export const normalText = (name: string, bytes: Uint8Array): string => decodeText(name, bytes).normalize('NFC')
 
 const SEPARATORS = [';', '\t', ',', '|']
 
-/** Rows that have something in them, with their cells trimmed. @throws Refusal Malformed: a quoted cell does not end */
+/** Returns the non-empty rows, with their cells trimmed. @throws Refusal Malformed if a quoted cell is not closed */
 export function parseTable(name: string, written: string): TableRow[] {
-  // Spreadsheets may name the separator in a first line of its own.
+  // Some spreadsheets declare the separator on the first line.
   const named = /^sep=(.)\r?\n/i.exec(written)
   if (named !== null) return rowsOf(name, written.slice(named[0].length), named[1]!, 2)
   const [best] = SEPARATORS.map((separator) => ({ separator, ...regularity(written, separator) })).sort(
@@ -24,7 +27,7 @@ export function parseTable(name: string, written: string): TableRow[] {
   return rowsOf(name, written, best!.separator, 1)
 }
 
-/** How many of the first rows have the same number of cells, if that is more than one. */
+/** Scores a separator by the most common number of cells in the first 100 rows, and by how many rows have it. Single cells are ignored. */
 function regularity(text: string, separator: string): { rows: number; cells: number } {
   const counts = new Map<number, number>()
   for (const { cells } of rowsOf(undefined, text, separator, 1, 100))
@@ -33,7 +36,7 @@ function regularity(text: string, separator: string): { rows: number; cells: num
   return { rows: most?.[1] ?? 0, cells: most?.[0] ?? 0 }
 }
 
-/** @param name undefined: cells that do not end are no error */
+/** @param name the file name for errors, or undefined to tolerate unclosed quotes */
 function rowsOf(name: string | undefined, text: string, separator: string, first: number, most = Infinity): TableRow[] {
   const rows: TableRow[] = []
   let [at, number] = [0, first]
@@ -56,7 +59,7 @@ function rowsOf(name: string | undefined, text: string, separator: string, first
   return rows
 }
 
-/** A cell, and where its separator or the end of its line is. Within quotes both are text, and "" is one quote. */
+/** Reads one cell, and returns the position of its separator or line ending. Inside quotes, both are literal, and "" is a quote. */
 function cellAt(text: string, from: number, separator: string): { text: string; end: number; isOpen: boolean } {
   let begin = from
   while (text[begin] === ' ') begin += 1

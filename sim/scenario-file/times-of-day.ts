@@ -1,4 +1,4 @@
-/** When peers are on, as people write it (SPEC M65): times of the day, days of the week, time zones. In scenarios and in inventories. */
+/** Parses online hours in scenarios and inventories: times of day, days of the week and time zones (SPEC M65). */
 import { z } from 'zod'
 import { parseDuration, parseTime } from '../../src/schedule/duration.ts'
 import type { OnlineTimes } from '../environment.ts'
@@ -12,7 +12,7 @@ const WORKDAYS = [1, 2, 3, 4, 5]
 export const TIME_OF_DAY_FORM = 'a time of the day like "08:00"'
 export const DAYS_FORM = 'days like mon-fri, or "sat, sun"'
 
-/** Minutes since midnight of 08:00, 8:00:00, 8 or 6 pm; 24:00 is the end of the day. */
+/** Parses a time such as 08:00, 8:00:00, 8 or 6 pm into minutes since midnight. 24:00 is the end of the day. */
 export function parseTimeOfDay(text: string): number | undefined {
   const found = /^(\d{1,2})(?:[:.](\d\d)(?::\d\d)?)?\s*(am|pm|h|uhr)?$/i.exec(text.trim())
   if (found === null) return undefined
@@ -27,7 +27,7 @@ export function parseTimeOfDay(text: string): number | undefined {
 const dayOf = (text: string): number =>
   text.length < 2 ? -1 : NAMES.findIndex((name) => name.startsWith(text.toLowerCase()))
 
-/** Days of the week, 0 for Sunday, of mon-fri, "sat, sun", weekdays or daily. */
+/** Parses days such as mon-fri, "sat, sun", weekdays or daily into day numbers, where 0 is Sunday. */
 export function parseDays(text: string): number[] | undefined {
   const written = text.trim().toLowerCase()
   if (written === 'daily' || written === 'every day') return EVERY_DAY
@@ -56,7 +56,7 @@ export function isTimeZone(name: string): boolean {
 export const noTimeZone = (name: string): string =>
   `there is no time zone "${name}"; name one like "Europe/Berlin" or "UTC"`
 
-/** How far the clocks of a time zone are ahead of UTC at a moment, ms. */
+/** Returns a time zone's offset from UTC at a given time, in milliseconds. */
 function offsetAt(atMs: number, timeZone: string): number {
   const parts = { year: 'numeric', month: 'numeric', day: 'numeric', hour: 'numeric', minute: 'numeric' } as const
   const format = new Intl.DateTimeFormat('en', { ...parts, timeZone, hourCycle: 'h23' })
@@ -66,18 +66,18 @@ function offsetAt(atMs: number, timeZone: string): number {
   )
 }
 
-/** Unix ms of 2026-12-21 20:00 by the clocks of a time zone; a text that names its own zone is what `parseTime` makes of it. */
+/** Parses a local time such as 2026-12-21 20:00 into Unix milliseconds. A string with its own UTC offset is passed to `parseTime`. */
 export function parseLocalTime(text: string, timeZone: string): number | undefined {
   const written = text.trim()
   const [isLocal, time] = /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(?::\d\d)?)?$/.exec(written) ?? []
   if (isLocal === undefined) return parseTime(written)
   const asUtc = parseTime(time === undefined ? written : `${written}Z`)
   if (asUtc === undefined) return undefined
-  // The clocks may change between the first guess and the time itself.
+  // Look up the offset twice, because daylight saving time may start or end between the first guess and the actual time.
   return asUtc - offsetAt(asUtc - offsetAt(asUtc, timeZone), timeZone)
 }
 
-/** A text that one of the functions above reads. */
+/** Wraps one of the parsers above in a schema. */
 const parsed = <T>(parse: (text: string) => T | undefined, form: string) =>
   z.unknown().transform((value, context): T => {
     const found = typeof value === 'string' || typeof value === 'number' ? parse(String(value)) : undefined
@@ -90,7 +90,7 @@ export const timeOfDay = parsed(parseTimeOfDay, TIME_OF_DAY_FORM)
 export const daysOfWeek = parsed(parseDays, DAYS_FORM)
 export const timeZone = z.string().refine(isTimeZone, { error: ({ input }) => noTimeZone(String(input)) })
 
-/** A peer's own delay, where nothing is said: shops do not open in the same second. */
+/** The default spread of online hours between peers. Real shops do not all open in the same second. */
 const SPREAD_MS = 5 * 60_000
 
 export function onlineTimes(
@@ -105,18 +105,18 @@ export function onlineTimes(
     toMinute: to ?? DAY_MINUTES,
     days: days ?? EVERY_DAY,
     sessionMs: sessionMs ?? null,
-    // A session is at a time of its own already.
+    // A session already starts at a random time, so it needs no spread.
     spreadMs: sessionMs === undefined ? spreadMs : 0
   }
 }
 
-/** How long a machine is on at most, ms. */
+/** Returns the length of the daily online period in milliseconds. */
 export const lengthOf = ({ fromMinute, toMinute }: OnlineTimes): number =>
   (toMinute > fromMinute ? toMinute - fromMinute : toMinute - fromMinute + DAY_MINUTES) * 60_000
 
 const SESSION = /^(.+?)\s+(?:a|per)\s+day$/
 
-/** "20 minutes a day". */
+/** Parses a phrase such as "20 minutes a day". */
 export const onceADay = z.string().transform((text, context): OnlineTimes => {
   const ms = parseDuration(SESSION.exec(text.trim())?.[1] ?? '')
   if (ms !== undefined && ms > 0) return onlineTimes(undefined, undefined, undefined, ms)

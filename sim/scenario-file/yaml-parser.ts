@@ -1,4 +1,4 @@
-/** Parses and checks the YAML of a scenario (SPEC M28). Errors name line, column and field, and say what to write. */
+/** Parses and validates the YAML of a scenario (SPEC M28). Errors give the line, column and field, and say what to write instead. */
 import {
   isMap,
   isScalar,
@@ -12,7 +12,7 @@ import { Refusal } from '../../src/errors.ts'
 import { deepest, describeIssue } from './issues.ts'
 import { type Document, documentSchema } from './schema.ts'
 
-/** A field contradicts other fields, which the schema cannot check. */
+/** An error in a field that the schema cannot detect, such as a conflict with another field. */
 export class FieldError extends Error {
   readonly path: (string | number)[]
   constructor(path: (string | number)[], message: string) {
@@ -22,20 +22,24 @@ export class FieldError extends Error {
   }
 }
 
-/** A field that an option sets: `--peers 300`, `--set network.loss=0.1`. */
+/** A field that is set on the command line, as in `--peers 300` or `--set network.loss=0.1`. */
 export interface Override {
-  /** The option as it was written, for messages. */
+  /** The option as the user wrote it, for error messages. */
   option: string
   path: string
   value: unknown
 }
 
-/** Errors of the parser that people cause most, by their codes. */
+/** Messages for the most common YAML mistakes, by the parser's error code. */
 const FIXES: Readonly<Record<string, string>> = {
   DUPLICATE_KEY: 'this field is there already; delete one of the two',
   TAB_AS_INDENT: 'a tab is no indentation; write spaces'
 }
 
+/**
+ * A parsed scenario file with the command-line overrides applied. It keeps the source positions, so that an error can point to
+ * the line or the option that set a field.
+ */
 export class ScenarioText {
   readonly #name: string
   readonly #yaml: YamlDocument.Parsed
@@ -43,10 +47,10 @@ export class ScenarioText {
   readonly #overrides: readonly Override[]
   readonly plain: unknown
 
-  /** @throws Refusal Malformed: not YAML */
+  /** @throws Refusal Malformed if the text is not valid YAML */
   constructor(name: string, text: string, overrides: readonly Override[] = []) {
     this.#name = name
-    // The parser takes the line ends of old Macs for no ends.
+    // Normalise line endings, because the parser does not recognise a lone carriage return.
     this.#yaml = parseDocument(text.replaceAll(/\r\n?/g, '\n'), {
       lineCounter: this.#lines,
       prettyErrors: false,
@@ -58,7 +62,7 @@ export class ScenarioText {
       const fix = FIXES[error.code] ?? `${error.message.split('\n')[0]}; correct the text there, or quote it`
       throw new Refusal('Malformed', `${name}: line ${line}, column ${col}: ${fix}`)
     }
-    // Aliases are limited: a document of a few lines could expand to gigabytes.
+    // Limit aliases, because a document of a few lines could otherwise expand to gigabytes.
     const plain: unknown = this.#yaml.toJS({ maxAliasCount: 100 }) ?? {}
     nameInventory(plain)
     this.#overrides = overrides.map((one) => {
@@ -81,14 +85,14 @@ export class ScenarioText {
     throw this.refusal(path as (string | number)[], message)
   }
 
-  /** Whether an option sets the field. */
+  /** Returns whether a command-line option sets the field. */
   isSetByOption(path: readonly (string | number)[]): boolean {
     return this.#overrides.some((one) => one.path === path.join('.'))
   }
 
   refusal(path: readonly (string | number)[], message: string): Refusal {
     const field = path.join('.')
-    // An option may also have made the map that the field is.
+    // If the field is not in the file, an option that sets one of its children may have created it.
     const isWritten = this.#yaml.hasIn(path)
     const override = this.#overrides.findLast(
       ({ path: own }) => field === own || field.startsWith(`${own}.`) || (!isWritten && own.startsWith(`${field}.`))
@@ -97,7 +101,7 @@ export class ScenarioText {
     return new Refusal('Malformed', `${where}: ${field === '' ? 'the scenario' : field}: ${message}`)
   }
 
-  /** Line and column of the field, or of the nearest enclosing one that is written. */
+  /** Returns the line and column of a field, or of its nearest ancestor that appears in the file. */
   #position(path: readonly (string | number)[]): string {
     let node: unknown = this.#yaml.contents
     let at = rangeOf(node) ?? 0
@@ -116,10 +120,10 @@ export class ScenarioText {
   }
 }
 
-/** "300" and 1,000 are no names of files. */
+/** Returns whether a string looks like a number, such as "300" or "1,000", and is therefore not a file name. */
 const isNumber = (text: string): boolean => /^[\d.,'\s]+$/.test(text)
 
-/** `peers: shops.csv` is short for `inventory: shops.csv`, so that an option can still set the number of peers. */
+/** Rewrites the shorthand `peers: shops.csv` to `inventory: shops.csv`, so that an option can still set the number of peers. */
 function nameInventory(plain: unknown): void {
   const map = plain as Record<string, unknown>
   if (typeof map['peers'] !== 'string' || 'inventory' in map || isNumber(map['peers'])) return
@@ -129,7 +133,7 @@ function nameInventory(plain: unknown): void {
 
 const rangeOf = (node: unknown): number | undefined => (node as { range?: [number] } | undefined)?.range?.[0]
 
-/** Sets a field. In a path `last` means the last item of a list; the returned path has its index instead. */
+/** Sets a field and returns its path. The segment `last` means the last item of a list, and is replaced by that item's index. */
 function set(plain: unknown, { option, path, value }: Override): string {
   const taken: string[] = []
   const steps = path.split('.')
@@ -147,7 +151,7 @@ function set(plain: unknown, { option, path, value }: Override): string {
     taken.push(key)
     if (index === steps.length - 1) at[key] = value
     else {
-      // Fields with defaults are missing so far; the default list of upgrades has one.
+      // Defaults have not been applied yet, so create missing parents. The default list of upgrades has one item.
       at[key] ??= key === 'upgrades' ? [{}] : {}
       at = at[key] as Record<string, unknown>
     }
@@ -155,7 +159,7 @@ function set(plain: unknown, { option, path, value }: Override): string {
   return taken.join('.')
 }
 
-/** An override from `key=value` of --set and --sweep; the value is YAML. @throws Refusal Usage */
+/** Creates an override from the `key=value` of --set or --sweep. The value is parsed as YAML. @throws Refusal Usage */
 export function overrideOf(flag: string, path: string, text: string): Override {
   const option = `${flag} ${path}=${text}`
   try {

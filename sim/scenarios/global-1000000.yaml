@@ -20,7 +20,7 @@ bandwidth:
   - { where: { kind: server }, up: 1Gbit/s, down: 1Gbit/s }
   - { up: 40Mbit/s, down: 100Mbit/s }
 start: formed
-# In a fleet of this size nobody needs to know more of it, and memory is what a run of it needs most.
+# Small limits save memory, which is the bottleneck at this size. Peers do not need to know more of the fleet.
 limits: { view: 20, strangers: 8, passive: 8 }
 churn: { stay: 4h, away: 5m, forever: 10%, from: 2m, until: 70m }
 upgrades:

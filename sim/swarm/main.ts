@@ -1,6 +1,6 @@
 /**
- * Command line of the swarm (SPEC M47, M48): draws scenarios from seeds, runs them, and reduces those that break a rule to the actions and
- * faults that are needed for it.
+ * The command line for randomised testing (SPEC M47, M48). It generates scenarios from seeds and runs them. A scenario that
+ * violates a rule is shrunk to the actions and faults that are needed to reproduce the violation.
  */
 
 import { tmpdir } from 'node:os'
@@ -31,10 +31,10 @@ interface Options {
   servers: boolean
 }
 
-/** Stretches of each run in which forgotten marks are looked for (SPEC M76). */
+/** The number of stretches in each run that are checked for missed change notifications (SPEC M76). */
 const RECHECKS = 3
 
-/** Failures that are reduced: many of them have few causes. */
+/** The maximum number of failures to shrink. Many failures usually share a few causes. */
 const MAX_SHRUNK = 3
 
 const program = new Command('scripts/swarm')
@@ -68,7 +68,8 @@ async function reduce(outcome: Outcome, options: Options): Promise<void> {
   const breaksRule = (candidate: Scenario) => run(candidate, { rechecks: RECHECKS }).violations[0]?.rule === rule
   const small = shrink(scenario, breaksRule, runs)
   const result = run(small.scenario, { rechecks: RECHECKS })
-  // With its whole duration: a run that ends at the violation has not converged, and would fail after the fix, too.
+  // Keep the full duration. If the run were cut off at the violation, it would not converge, and would still fail after the
+  // fix.
   const file = await writeReplay(out, { rule, commit, scenario: small.scenario })
   const { actions, faults } = small.scenario
   console.log(
@@ -122,7 +123,7 @@ async function sweep(options: Options): Promise<boolean> {
 
 /** What `--first` prints. */
 export interface FirstFailure {
-  /** Seeds that were run, with the one that failed. */
+  /** The number of seeds that were run, including the seed that failed. */
   seeds: number
   seed: number
   rule: string
@@ -132,7 +133,7 @@ export interface FirstFailure {
 function findFirst(options: Options): FirstFailure | null {
   const { seed = freshSeed(Date.now()), seeds } = options
   for (let index = 0; index < seeds; index++) {
-    // Without histories: a defect may cause endless events, and with them endless memory.
+    // Disable event histories, because a bug that causes endless events would then use unbounded memory.
     const scenario = draw(seed + index, options)
     const [first] = run({ ...scenario, history: 0 }, { rechecks: RECHECKS }).violations
     if (first !== undefined) return { seeds: index + 1, seed: seed + index, rule: first.rule, text: first.text }

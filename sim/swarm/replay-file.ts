@@ -1,4 +1,4 @@
-/** Scenarios that broke a rule, as files that can be run again (SPEC M47): JSON, with the code of schedules by its name. */
+/** Saves a failing scenario as a JSON file that can be replayed (SPEC M47). The code of custom schedules is stored by name. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -13,7 +13,7 @@ export interface ReplayFile {
   scenario: Scenario
 }
 
-/** Checks what every run reads first; other fields are those of a scenario that the swarm drew. */
+/** Validates only the basic fields. The other fields are trusted, because the swarm generated them. */
 const fileSchema = z.object({
   format: z.literal(1),
   rule: z.string().max(8),
@@ -66,7 +66,7 @@ export function parseReplay(file: string, text: string): ReplayFile {
 
 export const readReplay = async (file: string): Promise<ReplayFile> => parseReplay(file, await readFile(file, 'utf8'))
 
-/** Returns the path of the file, which is named after the seed. */
+/** Writes a replay file, named after the seed, and returns its path. */
 export async function writeReplay(directory: string, replay: ReplayFile): Promise<string> {
   await mkdir(directory, { recursive: true })
   const file = join(directory, `seed-${replay.scenario.seed}.json`)

@@ -1,6 +1,7 @@
 /**
- * Reduces a failing scenario while it breaks the same rule (SPEC M47): delta debugging over its groups, faults and actions, then one
- * simplification after another. Every attempt is a whole run, so their number is bounded.
+ * Shrinks a failing scenario for as long as it still violates the same rule (SPEC M47). It applies delta debugging to the
+ * groups, faults and actions, and then tries a list of simplifications. Each attempt is a full run, so the number of attempts
+ * is limited.
  */
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
@@ -8,11 +9,11 @@ import type { Scenario } from '../scenario.ts'
 
 export interface Shrunk {
   scenario: Scenario
-  /** Scenarios that were run. */
+  /** The number of scenarios that were run. */
   runs: number
 }
 
-/** @param breaks whether a scenario breaks the rule; called `runs` times at most */
+/** @param breaks returns whether a scenario violates the rule; it is called at most `runs` times */
 export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boolean, runs: number): Shrunk {
   let best = failing
   let asked = 0
@@ -37,7 +38,7 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
   return { scenario: best, runs: asked }
 }
 
-/** Removes halves of a list, then quarters, and so on to single items, as long as `takes` accepts the rest. */
+/** Removes halves of a list, then quarters, and so on down to single items. A removal is kept if `takes` accepts the remainder. */
 function reduced<Item>(
   items: readonly Item[],
   takes: (left: Item[]) => boolean,
@@ -55,7 +56,7 @@ function reduced<Item>(
 }
 
 function dropActions(best: () => Scenario, takes: (candidate: Scenario) => boolean): void {
-  // Removing an action may remove others, so each attempt starts from the actions that are left.
+  // Removing an action may remove dependent actions, so each attempt starts from the current best scenario.
   for (let size = Math.ceil(best().actions.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
     for (let from = 1; from < best().actions.length; ) {
       const { actions } = best()
@@ -76,7 +77,7 @@ function dropGroups(best: () => Scenario, takes: (candidate: Scenario) => boolea
   }
 }
 
-/** Each replaces one part of a scenario by its simplest value. */
+/** Each function resets one part of a scenario to its simplest value. */
 const SIMPLER: readonly ((from: Scenario) => Scenario)[] = [
   (from) => ({ ...from, network: { ...calmNetwork, delayMs: from.network.delayMs } }),
   (from) => ({ ...from, network: { ...from.network, loss: 0, raw: false, duplication: 0 } }),
