@@ -75,7 +75,8 @@ describe('upstart leave --export, in every state of a peer', function () {
       await call(serving, 'put', 'x', 0)
       rmSync(at('p1.out'), { recursive: true })
       assert.match((await exportOf('p1')).error, /^upstart: NoSpace: /m)
-      assert.deepEqual(readdirSync(disk), [])
+      // The peer has left, so the draft is kept for the same command to continue.
+      assert.deepEqual(readdirSync(disk), ['out.partial'])
       assert.equal(spawnSync('mount', ['-o', 'remount,size=128m', disk]).status, 0)
       assert.equal((await exportOf('p1')).code, 0)
       assert.match(readFileSync(join(disk, 'out/Slow/entries.jsonl'), 'utf8'), /"value\/x".*1/)
