@@ -42,7 +42,8 @@ holds restart test -e ${RESTART_MARK}
 file checksum ${RELEASES}/current/archive.sha256
 file root ${ROOT_FILE}
 if [ -e ${RELEASES}/current ] && [ -e /usr/local/bin/upstart-peer ]; then
-  settings=$(${PEER} --print-config)
+  # Some earlier releases refuse this command unless the user owns the data directory.
+  settings=$(${AS_PEER} ${PEER} --print-config)
   printf '%s\\n' "$settings" | fact configuration
   setting() { printf '%s\\n' "$settings" | sed -n "s/^$1: \\(.*\\) # .*/\\1/p"; }
   data=$(setting data)

@@ -84,11 +84,11 @@ function newFleetScript(): string[] {
   const setup = section('With Ansible', { DEPLOY: join(ROOT, 'scripts/deploy'), HOST: 'shop-5' })
   return [
     ...commands.slice(0, second),
-    'mkdir ../next; cp -r shop/v1 ../next; cd ../next',
+    'mkdir ../next; cp -r shop ../next; cd ../next; rm shop/*.upgrade; cp shop/v1/upgrade.ts shop/v3',
     // `host add` has already run this command.
     ...setup.map((one) => one.replace('upstart host archive -o', 'cp ../shop/.upstart/upstart-peer-*.tar.gz')),
     prints(setup.find((one) => one.startsWith('ansible-playbook'))!, 'changed=0'),
-    'upstart deploy v1',
+    'upstart deploy shop/v3',
     ...commands.slice(second),
     prints('upstart call Cart get ann --at 1 --timeout 1m', 'apples of shop-5')
   ]
