@@ -236,7 +236,7 @@ export class Pass {
       const now = to.directory.statusOf(to.name)
       if (hasCode(error, 'ENOENT')) return yield* this.#copyMissing(from, to, now, tries, error)
       if (hasCode(error, ...CHANGED_KIND) && tries < MAX_TRIES) return yield* this.#copyEntry(from, to, now, tries + 1)
-      throw refusalOf(error as NodeJS.ErrnoException, from, to)
+      throw toRefusal(error as NodeJS.ErrnoException, from, to)
     }
   }
 
@@ -498,7 +498,7 @@ function findFinishedAncestor(path: string): string {
 }
 
 /** Converts a system error into a Refusal with the real path. Node's message has a path under /proc, which means nothing to an operator. */
-function refusalOf(error: NodeJS.ErrnoException, from: Place, to: Place): Refusal {
+function toRefusal(error: NodeJS.ErrnoException, from: Place, to: Place): Refusal {
   const { syscall = '', path } = error
   const isTarget =
     path === undefined ? /write|truncate|sync/.test(syscall) : `${path}` === `${to.directory.at(to.name)}`

@@ -102,7 +102,7 @@ export class CallLane {
     const { from = '', timeoutMs, signal, args } = call
     if (signal?.aborted) throw cancelled()
     const caller = this.#callers.get(from) ?? { name: from, calls: new Set() }
-    if (this.#waitingBytes + costOf(args) > MOST_WAITING_BYTES || this.#isHopeless(caller, timeoutMs))
+    if (this.#waitingBytes + costOf(args) > MOST_WAITING_BYTES || this.#wouldWaitTooLong(caller, timeoutMs))
       throw this.#overload()
     if (!this.#callers.has(from)) {
       this.#callers.set(from, caller)
@@ -189,7 +189,7 @@ export class CallLane {
   }
 
   /** Returns whether a new call from this caller would wait too long, given the current rate and round-robin order. */
-  #isHopeless({ calls }: Caller, timeoutMs: number): boolean {
+  #wouldWaitTooLong({ calls }: Caller, timeoutMs: number): boolean {
     if (this.#rate === 0 || this.#now() - this.#sampledAt > KNOWN_MS) return false
     const before = Math.min(this.#waiting, calls.size * this.#callers.size)
     return (before + this.#unbegun) / this.#rate > WAIT_SHARE * timeoutMs

@@ -48,7 +48,7 @@ export interface HostedInit {
 }
 
 /** How long to wait for the remaining output of a process that has exited. */
-const LAST_WORDS_MS = 1000
+const FINAL_OUTPUT_MS = 1000
 /**
  * How long to wait for a socket that the process has sent, in milliseconds. The kernel drops the socket if the daemon is at its
  * open file limit.
@@ -238,7 +238,7 @@ export class HostedProcess {
    * more precise reason.
    */
   #closed(reason: string, isBroken: boolean): void {
-    void Promise.race([this.ended, delay(LAST_WORDS_MS, undefined, { ref: false })]).then(() => this.#end(reason))
+    void Promise.race([this.ended, delay(FINAL_OUTPUT_MS, undefined, { ref: false })]).then(() => this.#end(reason))
     if (isBroken) this.#end(reason)
   }
 
@@ -249,7 +249,7 @@ export class HostedProcess {
     )
     killGroup(this.pid)
     await this.#endAll()
-    await Promise.race([closed, delay(LAST_WORDS_MS)])
+    await Promise.race([closed, delay(FINAL_OUTPUT_MS)])
     const programKiller = code === 1 ? findPhrase(this.#lastLine, 'programKiller') : undefined
     const killer = signal ?? programKiller ?? (this.#confined ? SIGNAL_CODES[code ?? 0] : undefined)
     const exit = killer === undefined ? `it exited with code ${code}` : `it was killed by ${killer}`

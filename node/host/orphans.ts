@@ -79,8 +79,8 @@ export class ProcessRecords {
     const names = await readdir(this.#directory).catch(onCode([], 'ENOENT'))
     const pids: number[] = []
     for (const name of names.filter((one) => one.endsWith('.json'))) {
-      const record = await recordOf(join(this.#directory, name)).catch(onCode(null, 'ENOENT'))
-      if (record !== null && (await isLeft(record))) pids.push(record.pid)
+      const record = await readRecord(join(this.#directory, name)).catch(onCode(null, 'ENOENT'))
+      if (record !== null && (await isStillRunning(record))) pids.push(record.pid)
     }
     return pids
   }
@@ -93,14 +93,14 @@ export class ProcessRecords {
       const file = join(this.#directory, name)
       // Incomplete records are only deleted. Such a process has received no request, so it has no state open, and it exits when
       // its pipe closes.
-      if (name.endsWith('.json')) ended += await endOne(await recordOf(file))
+      if (name.endsWith('.json')) ended += await endOne(await readRecord(file))
       await removeTree(file)
     }
     return ended
   }
 }
 
-async function recordOf(file: string): Promise<FoundRecord> {
+async function readRecord(file: string): Promise<FoundRecord> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   const [text, { uid }] = await Promise.all([handle.readFile('utf8'), handle.stat()]).finally(() => handle.close())
   // When running as root, trust a record only for the processes of the user who wrote it. Otherwise that user could have any
@@ -116,9 +116,9 @@ async function recordOf(file: string): Promise<FoundRecord> {
 
 async function endOne(record: FoundRecord): Promise<number> {
   const { pid } = record
-  if (!(await isLeft(record))) return 0
+  if (!(await isStillRunning(record))) return 0
   killGroup(pid)
-  for (let waitedMs = 0; await isLeft(record); waitedMs += POLL_MS) {
+  for (let waitedMs = 0; await isStillRunning(record); waitedMs += POLL_MS) {
     if (waitedMs >= GONE_TIMEOUT_MS) {
       throw new Error(`process ${pid} from an earlier run of the peer does not exit; kill it, then start the peer`)
     }
@@ -132,7 +132,7 @@ async function endOne(record: FoundRecord): Promise<number> {
  * started it.
  * @throws Refusal if the process does not belong to the user who wrote the record
  */
-async function isLeft({ pid, started, file, user }: FoundRecord): Promise<boolean> {
+async function isStillRunning({ pid, started, file, user }: FoundRecord): Promise<boolean> {
   const now = await startTimeOf(pid)
   if (now === null && process.platform === 'linux')
     // The system does not reuse a PID while a process group with that ID exists, except after a reboot.

@@ -101,14 +101,14 @@ export class MemoryUsage {
     const now = performance.now()
     const most = bytes + Math.max(0, resident - before)
     if (most <= this.#maxBytes && now - at < SHARED_POLL_MS) return bytes
-    const parts = await Promise.all(this.#family.map(proportionalOf))
+    const parts = await Promise.all(this.#family.map(readProportionalSize))
     this.#exact = { resident, bytes: parts.reduce((sum, part) => sum + part, 0), at: now }
     return this.#exact.bytes
   }
 }
 
 /** Returns the proportional set size (PSS) of a process. The read is asynchronous, because it takes milliseconds. */
-async function proportionalOf(pid: number): Promise<number> {
+async function readProportionalSize(pid: number): Promise<number> {
   try {
     const text = await readFile(`/proc/${pid}/smaps_rollup`, 'latin1')
     return Number(/^Pss:\s+(\d+) kB$/m.exec(text)?.[1] ?? 0) * KIB

@@ -124,7 +124,7 @@ async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
  * @throws Error at a process or file limit, because a temporary failure must not cause code to run unsandboxed
  */
 function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
-  const flags = flagsOf({ readable: [], writable: [], network: false }, addsCapabilities)
+  const flags = bubblewrapFlags({ readable: [], writable: [], network: false }, addsCapabilities)
   return new Promise((resolve, reject) => {
     execFile(
       file,
@@ -136,7 +136,12 @@ function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
         const why =
           said.trim().split('\n').at(-1) ||
           (error.killed ? `it did not exit within ${exactDuration(TRIAL_MS)}` : obstacle(error))
-        resolve({ bwrap: null, isInstalled: true, reason: `bubblewrap does not work here (${why})`, fix: fixOf(why) })
+        resolve({
+          bwrap: null,
+          isInstalled: true,
+          reason: `bubblewrap does not work here (${why})`,
+          fix: suggestFix(why)
+        })
       }
     )
   })
@@ -145,7 +150,7 @@ function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
 /** Matches the errors that bubblewrap prints when a systemd unit hides parts of /proc or blocks system calls. */
 const OF_UNIT = /mount proc|not implemented/i
 
-function fixOf(why: string): string {
+function suggestFix(why: string): string {
   if (OF_UNIT.test(why) && process.env['INVOCATION_ID'] !== undefined)
     return 'install the systemd unit of this release (docs/deploying.md): the settings of older units block bubblewrap'
   const isRestricted = existsSync(APPARMOR) && readFileSync(APPARMOR, 'latin1').trim() === '1'
@@ -165,7 +170,7 @@ export function commandLine(
   if (bwrap === null) return { command: node[0]!, args: node.slice(1) }
   const { workDirectory, writable, network } = confinement
   const addsCapabilities = !withoutCapabilities.has(bwrap)
-  const flags = flagsOf({ ...confinement, writable: [...writable, workDirectory] }, addsCapabilities)
+  const flags = bubblewrapFlags({ ...confinement, writable: [...writable, workDirectory] }, addsCapabilities)
   if (network !== 'outside') return { command: bwrap, args: [...flags, '--chdir', workDirectory, '--', ...node] }
   if (!addsCapabilities)
     throw new Error(
@@ -175,7 +180,7 @@ export function commandLine(
   return { command: bwrap, args: [...OUTER_FLAGS, bwrap, ...flags, ...names, '--chdir', workDirectory, '--', ...node] }
 }
 
-function flagsOf({ readable, writable, network }: Reach, addsCapabilities: boolean): string[] {
+function bubblewrapFlags({ readable, writable, network }: Reach, addsCapabilities: boolean): string[] {
   const bind = (how: string, paths: string[]) =>
     [...new Set(paths)].filter((path) => existsSync(path)).flatMap((path) => [how, path, path])
   return [

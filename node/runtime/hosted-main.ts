@@ -76,11 +76,11 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       flushCompileCache()
     },
     start: async () => {
-      const started = await reported('start failed', runtime().start()).catch(withoutBlame)
+      const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
       const { acceptsConnections, failureStatuses } = runtime()
       return { ...started, acceptsConnections, ...(failureStatuses === undefined ? {} : { failureStatuses }) }
     },
-    health: () => reported('health failed', runtime().health()).catch(withoutBlame),
+    health: () => reported('health failed', runtime().health()).catch(rethrowHostFailure),
     serve: () => runtime().serve(),
     ...callHandlers(runtime, { threw, begun: (ids) => conversation.notify('begun', ids) }),
     simulate: ([link]: [LinkPlan]) => {
@@ -128,19 +128,19 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       flushCompileCache()
     },
     'release-file': () => runtime().state.releaseFile(),
-    'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(withoutBlame),
-    'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed).catch(withoutBlame),
+    'copy-ahead': ([reserveBytes]: [number]) => warmed().copyAhead(reserveBytes).catch(rethrowHostFailure),
+    'list-changes': ([isFollowed]: [boolean]) => runtime().state.listChanges(isFollowed).catch(rethrowHostFailure),
     changes: () => Encoded.of(runtime().state.changes()),
     'copy-apart': ([reserveBytes, hasStore]: [number, boolean]) =>
-      warmed().copyApart(reserveBytes, hasStore).catch(withoutBlame),
+      warmed().copyApart(reserveBytes, hasStore).catch(rethrowHostFailure),
     'convert-ahead': async ([reserveBytes]: [number]) => {
       if (warmed().convertsAhead) (await import('./small-heap.ts')).keepHeapSmall()
-      return await warmed().convertAhead(reserveBytes).catch(withoutBlame)
+      return await warmed().convertAhead(reserveBytes).catch(rethrowHostFailure)
     },
     follow: ([changes]: [Encoded]) =>
       warmed()
         .follow(changes.value as unknown as StateChanges)
-        .catch(withoutBlame),
+        .catch(rethrowHostFailure),
     'end-ahead': () => warmed().endAhead(),
     transform: ([reserveBytes, hasStore]: [number, boolean]) => warmed().run(reserveBytes, hasStore),
     ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
@@ -211,7 +211,7 @@ async function ask(kind: string, call: object, args: Value[]): Promise<Value> {
  * Rethrows an error. If its root cause is a full disk or a process that could not be started, the error gets the matching name,
  * which tells the daemon that the hosted code is not at fault.
  */
-function withoutBlame(error: Error): never {
+function rethrowHostFailure(error: Error): never {
   const { message } = error
   if (lacksSpace(error)) throw new Refusal('NoSpace', message, { cause: error })
   for (let cause: unknown = error; cause instanceof Error; cause = cause.cause)

@@ -99,7 +99,7 @@ export class ObjectRuntime {
     const code = new Map<LinkPlan, Code | null>()
     for (const link of plan.links) {
       const ClassOfLink = link.module === null ? null : await importDefault(link.module)
-      code.set(link, ClassOfLink && (await codeOf(ClassOfLink, link, outward)))
+      code.set(link, ClassOfLink && (await prepareCode(ClassOfLink, link, outward)))
       const { peer, group, attemptDirectory } = plan
       const directory = filesOf(attemptDirectory, spaceOf(link.role, link.version))
       const log = outward.log.bind(outward)
@@ -230,13 +230,13 @@ export class ObjectRuntime {
 
   /** Calls a method. Returns a plain value rather than a promise if the method is synchronous. */
   call(call: ChainCall): Promise<Value> | Value {
-    if (call.method === HTTP_METHOD && isAboutRequests(call))
+    if (call.method === HTTP_METHOD && isHostOnlyCall(call))
       throw new CallError('Forbidden', "only the object's host may drain or abort its HTTP requests")
     return this.#started.answer(call)
   }
 
   async simulate(link: LinkPlan): Promise<void> {
-    const code = link.module === null ? null : await codeOf(await importDefault(link.module), link, this.#outward)
+    const code = link.module === null ? null : await prepareCode(await importDefault(link.module), link, this.#outward)
     const init = this.#linkInit(link, code)
     this.#syncNames()
     await this.#started.add(init)
@@ -284,7 +284,7 @@ export class ObjectRuntime {
   /** Keeps one call open until all raw HTTP requests have finished, so that draining waits for them (SPEC Y9). */
   #awaitRequests(version: number): void {
     // The error can be ignored here, because an abort is reported by the calls of the unfinished requests.
-    this.#started.call(aboutRequests(version, 'drain')).catch(() => undefined)
+    this.#started.call(hostOnlyCall(version, 'drain')).catch(() => undefined)
   }
 
   /**
@@ -292,9 +292,9 @@ export class ObjectRuntime {
    * defines its own `http` method.
    */
   async #cutRequests(version: number): Promise<Value[] | undefined> {
-    // A link that is not being served has no requests. After a timeout, aborted requests are reported by counting calls
-    // instead.
-    const answer = this.#started.call(aboutRequests(version, 'cut')).catch(() => [])
+    // A link that is not being served has no requests.
+    const answer = this.#started.call(hostOnlyCall(version, 'cut')).catch(() => [])
+    // After a timeout, the aborted requests are reported by counting their calls instead.
     const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no answer')).catch(() => undefined)
     return Array.isArray(ids) ? ids : undefined
   }
@@ -365,13 +365,13 @@ const CUT_ANSWER_MS = 500
  * Returns whether only the host may make this call. Such calls list or abort the requests of all clients, or take functions as
  * arguments.
  */
-function isAboutRequests({ args }: ChainCall): boolean {
+function isHostOnlyCall({ args }: ChainCall): boolean {
   const { step } = (args[0] ?? {}) as { step?: unknown }
   return step === 'drain' || step === 'cut' || step === 'answer'
 }
 
 /** Builds a call with which the host drains or aborts raw HTTP requests (SPEC Y9). It is accepted even while the object is stopping. */
-const aboutRequests = (version: number, step: 'drain' | 'cut'): ChainCall => ({
+const hostOnlyCall = (version: number, step: 'drain' | 'cut'): ChainCall => ({
   version,
   method: HTTP_METHOD,
   args: [{ step }],
@@ -412,7 +412,7 @@ interface Code {
 }
 
 /** Prepares the constructor of a link, and gives it `context.metrics` if the class declares metrics. */
-async function codeOf(Class: ClassOfLink, link: LinkPlan, outward: RuntimeOutward): Promise<Code> {
+async function prepareCode(Class: ClassOfLink, link: LinkPlan, outward: RuntimeOutward): Promise<Code> {
   const sameAs = versionsLike(Class)
   if (Class.metrics === undefined) return { construct: (context) => new Class(context), sameAs }
   // This is loaded on demand, because few classes declare metrics.

@@ -60,13 +60,13 @@ export class ThrownErrors {
 
   #fieldsOf(call: FailedCall | undefined): Record<string, Value> {
     if (call === undefined) return {}
-    const shown = call.args.map((one) => (this.#showsValues ? inspect(one, ON_ONE_LINE) : kindOf(one)))
+    const shown = call.args.map((one) => (this.#showsValues ? inspect(one, ON_ONE_LINE) : describeArgument(one)))
     return { call: call.callId, arguments: `(${shown.join(', ')})` }
   }
 }
 
 /** Describes an argument by its type and its size in characters, bytes, elements or fields. */
-function kindOf(value: Value): string {
+function describeArgument(value: Value): string {
   if (typeof value === 'string') return `string of ${value.length}`
   if (value instanceof Uint8Array) return `bytes of ${value.length}`
   if (Array.isArray(value)) return `array of ${value.length}`
@@ -87,16 +87,16 @@ const isError = (value: unknown): boolean => value instanceof Error || types.isN
  * Returns a copy of an error with only its stack, `code` and causes. Other properties may contain secrets: HTTP clients, for
  * example, attach the request with its `Authorization` header.
  */
-function shownOf(error: unknown, causes: number = MAX_CAUSES): unknown {
+function redactError(error: unknown, causes: number = MAX_CAUSES): unknown {
   if (typeof error !== 'object' || error === null) return error
   const { name, message, stack, code, cause, errors } = error as Error & { code?: unknown; errors?: unknown }
   const isShort = (value: unknown): boolean => typeof value === 'string' || typeof value === 'number'
   const shownCode = isShort(code) ? { code } : {}
   if (!isError(error)) return { ...(isShort(message) ? { message } : {}), ...shownCode }
   const hidden: Record<string, unknown> = { name, message, stack }
-  if (causes > 0 && cause !== undefined) hidden['cause'] = shownOf(cause, causes - 1)
+  if (causes > 0 && cause !== undefined) hidden['cause'] = redactError(cause, causes - 1)
   if (causes > 0 && Array.isArray(errors))
-    hidden['errors'] = errors.slice(0, SHOWN.maxArrayLength).map((one) => shownOf(one, causes - 1))
+    hidden['errors'] = errors.slice(0, SHOWN.maxArrayLength).map((one) => redactError(one, causes - 1))
   const properties = (of: object, enumerable: boolean): [string, PropertyDescriptor][] =>
     Object.entries(of).map(([key, value]) => [key, { value, enumerable }])
   // Keep the prototype, because `inspect` prints the class name.
@@ -112,7 +112,7 @@ function shownOf(error: unknown, causes: number = MAX_CAUSES): unknown {
  */
 export function stackOf(error: unknown, modules: readonly string[]): string {
   const found = positionOf(error, modules)
-  const lines = inspect(shownOf(error), SHOWN)
+  const lines = inspect(redactError(error), SHOWN)
     .split('\n')
     .filter((line) => !/^ +at /.test(line) || !isForeign(line))
   const at = found === undefined ? -1 : lines.findIndex((line) => line.includes(`${found.file}:${found.line}:`))
@@ -139,13 +139,13 @@ export function positionOf(
     const [, path, line, column] = (/^ +at /.test(frame) && POSITION.exec(frame)) || []
     if (path === undefined || isForeign(frame)) continue
     const file = frame.includes('file://') ? fileURLToPath(`file://${path}`) : path
-    return { file, line: Number(line), text: textOf(file, Number(line), Number(column), modules) }
+    return { file, line: Number(line), text: readSourceLine(file, Number(line), Number(column), modules) }
   }
   return undefined
 }
 
 /** Returns the text of a source line. Bundles do not include the sources, so this falls back to the compiled line that maps to it. */
-function textOf(file: string, line: number, column: number, modules: readonly string[]): string {
+function readSourceLine(file: string, line: number, column: number, modules: readonly string[]): string {
   const brief = (text = '') => text.trim().slice(0, MAX_LINE_TEXT)
   if (existsSync(file)) return brief(readFileSync(file, 'utf8').split('\n')[line - 1])
   const source = pathToFileURL(file).href

@@ -289,7 +289,7 @@ export class Transform {
   /** @param to the directory that absolute symlinks into the old state are redirected to */
   #newPass(moment: Moment, to: string): Pass {
     const { oldDirectory } = this.#plan
-    const moves = movesOf(oldDirectory, to)
+    const moves = symlinkMoves(oldDirectory, to)
     const packages = bytePath(resolve(packagesIn(this.#input)))
     const { files, progress } = this.#copied!
     const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
@@ -362,7 +362,7 @@ export class Transform {
     try {
       await run()
     } catch (error) {
-      const details = await detailsOf(error, this.#plan.module!).catch(() => ({}))
+      const details = await describeError(error, this.#plan.module!).catch(() => ({}))
       this.#outward.log('the migration failed', { ...details, 'last entry read': stores.lastRead })
       // The error alone does not show which of many entries caused it.
       const key = error instanceof Refusal || lacksSpace(error) ? null : stores.reading
@@ -375,7 +375,7 @@ export class Transform {
  * Returns the redirections for absolute symlinks that point into the state. If an earlier release copied the state, such
  * symlinks may still point into the directory of an earlier attempt.
  */
-function movesOf(oldDirectory: string, to: string): Move[] {
+function symlinkMoves(oldDirectory: string, to: string): Move[] {
   const [object, attempt] = [dirname(oldDirectory), Number(basename(oldDirectory))]
   const earlier = Number.isInteger(attempt)
     ? Array.from({ length: attempt }, (_, one) => join(object, String(one)))
@@ -384,7 +384,7 @@ function movesOf(oldDirectory: string, to: string): Move[] {
 }
 
 /** Returns the source location and stack trace of an error, for this peer's log. */
-async function detailsOf(error: unknown, module: string): Promise<Record<string, Value>> {
+async function describeError(error: unknown, module: string): Promise<Record<string, Value>> {
   const { positionOf, stackOf } = await import('./thrown-errors.ts')
   const found = positionOf(error, [module])
   const place = found === undefined ? {} : { at: `${basename(found.file)}:${found.line}`, code: found.text }

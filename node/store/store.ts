@@ -180,7 +180,7 @@ class SqliteStore implements Store {
       this.#database.exec('BEGIN')
       for (const key of keys) this.#delete.run(key)
       for (const { key, value, sum } of rows) this.#put.run(key, value, sum)
-      this.#seal.run(sumOf(sums), sums.size)
+      this.#seal.run(combineChecksums(sums), sums.size)
       this.#database.exec('COMMIT')
     } catch (error) {
       // SQLite detects a full disk before the commit takes effect, and rolls back. After any other failure the outcome is
@@ -210,7 +210,7 @@ class SqliteStore implements Store {
     this.#database.exec('PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA cell_size_check = ON')
     const found = this.#database.prepare('PRAGMA quick_check(1)').get()?.quick_check
     const unread = Number(UNREAD.exec(String(found))?.[1] ?? 0)
-    if ((unread & 0xff) === SQLITE_INPUT_OUTPUT) throw this.#unread(String(found))
+    if ((unread & 0xff) === SQLITE_INPUT_OUTPUT) throw this.#diskFailure(String(found))
     if (found !== 'ok') throw this.#damaged(`is damaged (${String(found)})`)
     for (const { key, value, sum } of this.#rows()) {
       if (checksum(key, value) !== sum) {
@@ -222,7 +222,7 @@ class SqliteStore implements Store {
       this.#sums.set(key, sum)
     }
     const whole = this.#database.prepare('SELECT sum, count FROM whole').get()
-    if (whole?.sum !== sumOf(this.#sums) || whole.count !== this.#sums.size) {
+    if (whole?.sum !== combineChecksums(this.#sums) || whole.count !== this.#sums.size) {
       throw this.#damaged('is damaged (values are missing, or are older than the last commit)')
     }
   }
@@ -244,7 +244,7 @@ class SqliteStore implements Store {
   }
 
   /** Creates the error for an I/O failure. Unlike `#damaged`, it does not suggest replacing the file, which may be intact. */
-  #unread(what: string, cause?: unknown): Refusal {
+  #diskFailure(what: string, cause?: unknown): Refusal {
     const fix = 'check the system log for disk errors, repair the disk, and start the peer again'
     return new Refusal('DiskFailure', `${this.#file}: the disk failed to read or write (${what})`, { fix, cause })
   }
@@ -277,7 +277,7 @@ class SqliteStore implements Store {
       }
       if (foundNoRoom(error, this.#directory)) throw noSpace(this.#file, error)
       if (code === READ_ONLY) throw this.#readOnly(error as Error)
-      if (code === SQLITE_INPUT_OUTPUT) throw this.#unread((error as Error).message, error)
+      if (code === SQLITE_INPUT_OUTPUT) throw this.#diskFailure((error as Error).message, error)
       if (DAMAGE.has(code)) throw this.#damaged(`is damaged (${(error as Error).message})`, error)
       throw error
     }
@@ -290,7 +290,7 @@ const noSpace = (file: string, cause: unknown): Refusal =>
 const checksum = (key: string, value: Uint8Array): number => crc32(value, crc32(key))
 
 /** Combines the checksums of all values, independently of their order. This detects a lost page even if all remaining pages are intact. */
-const sumOf = (sums: Map<string, number>): number => {
+const combineChecksums = (sums: Map<string, number>): number => {
   let whole = 0
   for (const sum of sums.values()) whole ^= sum
   return whole >>> 0

@@ -80,7 +80,7 @@ export interface Outcome {
   addresses?: Probe[]
 }
 
-const timeText = (ms: number): string =>
+const formatTime = (ms: number): string =>
   ms < 1_000 ? `${Math.ceil(ms)} ms` : `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
 
 /**
@@ -126,7 +126,7 @@ export class ServiceAdoption {
       this.#owner = userOfService(this.#paths, port, unit)
       this.#enter('copying')
       await this.#checkAhead()
-      this.#checkPause(await this.#copyAhead(() => this.#copyForth()))
+      this.#checkPause(await this.#copyAhead(() => this.#copyToPeer()))
     }
     this.#enter('stopping')
     ignoreInterrupts()
@@ -136,20 +136,20 @@ export class ServiceAdoption {
       await this.#prepare()
       await this.#disableService()
       // Copy once more just before the stop, so that as little as possible is left for the downtime.
-      if (!isStopped) await this.#copyForth()
+      if (!isStopped) await this.#copyToPeer()
       this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
       begun = performance.now()
       await this.#holdClients()
       await this.#stopService()
       // A server's port opens only after the commit, so its clients are released later.
       if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
-      copied = await this.#copyForth()
-      this.#checkWhole(copied)
+      copied = await this.#copyToPeer()
+      this.#checkNotEmpty(copied)
       this.#checkElapsed(begun)
       // Check again, in case a supervisor that the commands do not cover has restarted the service.
       await this.#untilStopped(0)
     } catch (error) {
-      return await this.#goBack(error)
+      return await this.#cancelAndFail(error)
     }
     if (isServer) this.#untouchedSince = Date.now()
     this.#enter('installing')
@@ -202,7 +202,7 @@ export class ServiceAdoption {
   /** Starts the class on a copy while the service keeps running. The next copy pass reverts whatever the trial changed. @throws Refusal */
   async #try(): Promise<void> {
     const { name, trial, isServer, say } = this.#init
-    let { changedBytes } = await this.#copyAhead(() => this.#copyForth())
+    let { changedBytes } = await this.#copyAhead(() => this.#copyToPeer())
     say(isServer ? describeServerTrial(name) : `starting ${name} on the copy as a trial`)
     for (let trials = 1; ; trials++) {
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
@@ -215,8 +215,8 @@ export class ServiceAdoption {
         const problem = `${name} ${isServer ? 'fails its check' : 'does not start'} on a copy of the data: ${failure}`
         throw new Refusal('Usage', `${problem}; nothing was stopped`, { fix })
       }
-      await this.#copyForth()
-      changedBytes = (await this.#copyForth()).changedBytes
+      await this.#copyToPeer()
+      changedBytes = (await this.#copyToPeer()).changedBytes
     }
   }
 
@@ -238,7 +238,7 @@ export class ServiceAdoption {
         await pause(POLL_MS)
       }
     } catch (error) {
-      return await this.#goBack(error)
+      return await this.#cancelAndFail(error)
     }
     this.#enter('adopted')
     if (this.#init.isServer) return await this.#watchServer(this.#outcome(copied, performance.now() - begun))
@@ -303,12 +303,12 @@ export class ServiceAdoption {
     if (view.directory !== null) {
       const back = view.directory
       try {
-        if (view.step !== 'returned') this.#checkPause(await this.#copyAhead(() => this.#copyBack(back)))
+        if (view.step !== 'returned') this.#checkPause(await this.#copyAhead(() => this.#copyToService(back)))
         begun = performance.now()
         ignoreInterrupts()
         isHeld = (await this.#ask('stop', { discardFuture, holdsPorts: true })).isHeld === true
         await this.#untilIdle()
-        copied = await this.#copyBack(back)
+        copied = await this.#copyToService(back)
         this.#checkElapsed(begun)
       } catch (error) {
         await this.keep()
@@ -427,7 +427,7 @@ export class ServiceAdoption {
   }
 
   /** Fails if the data has become empty. Stopping a service may also unmount its disk, which leaves an empty directory. */
-  #checkWhole({ bytes }: Mirrored): void {
+  #checkNotEmpty({ bytes }: Mirrored): void {
     if (bytes > 0 || this.#bytes === 0) return
     throw new Refusal('Usage', `${this.#paths.join(', ')} was empty after the service stopped`, {
       fix: 'check that its disk is still mounted'
@@ -435,12 +435,12 @@ export class ServiceAdoption {
   }
 
   /** Copies the service's data to the peer. Absolute symlinks into the data are redirected to its future location. */
-  async #copyForth(): Promise<Mirrored> {
+  async #copyToPeer(): Promise<Mirrored> {
     const moves = this.#init.plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
     return await this.#copy(this.#pairsToPeer(), { moves })
   }
 
-  async #copyBack(directory: string): Promise<Mirrored> {
+  async #copyToService(directory: string): Promise<Mirrored> {
     const moves = this.#init.plan.sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
     return await this.#copy(this.#pairsToService(directory), { moves, keepsPackages: true })
   }
@@ -460,10 +460,10 @@ export class ServiceAdoption {
   async #copyAhead(copy: () => Promise<Mirrored>): Promise<Mirrored> {
     const { say } = this.#init
     const first = await copy()
-    say(`copied ${sayBytes(first.bytes)} in ${timeText(first.ms)}`)
+    say(`copied ${sayBytes(first.bytes)} in ${formatTime(first.ms)}`)
     const last = await catchUp(first, async () => {
       const next = await copy()
-      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${timeText(next.ms)}`)
+      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${formatTime(next.ms)}`)
       return next
     })
     this.#bytes = last.bytes
@@ -472,10 +472,10 @@ export class ServiceAdoption {
 
   #checkPause({ ms }: Mirrored): void {
     const { atMostMs, say } = this.#init
-    const text = `the pause will take about ${timeText(ms)} for the final copy, plus the time to stop and start`
+    const text = `the pause will take about ${formatTime(ms)} for the final copy, plus the time to stop and start`
     say(text)
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `${text}, which exceeds --at-most ${timeText(atMostMs)}; nothing was stopped`, {
+    throw new Refusal('Usage', `${text}, which exceeds --at-most ${formatTime(atMostMs)}; nothing was stopped`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
   }
@@ -484,7 +484,7 @@ export class ServiceAdoption {
     const { atMostMs } = this.#init
     const ms = performance.now() - begun
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `the copy was not complete within --at-most ${timeText(atMostMs)}`, {
+    throw new Refusal('Usage', `the copy was not complete within --at-most ${formatTime(atMostMs)}`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
   }
@@ -598,7 +598,7 @@ export class ServiceAdoption {
   }
 
   /** Cancels the installation after an error, restarts the service, and throws a Refusal that explains the error. */
-  async #goBack(error: unknown): Promise<never> {
+  async #cancelAndFail(error: unknown): Promise<never> {
     const { say } = this.#init
     const cause = errorMessage(error)
     say(`${cause}; restarting the service`)

@@ -158,25 +158,25 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
   try {
     statSync(directoryOf(data, name))
   } catch (cause) {
-    if (!hasCode(cause, 'ENOENT')) throw strange(data, cause)
+    if (!hasCode(cause, 'ENOENT')) throw accessRefusal(data, cause)
     throw new Refusal('Usage', `the peer of ${data} is not waiting for the data of ${name}`, {
       fix: `start a peer that has no state for ${name} with --adopt ${name}`
     })
   }
   // Wait briefly, because the peer takes the lock for an instant to check whether a command is running.
-  const lock = tryLock(lockOf(data, name), statSync(data), data, 500)
+  const lock = tryLock(lockFile(data, name), statSync(data), data, 500)
   if (lock !== undefined) return lock
   throw new Refusal('Locked', `another "upstart adopt ${name}" is running`, { fix: 'wait until it has finished' })
 }
 
 /** Creates the error for a user who cannot access the peer's data directory. */
-const strange = (data: string, cause: unknown): Refusal =>
+const accessRefusal = (data: string, cause: unknown): Refusal =>
   new Refusal('Usage', `--data ${data}: ${obstacle(cause)}`, {
     fix: 'run the command as root, or as the user of the peer',
     cause
   })
 
-const lockOf = (data: string, name: string): string => join(directoryOf(data, name), 'command.lock')
+const lockFile = (data: string, name: string): string => join(directoryOf(data, name), 'command.lock')
 
 /**
  * Returns whether a command was interrupted during the downtime, for example by a power failure. If so, possibly neither the
@@ -189,7 +189,7 @@ export function isInterrupted(data: string, name: string): boolean {
 
 /** Returns whether an `upstart adopt` command is currently running. The peer calls this. */
 export function isAtWork(data: string, name: string): boolean {
-  const lock = tryLock(lockOf(data, name), statSync(data), data)
+  const lock = tryLock(lockFile(data, name), statSync(data), data)
   lock?.close()
   return lock === undefined
 }

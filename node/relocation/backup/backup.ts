@@ -133,7 +133,7 @@ interface Instant {
 async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopier, first: Mirrored): Promise<Instant> {
   await catchUp(first, () => copier.copy(COPIED))
   for (let tries = 1; tries <= MAX_TRIES; tries++) {
-    const before = stepsOf(await copier.copyStore())
+    const before = upgradeFingerprint(await copier.copyStore())
     // The duration of this pass predicts the length of the pause.
     const objects = await copier.copy(['objects'])
     if (objects.ms > atMostMs && (await hasObjects(data)))
@@ -150,7 +150,7 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
     try {
       await copier.copy(['objects'], 'paused')
       store = await copier.copyStore()
-      isWhole = stepsOf(store) === before && (await pause.isWhole())
+      isWhole = upgradeFingerprint(store) === before && (await pause.isWhole())
       isOver = pause.isOver()
     } finally {
       await pause.end()
@@ -207,8 +207,8 @@ class DataCopier {
       owner: 'original',
       copied: this.#copied,
       replacesFiles: true,
-      isFollowed: (path) => isPlace(path.slice(below)),
-      isLeftOut: (path) => this.#isOfUpgrade(path.slice(below)) || this.#isSpare(path.slice(below)),
+      isFollowed: (path) => isPeerPath(path.slice(below)),
+      isLeftOut: (path) => this.#isUpgradeCopy(path.slice(below)) || this.#isSpare(path.slice(below)),
       ...(objects === 'paused' ? { isLast: true } : { isBesideObject: true })
     })
     for (const name of names) await pass.copy(join(this.#data, name), join(this.#draft, name))
@@ -225,7 +225,7 @@ class DataCopier {
    * Returns whether a path belongs to a working copy for an upgrade. Such copies are large, change constantly, and are deleted
    * when a peer starts.
    */
-  #isOfUpgrade(path: string): boolean {
+  #isUpgradeCopy(path: string): boolean {
     const [top, object = '', attempt, name] = path.split('/', 4)
     const current = top === 'objects' ? this.#attempts.get(object) : undefined
     if (current === undefined || attempt === undefined) return false
@@ -237,13 +237,13 @@ class DataCopier {
  * Returns whether the peer itself created this path in the data directory. A symlink there is followed, because an operator may
  * have moved the contents to a larger disk. Deeper paths are the objects' own files.
  */
-const isPlace = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.test(path)
+const isPeerPath = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.test(path)
 
 /**
  * Returns a fingerprint of each object's version, directory and upgrade phase. The directory alone is not enough, because a
  * server can be upgraded in place.
  */
-const stepsOf = ({ objects }: StoredPeer): string =>
+const upgradeFingerprint = ({ objects }: StoredPeer): string =>
   JSON.stringify(objects.map(({ object, current, phase }) => [object, current, phase]))
 
 function versionsOf(store: StoredPeer, draft: string): About['objects'] {

@@ -58,9 +58,9 @@ export async function describe(backup: string, about: Omit<About, 'format' | 'li
   const { files, links } = entriesIn(backup)
   for (const { path, status } of files) {
     const hasHoles = status.size - allocatedBytes(status) > LARGE_HOLES
-    lists[hasHoles ? DATA_SUMS : SUMS]!.push(`${lineOf(await hashOf(backup, path, hasHoles), path)}\n`)
+    lists[hasHoles ? DATA_SUMS : SUMS]!.push(`${formatSumLine(await hashFile(backup, path, hasHoles), path)}\n`)
   }
-  const isNew = lists[DATA_SUMS]!.length > 0 || files.some(({ path }) => !isReadEarlier(path))
+  const isNew = lists[DATA_SUMS]!.length > 0 || files.some(({ path }) => !isReadableByEarlierReleases(path))
   for (const [name, lines] of Object.entries(lists))
     if (name === SUMS || lines.length > 0)
       writeFileSync(join(backup, name), lines.join(''), { flush: true, encoding: 'latin1' })
@@ -96,7 +96,8 @@ export function readAbout(backup: string): About {
  * Returns whether earlier releases can read this name from a checksum list. They assume UTF-8, and treat U+2028 and U+2029 as
  * line ends.
  */
-const isReadEarlier = (path: string): boolean => isUtf8(systemPath(path)) && !/\xe2\x80[\xa8\xa9]/.test(path)
+const isReadableByEarlierReleases = (path: string): boolean =>
+  isUtf8(systemPath(path)) && !/\xe2\x80[\xa8\xa9]/.test(path)
 
 /**
  * Verifies a copy of a backup against the backup's checksums.
@@ -109,9 +110,9 @@ export async function verify(backup: string, copy: string): Promise<void> {
   const found = new Set(files.map(({ path }) => path))
   const shown = (path: string): string => join(backup, shownPath(path))
   for (const list of [SUMS, DATA_SUMS])
-    for (const [path, hash] of fieldsIn(backup, list)) {
+    for (const [path, hash] of readSums(backup, list)) {
       if (!found.delete(path)) throw new Refusal('DamagedStore', `${shown(path)} is missing`, { fix })
-      if ((await hashOf(copy, path, list === DATA_SUMS)) !== hash)
+      if ((await hashFile(copy, path, list === DATA_SUMS)) !== hash)
         throw new Refusal('DamagedStore', `${shown(path)} is damaged: it does not match its checksum`, { fix })
     }
   for (const stranger of found)
@@ -145,7 +146,7 @@ function entriesIn(backup: string): Entries {
  * Hashes a file.
  * @param isData whether to hash only the non-zero blocks, their offsets and the file's length, so that holes need not be read
  */
-async function hashOf(directory: string, path: string, isData: boolean): Promise<string> {
+async function hashFile(directory: string, path: string, isData: boolean): Promise<string> {
   const hash = createHash('sha256')
   using file = withPlace(join(bytePath(directory), path), openReadable)
   const { size } = fstatSync(file.descriptor)
@@ -163,20 +164,20 @@ async function hashOf(directory: string, path: string, isData: boolean): Promise
 }
 
 /** Formats a line as `sha256sum` does. If the name contains a line break or a backslash, the line starts with a backslash. */
-function lineOf(hash: string, path: string): string {
+function formatSumLine(hash: string, path: string): string {
   const escaped = path.replace(/[\\\n\r]/g, (one) => ({ '\\': '\\\\', '\n': '\\n', '\r': '\\r' })[one]!)
   return `${escaped === path ? '' : '\\'}${hash}  ${escaped}`
 }
 
-function fieldsIn(backup: string, list: string): [path: string, hash: string][] {
+function readSums(backup: string, list: string): [path: string, hash: string][] {
   const file = join(backup, list)
   // `DATASUMS` is optional. Most backups have no sparse files, and earlier releases never wrote it.
   if (list === DATA_SUMS && !existsSync(file)) return []
   const lines = readFileSync(file, 'latin1').split('\n')
-  return lines.filter((line) => line !== '').map((line) => fieldsOf(line, list))
+  return lines.filter((line) => line !== '').map((line) => parseSumLine(line, list))
 }
 
-function fieldsOf(line: string, list: string): [path: string, hash: string] {
+function parseSumLine(line: string, list: string): [path: string, hash: string] {
   const [, mark, hash, path] = /^(\\?)([0-9a-f]{64}) [ *](.+)$/s.exec(line) ?? []
   if (path === undefined)
     throw new Refusal('DamagedStore', `${list}: a line is damaged`, { fix: 'copy the backup again' })

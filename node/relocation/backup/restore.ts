@@ -130,7 +130,7 @@ const ROOT: Owner = { uid: 0, gid: 0 }
 async function enter(data: string, draft: string): Promise<void> {
   await syncTree(draft)
   // Lock the store again, because the peer may have been started in the meantime.
-  const release = ownStore(data)
+  const release = lockStore(data)
   try {
     // Kill leftover processes first. They would keep writing, and the restore deletes the records by which the next start would
     // find them.
@@ -163,7 +163,7 @@ function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
     throw new Refusal('Usage', '--owner: only root can assign files to another user', {
       fix: 'run the command as that user'
     })
-  const owner = makeFor(data, isRoot ? wanted : own)
+  const owner = makeOwnedDirectory(data, isRoot ? wanted : own)
   syncNow(dirname(data))
   return owner
 }
@@ -172,9 +172,9 @@ function makeDataDirectory(data: string, wanted: Owner | undefined): Owner {
  * Creates a directory and its parents. Only root can assign them to another user.
  * @param wanted the owner, or undefined to use the parent's owner
  */
-function makeFor(directory: string, wanted: Owner | undefined): Owner {
+function makeOwnedDirectory(directory: string, wanted: Owner | undefined): Owner {
   const parent = dirname(directory)
-  const above = statSync(parent, { throwIfNoEntry: false }) ?? makeFor(parent, wanted)
+  const above = statSync(parent, { throwIfNoEntry: false }) ?? makeOwnedDirectory(parent, wanted)
   const { uid, gid } = wanted ?? above
   try {
     mkdirSync(directory, { mode: 0o700 })
@@ -196,7 +196,7 @@ function pairsOf(backup: string, draft: string): Pair[] {
 }
 
 function checkReplaced(data: string, replace: boolean): void {
-  ownStore(data)()
+  lockStore(data)()
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
   throw new Refusal('Usage', `${data} holds the data of a peer, which would be deleted`, {
@@ -209,7 +209,7 @@ function checkReplaced(data: string, replace: boolean): void {
  * @returns a function that releases the lock
  * @throws Refusal Locked if the peer is running
  */
-function ownStore(data: string): () => void {
+function lockStore(data: string): () => void {
   const file = storeFile(data)
   if (!existsSync(file)) return () => undefined
   // Use SQLite directly rather than `openStore`, because the store may be damaged, which is a common reason to restore.
@@ -271,7 +271,7 @@ async function prepareObjects(
     if (members.length === 0) groups.push(...(await asOwner(() => withState(directory, distrustCopy))))
     const scratch = join(draft, 'merging')
     for (const member of members) {
-      const pairs = stateOf(member, object, scratch)
+      const pairs = memberStorePairs(member, object, scratch)
       if (pairs.length === 0) continue
       await copy(pairs)
       merged += await asOwner(() => mergeMember(directory, scratch))
@@ -284,7 +284,7 @@ async function prepareObjects(
  * Returns the pairs for copying another member's store to `scratch`. Opening a store writes to it, so the backup is never
  * opened directly.
  */
-function stateOf(member: string, object: string, scratch: string): Pair[] {
+function memberStorePairs(member: string, object: string, scratch: string): Pair[] {
   const held = readAbout(member).objects[object]
   const directory = held === undefined ? undefined : join(member, 'objects', object, String(held.attempt))
   if (directory === undefined || !existsSync(join(directory, STATE_FILE))) return []

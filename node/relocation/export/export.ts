@@ -204,7 +204,7 @@ export class Export {
     const { className: name, version } = held
     const { to, ports } = this.#init
     const home = join(to, name)
-    const init = { name, version, peer, group, exported: to, directory: home, state: home, user: userOf(owner) }
+    const init = { name, version, peer, group, exported: to, directory: home, state: home, user: findUserName(owner) }
     if (server !== undefined) return [serverUnitOf(init, server.recipe), name]
     if (program === undefined) return undefined
     // After a rollback, clients still use the listener of the version that the rollback restored.
@@ -310,7 +310,7 @@ function checkAway(data: string, before: HeldData, now: HeldData): void {
 }
 
 /** Returns the user name for a unit, or undefined if the owner is root or the export is not made by root. */
-function userOf(owner: Owner | undefined): string | undefined {
+function findUserName(owner: Owner | undefined): string | undefined {
   if (owner === undefined || owner.uid === 0) return undefined
   const { uid } = owner
   try {

@@ -115,7 +115,7 @@ async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly P
 
 function checkStopped(about: About, from: string): void {
   const units = servicesOf(about).map(([, { unit }]) => unit)
-  const user = units.length === 0 ? undefined : userOf(realpathSync(from))
+  const user = units.length === 0 ? undefined : findProcessUsing(realpathSync(from))
   if (user !== undefined)
     throw new Refusal('Usage', `${user} in ${from}`, {
       fix: `stop the service first: systemctl stop ${units.join(' ')}`
@@ -167,7 +167,7 @@ function otherPairs(
     throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, and nothing was copied`, {
       fix: 'copy the whole export to this host'
     })
-  const state = stateOf(exported, join(scratch, one.class))
+  const state = extractOwnEntries(exported, join(scratch, one.class))
   if (state === undefined)
     return new Refusal('Usage', `${one.class} is replicated, and its votes are those of the old group`, {
       fix: `load the values from ${join(exported, 'entries.jsonl')} by calling its methods`
@@ -236,7 +236,7 @@ function countEntries(attempt: string, scratch: string): number {
  * else in the new fleet.
  * @returns the path of the new store, or undefined for a replicated class
  */
-function stateOf(exported: string, scratch: string): string | undefined {
+function extractOwnEntries(exported: string, scratch: string): string | undefined {
   using old = openCopy(exported, `${scratch}-old`)
   using state = new ObjectState(scratch, { bulk: true })
   if (groupsOf(old.space(OWN)).length > 0) return undefined
@@ -246,7 +246,7 @@ function stateOf(exported: string, scratch: string): string | undefined {
 }
 
 /** Describes a process that is using the directory. Working directories are checked too, because a service may have no file open. */
-function userOf(directory: string): string | undefined {
+function findProcessUsing(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
   if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`
   const pid = processIds().find((one) => one !== process.pid && isWithin(readProcessLink(one, 'cwd'), directory))
