@@ -184,10 +184,7 @@ describe('configuration of a daemon', () => {
     ] as const)
       await assert.rejects(read(...args), { name: 'Usage', message })
     await assert.rejects(fromFile('data: d\nroot: r\nlisten: 4001'), /listen\.0: 4001: an address is a multiaddr/)
-    await assert.rejects(
-      fromFile('data: ~/peer\nroot: r'),
-      /data: ~\/peer: "~" is only expanded by a shell; write \/.*\/peer;/
-    )
+    await assert.rejects(fromFile('data: ~/peer\nroot: r'), /data: ~\/peer: only shells replace "~"; write \/.*\/peer;/)
     await writeFile(path, Buffer.from('# Straße\nname: Z\u00fcrich', 'latin1'))
     await assert.rejects(
       requested([...NEEDED, '--config', path]),
