@@ -85,7 +85,7 @@ export function checkPlace(data: string, to: string): void {
     throw new Refusal('Usage', `${to}: there is no directory ${dirname(resolve(to))}`, {
       fix: 'create it, or choose another path'
     })
-  if (!relative(realpathSync(data), realpathSync(dirname(resolve(to)))).startsWith('..'))
+  if (relative(realpathSync(data), realpathSync(dirname(resolve(to)))).split('/')[0] !== '..')
     throw new Refusal('Usage', `${to} is in the data directory itself`, {
       fix: 'choose a path outside it, preferably on another disk'
     })
