@@ -61,7 +61,7 @@ export class Demonstration {
 
   constructor(init: DemonstrationInit) {
     this.#init = init
-    this.screen = createScreen(() => this.#scene(), init.json)
+    this.screen = createScreen(() => this.scene(), init.json)
     this.operator = new Operator(join(init.directory, 'operator'), (command) => this.#show(command, '$ '))
     this.daemons = new Daemons(init.directory, this.operator.root)
     this.#clients = new Worker(new URL('./clients.ts', import.meta.url))
@@ -194,7 +194,8 @@ export class Demonstration {
     this.screen.line(step)
   }
 
-  #scene(): Scene {
+  /** Returns the current state of the demo, for drawing. */
+  scene(): Scene {
     return {
       elapsedMs: performance.now() - this.#begunMs,
       page: this.daemons?.all[0]?.http ?? '',
