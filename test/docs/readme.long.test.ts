@@ -32,9 +32,8 @@ describe('README.md', function () {
     assert.equal((await run('upstart status')).code, 1)
     const started = await run('upstart fleet new shop --local 3')
     assert.equal(started.code, 0, started.text)
-    assert.deepEqual(await run('upstart call Cart get ann --at 2 --to shop-1 --timeout 1m'), {
-      code: 0,
-      text: 'apples'
-    })
+    const stored = await run('upstart call Cart get ann --at 2 --to shop-1 --timeout 1m')
+    assert.equal(stored.code, 0, stored.text)
+    assert.deepEqual(JSON.parse(stored.text), { item: 'apples', quantity: 1 })
   })
 })
