@@ -12,7 +12,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(ROOT, 'docs/schedules.md'), 'utf8')
 /** What is no combinator: durations, and the schedule that an author who names none gets. */
 const OTHERS = ['durationMs', 'defaultSchedule']
-const FAULTS = 'How many peers a fault reaches'
+const FAULTS = 'The chance that a guard halts too early'
 
 interface Row {
   section: string
@@ -21,10 +21,10 @@ interface Row {
 }
 
 /** Rows of all tables, without their heads. */
-function rows(): Row[] {
+function rows(text = page): Row[] {
   const found: Row[] = []
   let section = ''
-  const lines = page.split('\n')
+  const lines = text.split('\n')
   for (const [at, line] of lines.entries()) {
     if (line.startsWith('## ')) section = line.slice(3)
     if (!line.startsWith('| ') || lines[at + 1]?.startsWith('|---')) continue
@@ -64,12 +64,13 @@ function chanceOfHalt(fails: number, limit: number): number {
 
 describe('docs/schedules.md', () => {
   it('the chances that a guard halts a good version are those of its rule', () => {
-    const table = rows().filter(({ section }) => section === FAULTS)
+    const internals = readFileSync(join(ROOT, 'docs/internals/simulation.md'), 'utf8')
+    const table = rows(internals).filter(({ section }) => section === FAULTS)
     assert.equal(table.length, 3)
     for (const { cells } of table)
       for (const [at, limit] of [0.05, 0.1, 0.2].entries()) {
         const percent = Math.round(100 * chanceOfHalt(Number.parseFloat(cells[0]!) / 100, limit))
-        if (cells[at + 1] !== '') assert.equal(cells[at + 1], percent === 0 ? 'less than 1 %' : `${percent} %`)
+        if (cells[at + 1] !== '') assert.equal(cells[at + 1], percent === 0 ? 'less than 1%' : `${percent}%`)
       }
   })
 
@@ -89,8 +90,6 @@ describe('docs/schedules.md', () => {
 
   it('each example is what a peer accepts', () => {
     const examples: Record<string, [column: number, schema: typeof conditionSchema | typeof constraintSchema][]> = {
-      [FAULTS]: [],
-      'Canaries and real traffic': [],
       Conditions: [[2, conditionSchema]],
       Combinators: [[2, conditionSchema]],
       Constraints: [[2, constraintSchema]],

@@ -1,4 +1,4 @@
-/** How many peers of large fleets a bad version reaches: the bounds of docs/schedules.md. */
+/** How many peers of large fleets a bad version reaches: the bounds of docs/internals/simulation.md. */
 import assert from 'node:assert/strict'
 import { defaultSchedule, waves } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'

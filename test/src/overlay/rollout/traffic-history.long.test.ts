@@ -1,4 +1,4 @@
-/** The chance of a false halt in docs/schedules.md, from more roll-outs than the simulator can run. */
+/** The chance of a false halt in docs/internals/simulation.md, from more roll-outs than the simulator can run. */
 import assert from 'node:assert/strict'
 import { CallWindow, WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
 import { addWindow, emptyHistory, figuresIn, nextBaseline } from '../../../../src/overlay/rollout/traffic-history.ts'
