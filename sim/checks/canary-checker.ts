@@ -142,7 +142,7 @@ export class CanaryChecker {
     if (upgrade === undefined || this.#isHastened(machine, hash)) return
     const empty = this.#domains.emptyBefore(machine.index, upgrade.schedule.when)
     if (empty !== undefined) {
-      const text = `${state.object} begins version ${target}, which has served nowhere, before domain ${empty}, which no machine is of`
+      const text = `${state.object} starts upgrading to the untested version ${target} and skips the domain ${empty}, which has no machines`
       this.#report('M50', machine, text)
     }
     const first = canariesOf(upgrade.schedule.when)
@@ -154,7 +154,7 @@ export class CanaryChecker {
     this.#report(
       'M41',
       machine,
-      `${state.object} begins version ${target}, which has served nowhere, and is none of its canaries`
+      `${state.object} starts upgrading to the untested version ${target}, although it is not a canary`
     )
   }
 

@@ -132,9 +132,9 @@ export class Checkers implements MachineObserver {
     if (!strict && this.#steps % SAMPLED !== 0) return
     const { viewSize, viewLimit, contacts, contactLimit } = machine
     if (viewSize > viewLimit)
-      this.violation('M16', machine, `its view holds ${viewSize} records; the bound is ${viewLimit}`)
+      this.violation('M16', machine, `its view holds ${viewSize} records; the limit is ${viewLimit}`)
     if (contacts > contactLimit)
-      this.violation('M16', machine, `it keeps ${contacts} contacts; the bound is ${contactLimit}`)
+      this.violation('M16', machine, `it keeps ${contacts} contacts; the limit is ${contactLimit}`)
   }
 
   /** Records when the peer decided to begin an upgrade. A pause that arrives later also reaches the disk later. */
@@ -205,7 +205,7 @@ export class Checkers implements MachineObserver {
     const old = before?.current ?? null
     const { current } = after
     if (old !== null && current === null)
-      this.#illegal(machine, after, `its committed version ${old.version} is forgotten`)
+      this.#illegal(machine, after, `it has lost its committed version ${old.version}`)
     if (current === null || (old?.version === current.version && old.attempt === current.attempt)) return
     this.#onCommit(machine, after, old?.version, current)
   }
@@ -231,7 +231,11 @@ export class Checkers implements MachineObserver {
     if (replaced.has(current.entry) || this.#isAborted(machine, entry))
       this.violation('M20', machine, `it commits version ${current.version}, which it knows to be aborted or replaced`)
     if (this.#isDisputed(machine, current.entry))
-      this.violation('M40', machine, `it commits version ${current.version}, and knows that the log forks there`)
+      this.violation(
+        'M40',
+        machine,
+        `it commits version ${current.version}, although it knows that the upgrade log forks there`
+      )
   }
 
   #onUpgradeBegins(machine: ObservedMachine, state: ObjectState): void {
@@ -243,7 +247,11 @@ export class Checkers implements MachineObserver {
     if (this.#isPaused(machine, state))
       this.violation('M49', machine, `${state.object} begins an upgrade that it knows to be paused`)
     if ('entry' in state.phase && this.#isDisputed(machine, state.phase.entry))
-      this.violation('M40', machine, `it begins version ${state.phase.target}, and knows that the log forks there`)
+      this.violation(
+        'M40',
+        machine,
+        `it begins version ${state.phase.target}, although it knows that the upgrade log forks there`
+      )
   }
 
   /** Returns whether the machine has stored a fleet-wide pause that has not been lifted and has not expired by the machine's clock. */
@@ -309,7 +317,11 @@ export class Checkers implements MachineObserver {
     this.groupDownMax = Math.max(this.groupDownMax, down)
     const { unavailable } = this.#scenario
     if (down > unavailable)
-      this.violation('M15', machine, `${down} members of its group are down for the upgrade; ${unavailable} may be`)
+      this.violation(
+        'M15',
+        machine,
+        `${down} members of its group are down for the upgrade; the limit is ${unavailable}`
+      )
   }
 
   onServing(machine: ObservedMachine, object: string, version: number): void {
@@ -349,7 +361,7 @@ export class Checkers implements MachineObserver {
   /** Checks that a peer has stored an operator's entry or statement by the time it acknowledges it (M42). */
   onAccepted(machine: ObservedMachine, { hash, bytes }: Pick<Entry, 'hash' | 'bytes'>): void {
     for (const value of machine.durable.values()) if (value === bytes) return
-    this.violation('M42', machine, `it accepted ${hash.slice(0, 12)} from the operator, and its disk does not have it`)
+    this.violation('M42', machine, `it accepted ${hash.slice(0, 12)} from the operator, but has not stored it`)
   }
 
   /** Called when the peer has signed a record. @param links returns the versions of an object that the host currently serves */

@@ -133,7 +133,8 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
 function replayed({ init, snapshot, calls }: Process, last: number, authority: Authority): Peer {
   const peer = new Peer({ ...init }, authority, new Map(snapshot))
   for (const { make, what, effects } of calls.slice(0, last + 1))
-    if (countOf(make(peer)) !== effects) throw new Error(`${peer.id} does not repeat what it did on ${what}`)
+    if (countOf(make(peer)) !== effects)
+      throw new Error(`${peer.id} behaved differently when the event ${what} was replayed`)
   return peer
 }
 

@@ -125,35 +125,35 @@ export class Measures {
 
   /** Called when a new version is created. Resets the stage times, which refer only to the newest upgrade. */
   onMade(): void {
-    this.#look()
+    this.#sampleIfDue()
     for (const times of [this.informed, this.fetched, this.upgraded]) times.forget()
   }
 
   /** Called when the warm start is complete. It is not part of the run, so the time series restarts with all peers present. */
   onFormed(): void {
     this.points.length = 0
-    this.#point()
+    this.#sample()
   }
 
   onInformed(node: number): void {
     this.informed.note(node, this.#now())
-    this.#look()
+    this.#sampleIfDue()
   }
   onFetched(node: number): void {
     this.fetched.note(node, this.#now())
-    this.#look()
+    this.#sampleIfDue()
   }
   onUpgraded(node: number): void {
     this.upgraded.note(node, this.#now())
-    this.#look()
+    this.#sampleIfDue()
   }
   onServing(node: number, version: number): void {
     this.#versions.set(node, version)
-    this.#look()
+    this.#sampleIfDue()
   }
   onPhase(node: number, phase: PhaseName): void {
     this.#phases.set(node, phase === 'idle' ? -1 : PHASES.indexOf(phase))
-    this.#look()
+    this.#sampleIfDue()
   }
   /** Called when a peer publishes the status of its objects. Only the reason of the first waiting object is counted. */
   onShown(node: number, objects: Readonly<Record<string, ObjectRecord>>): void {
@@ -164,7 +164,7 @@ export class Measures {
       break
     }
     this.#waits.set(node, reason)
-    this.#look()
+    this.#sampleIfDue()
   }
 
   /** Returns the version that a peer most recently began to serve, or −1 if it has not served yet. */
@@ -174,12 +174,12 @@ export class Measures {
 
   /** Adds a final point and returns the time series. */
   end(): Point[] {
-    this.#point()
+    this.#sample()
     return this.points
   }
 
-  #look(): void {
-    if (this.#now() >= this.#pointAt) this.#point()
+  #sampleIfDue(): void {
+    if (this.#now() >= this.#pointAt) this.#sample()
   }
 
   now(): Point {
@@ -199,7 +199,7 @@ export class Measures {
     }
   }
 
-  #point(): void {
+  #sample(): void {
     this.points.push(this.now())
     // Thin out by time, not by index. Otherwise a quiet period after a burst would lose all its points.
     while (this.points.length >= MAX_POINTS) {

@@ -38,7 +38,7 @@ export class RecordChecker {
     const persisted = this.#persistedOf(machine)
     const at = effects.findIndex((effect) => effect.type === 'persist')
     // The write must be the first effect, because an earlier effect would be performed even if the write were lost (E1).
-    if (at > 0) this.#report('M42', machine, `it wants ${effects[0]!.type} done before what it writes is durable`)
+    if (at > 0) this.#report('M42', machine, `it requests ${effects[0]!.type} before its write is durable`)
     const persist = effects[at]
     if (persist?.type === 'persist') {
       persisted.before = new Map(persisted.now)
@@ -63,7 +63,8 @@ export class RecordChecker {
   #checkDurable(machine: ObservedMachine, record: PeerRecord, { now, before }: Persisted): void {
     const either = <Value>(key: string, holds: (value: Value) => boolean): boolean =>
       [now.get(key), before.get(key)].some((value) => value !== undefined && holds(value as Value))
-    const report = (claim: string) => this.#report('M42', machine, `its record claims ${claim}, and its disk does not`)
+    const report = (claim: string) =>
+      this.#report('M42', machine, `its record claims ${claim}, but that is not on its disk`)
     if (!either<{ incarnation: number }>('peer', ({ incarnation }) => incarnation === record.incarnation))
       report(`incarnation ${record.incarnation}`)
     for (const { holder, attempt, own } of record.permit?.grants ?? []) {

@@ -36,11 +36,11 @@ interface Options extends RunOptions {
 
 export const whole = (text: string): number => {
   const number = Number(text)
-  if (!Number.isSafeInteger(number) || number < 0) throw new InvalidArgumentError('write a whole number')
+  if (!Number.isSafeInteger(number) || number < 0) throw new InvalidArgumentError('expected a whole number')
   return number
 }
 const positive = (text: string): number => {
-  if (whole(text) === 0) throw new InvalidArgumentError('write a number from 1 on')
+  if (whole(text) === 0) throw new InvalidArgumentError('expected a whole number of at least 1')
   return whole(text)
 }
 
@@ -48,7 +48,7 @@ const measureIn = (text: string): string => measureNamed(text, (problem) => new 
 
 function assignment(text: string): [string, string] {
   const found = /^([A-Za-z][\w.]*)=(.+)$/s.exec(text)
-  if (found === null) throw new InvalidArgumentError('write it as field=value, like network.loss=0.01')
+  if (found === null) throw new InvalidArgumentError('expected field=value, such as network.loss=0.01')
   return [found[1]!, found[2]!]
 }
 
@@ -69,7 +69,7 @@ export function commaSeparated(text: string): string[] {
 const CONTROLLING = /(?![\n\t])[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
 /** Sanitises output, since strings from a scenario file may contain anything. In JSON, the characters are escaped, not replaced. */
-const harmless = (text: string, json = false): string =>
+const sanitize = (text: string, json = false): string =>
   text.replace(CONTROLLING, (one) => (json ? `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}` : '\u{fffd}'))
 
 /** Runs the command line. @returns the exit code: 0 on success, 1 if a run failed or an error occurred, and 2 for a usage error */
@@ -77,11 +77,11 @@ export async function simulate(args: readonly string[], given: Streams): Promise
   const json = args.includes('--json')
   const streams = {
     ...given,
-    out: (text: string) => given.out(harmless(text, json)),
-    error: (text: string) => given.error(harmless(text))
+    out: (text: string) => given.out(sanitize(text, json)),
+    error: (text: string) => given.error(sanitize(text))
   }
   let failed = false
-  const program = programOf(args, streams, (result) => {
+  const program = createProgram(args, streams, (result) => {
     failed = result
   })
   try {
@@ -89,7 +89,7 @@ export async function simulate(args: readonly string[], given: Streams): Promise
     return failed ? 1 : 0
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0
-    const failure = failureOf(error)
+    const failure = describeFailure(error)
     if (json) streams.out(`${JSON.stringify({ error: failure })}\n`)
     else streams.error(`upstart: ${failure.name}: ${failure.message}\n`)
     return failure.name === 'Usage' ? 2 : 1
@@ -97,7 +97,7 @@ export async function simulate(args: readonly string[], given: Streams): Promise
 }
 
 /** Converts any error into a one-line message with a cause and a fix. */
-function failureOf(error: unknown): { name: string; message: string } {
+function describeFailure(error: unknown): { name: string; message: string } {
   const { name, message, stack = '' } = error as Error
   const text = message
     .replace(/^error: /, '')
@@ -109,9 +109,12 @@ function failureOf(error: unknown): { name: string; message: string } {
   if (error instanceof Refusal) return { name, message: text }
   const { code, path } = error as NodeJS.ErrnoException
   // This is an operating system error, such as a full disk or too many open files.
-  if (code !== undefined && path !== undefined) return { name: code, message: `${text}; correct that and try again` }
+  if (code !== undefined && path !== undefined) return { name: code, message: `${text}; fix this error and try again` }
   const place = /^\s+at .*?([\w.-]+\.[jt]s:\d+)/m.exec(stack)?.[1] ?? 'an unknown place'
-  return { name, message: `${text} (at ${place}); this is a defect of upstart: please report it with the command` }
+  return {
+    name,
+    message: `${text} (at ${place}); this is a bug in upstart: please report it, and include the command that you ran`
+  }
 }
 
 const append =
@@ -123,62 +126,72 @@ function addResultOptions(program: Command): void {
   program
     .option(
       '--require <measure>',
-      'what each run has to fulfil, like "served >= 99.9%" or "upgraded.max <= 4h"; else the exit code is 1',
+      'exit with 1 unless every run meets this condition, such as "served >= 99.9%" or "upgraded.max <= 4h"',
       append(parseRequirement),
       []
     )
     .option(
       '--plot <measure>',
-      'draws a measure over the swept field, to --out or the current directory',
+      'plot a measure against the swept field, and save the plot in --out or the current directory',
       append(measureIn),
       []
     )
-    .option('--brief', 'tells what happens, when, and at what risk, in ten lines', false)
-    .option('--json', 'prints one JSON object a line for each run, and after several runs one with statistics', false)
-    .option('--out <directory>', 'writes the runs, CSV time series and an HTML report there')
+    .option('--brief', 'print a short summary of the roll-out, its timing and its risks', false)
+    .option(
+      '--json',
+      'print one line of JSON per run, followed by a line of statistics if there are several runs',
+      false
+    )
+    .option('--out <directory>', 'write the results, CSV time series and an HTML report to this directory')
 }
 
-function programOf(args: readonly string[], streams: Streams, ended: (failed: boolean) => void): Command {
+function createProgram(args: readonly string[], streams: Streams, ended: (failed: boolean) => void): Command {
   const swept = (text: string): [string, string[]] => {
     const [key, values] = assignment(text)
     return [key, commaSeparated(values)]
   }
   const program = new Command('upstart sim')
-    .description('simulates a roll-out: the code of the peers on a virtual network, clock, disk and host')
+    .description('simulate a roll-out by running the real peer code on a virtual network, clock, disk and host')
     .argument(
       '[scenario]',
-      'a YAML file, or the name of a scenario that "upstart sim scenarios" lists (default: a fleet without faults)'
+      'a YAML file, or the name of a built-in scenario from "upstart sim scenarios" (default: a fleet without faults)'
     )
-    .option('--peers <n>', 'size of the fleet (default: 30; with --faults drawn from the seed)', positive)
-    .option('--groups <n>', 'members of a group; 0: no groups (default: 3)', whole)
+    .option('--peers <n>', 'number of peers (default: 30, or random with --faults)', positive)
+    .option('--groups <n>', 'number of members per group, or 0 for no groups (default: 3)', whole)
     .option('--seed <n>', 'first seed', whole, 1)
     .option('--seeds <n>', 'number of seeds', positive, 1)
-    .option('--jobs <n>', 'runs at a time, in threads', positive, 1)
+    .option('--jobs <n>', 'number of runs to execute in parallel', positive, 1)
     .option(
       '--shard <i/n>',
-      "this process's share of the runs (default: by the environment of a Kubernetes Indexed Job or a Slurm array)"
+      'execute only shard i of n (default: detected in a Kubernetes Indexed Job or a Slurm array)'
     )
-    .option('--set <field=value>', 'sets a field of the scenario, like network.loss=0.01', append(assignment), [])
-    .option('--sweep <field=a,b,c>', 'repeats all runs with each value of a field', append(swept), [])
+    .option(
+      '--set <field=value>',
+      'override a field of the scenario, such as network.loss=0.01',
+      append(assignment),
+      []
+    )
+    .option('--sweep <field=a,b,c>', 'repeat all runs for each value of a field', append(swept), [])
     .option(
       '--compare <a,b>',
-      'repeats all runs with each schedule: a name from the scenario, an upgrade file, or a YAML file',
+      'repeat all runs for each schedule, given as a name from the scenario, an upgrade file, or a YAML file',
       commaSeparated
     )
     .option(
       '--schedule <schedule>',
-      'schedule of the last upgrade: a name or a condition, like "gradual: { over: 1h }"'
+      'schedule of the last upgrade: a name, or a condition such as "gradual: { over: 1h }"'
     )
-    .option('--upgrade <file>', 'upgrade file of the last upgrade, from "upstart pack"')
-    .option('--rehearsal <file>', 'output of "upstart rehearse --json", for the duration of the TF')
-    .option('--transform-ms <n>', 'duration of the TF, ms (a quarter more or less)', whole)
+    .option('--upgrade <file>', 'use this file from "upstart pack" as the last upgrade')
+    .option('--rehearsal <file>', 'take the duration of the migration from the output of "upstart rehearse --json"')
     .option(
-      '--duration <time>',
-      'simulated time after which a run is given up (default: once no peer gets any further)'
+      '--transform-ms <n>',
+      'duration of the migration in milliseconds (varies by up to 25% between peers)',
+      whole
     )
-    .option('--idle <minutes>', 'simulated time that the fleet is watched after it converged', whole)
-    .option('--faults', 'draws the whole scenario, with faults, from the seed', false)
-    .helpCommand('help [command]', 'shows this help, or that of a command')
+    .option('--duration <time>', 'limit on the simulated time (default: run until no peer makes progress)')
+    .option('--idle <minutes>', 'keep simulating for this many minutes after the fleet has converged', whole)
+    .option('--faults', 'generate a random scenario with faults from the seed', false)
+    .helpCommand('help [command]', 'show this help, or the help for a command')
     .exitOverride()
     .configureOutput({ writeOut: (text) => streams.out(text), writeErr: () => undefined })
   addResultOptions(program)
@@ -188,20 +201,20 @@ function programOf(args: readonly string[], streams: Streams, ended: (failed: bo
   )
   program
     .command('merge')
-    .description('merges the results of shards: files with the output of --json, or runs.jsonl of --out')
+    .description('merge the results of shards, given as --json output or as the runs.jsonl files from --out')
     .argument('<file...>')
     .action(async (files: string[]) => {
       const runs = mergeRuns(await Promise.all(files.map(async (file) => ({ file, text: await readAll(file) }))))
       const missing = countMissing(runs)
       if (missing > 0)
-        streams.error(`upstart: ${missing} runs of this sweep are missing; run the shard that did not finish again\n`)
+        streams.error(`upstart: ${missing} runs of this sweep are missing; rerun the shards that did not finish\n`)
       const options = program.opts<Options>()
       if (options.json) for (const { outcome } of runs) streams.out(`${JSON.stringify(outcome)}\n`)
       ended(await conclude(runs, options, { description: '', command }, streams))
     })
   program
     .command('scenarios')
-    .description('lists the scenarios that come with the tool')
+    .description('list the built-in scenarios')
     .action(async () => streams.out(await listed(program.opts<Options>().json)))
   return program
 }
@@ -210,7 +223,7 @@ async function readAll(file: string): Promise<string> {
   try {
     return await readFile(file, 'utf8')
   } catch (error) {
-    throw new Refusal('Usage', `${file}: ${describeFileError(error)}`, { fix: 'name files that shards wrote' })
+    throw new Refusal('Usage', `${file}: ${describeFileError(error)}`, { fix: 'pass the output files of the shards' })
   }
 }
 
@@ -259,7 +272,9 @@ async function runAll(
   })
   display.done()
   if (tasks.length === 0)
-    throw new Refusal('Usage', 'this shard has no runs: there are more shards than runs', { fix: 'start fewer shards' })
+    throw new Refusal('Usage', 'this shard has no runs, because there are more shards than runs', {
+      fix: 'start fewer shards'
+    })
   return conclude(runs, options, { description: plan.description, command }, streams)
 }
 
@@ -288,7 +303,7 @@ async function conclude(
   const unmet = outcomes.flatMap((one) =>
     unmetBy(one, require).map((text) => `${nameOf(one.variant)} seed ${one.seed}: ${text}`)
   )
-  for (const text of unmet.slice(0, MAX_SUMMARIES)) streams.error(`upstart: not fulfilled: ${text}\n`)
+  for (const text of unmet.slice(0, MAX_SUMMARIES)) streams.error(`upstart: requirement not met: ${text}\n`)
   if (unmet.length > MAX_SUMMARIES) streams.error(`upstart: and ${unmet.length - MAX_SUMMARIES} more\n`)
   return unmet.length > 0 || outcomes.some((one) => one.violations.length > 0)
 }

@@ -42,7 +42,7 @@ export interface RunOptions {
 type Axis = { key: string; values: { label: string; override: Override }[] }
 
 /** Converts command-line options into overrides of scenario fields. */
-function overridesOf(options: RunOptions): Override[] {
+function collectOverrides(options: RunOptions): Override[] {
   const { peers, groups, idle, duration, schedule, upgrade, rehearsal, transformMs } = options
   const given: [string, string, unknown][] = [
     ['--peers', 'peers', peers],
@@ -66,7 +66,7 @@ function overridesOf(options: RunOptions): Override[] {
 
 const around = (ms: number) => [`${ms * 0.75}ms`, `${ms * 1.25}ms`]
 
-async function axesOf({ sweep, compare }: RunOptions): Promise<Axis[]> {
+async function loadAxes({ sweep, compare }: RunOptions): Promise<Axis[]> {
   const axes: Axis[] = sweep.map(([key, values]) => ({
     key,
     values: values.map((value) => ({ label: value, override: overrideOf('--sweep', key, value) }))
@@ -126,7 +126,7 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   const others = columns.filter((column) => !named.some((one) => column in one)).map((column) => ({ [column]: '' }))
   const known = [...named, ...others]
   const found = schedulesIn(actions).flatMap((schedule) => unknownPeers(schedule, known))
-  return found.map((one) => (one.includes('did you mean') ? one : `${one}; see "labels" of the scenario`))
+  return found.map((one) => (one.includes('did you mean') ? one : `${one}; check "labels" in the scenario`))
 }
 
 /** Warns if the last group is too small to serve during an upgrade, because its outage would be blamed on the roll-out. */
@@ -134,8 +134,8 @@ function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): str
   const rest = groupSize > 0 ? peers % groupSize : 0
   if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
     return []
-  const whole = `--peers ${peers - rest} has whole groups only`
-  return [`the last group has ${rest} of ${groupSize} members, and does not serve while it upgrades; ${whole}`]
+  const whole = `use --peers ${peers - rest} to get only complete groups`
+  return [`the last group has only ${rest} of ${groupSize} members, so it is unavailable while it upgrades; ${whole}`]
 }
 
 /**
@@ -147,7 +147,7 @@ function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenari
   const [old, next] = [versions[0]!, versions[1]!]
   const model = `{ byLabel: [version, { ${next}: immediately, ${old}: { after: { delay: 1h } } }] }`
   return [
-    `the peers of the inventory run versions ${versions.join(', ')}, simulated ones begin with one; add a first upgrade with the schedule ${model}`
+    `the peers in the inventory run versions ${versions.join(', ')}, but simulated peers all start on the same version; to model this, add a first upgrade with the schedule ${model}`
   ]
 }
 
@@ -157,7 +157,9 @@ function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, doc
   const idle = labels.filter((one) => !used.has(simple(one)))
   if (idle.length === 0) return []
   const named = `${idle.slice(0, MAX_NAMED).join(', ')}${idle.length > MAX_NAMED ? ' …' : ''}`
-  return [`nothing uses these columns of the inventory: ${named}; they are labels (docs/simulator.md, "Your fleet")`]
+  return [
+    `these inventory columns are treated as labels, but the scenario does not use them: ${named} (see docs/simulator.md, "Your fleet")`
+  ]
 }
 
 /** Warns if a schedule's own constraints, which replace the limit in `groups`, allow more members to be down. */
@@ -165,9 +167,9 @@ function limitNotes({ groupSize, unavailable }: Scenario, plain: unknown): strin
   const written = (plain as { groups?: { unavailable?: number } }).groups?.unavailable
   if (groupSize === 0 || written === undefined || unavailable <= written) return []
   const down = unavailable < groupSize ? unavailable : 'all'
-  const fix = `add { rolling: { by: group, unavailable: ${written} } } to them`
+  const fix = `add { rolling: { by: group, unavailable: ${written} } } to the constraints`
   return [
-    `the constraints of a schedule let ${down} members of a group be down, not ${written} as "groups" says; ${fix}`
+    `a schedule's constraints allow ${down} members of a group to be down, although "groups" allows only ${written}; ${fix}`
   ]
 }
 
@@ -179,7 +181,7 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
     .flatMap((schedule) => [...conditionsOf(combinedCondition(schedule))])
     .find((one) => one.kind === 'window' && one.timezone === 'UTC')
   if (local === undefined || found?.kind !== 'window') return []
-  return [`the window "${found.cron}" goes by UTC, not by ${local}; if it is to, write timezone: ${local} in it`]
+  return [`the window "${found.cron}" uses UTC, not ${local}; to use local time, add timezone: ${local} to the window`]
 }
 
 /** Loads and validates all inputs before the first run begins. @throws Refusal */
@@ -193,20 +195,20 @@ export async function planOf(scenario: string | undefined, options: RunOptions, 
     if (scenario !== undefined || idle !== undefined)
       throw new Refusal(
         'Usage',
-        `--faults draws the whole scenario from the seed: leave out ${scenario ?? `--${idle}`}`
+        `--faults generates the whole scenario from the seed; remove ${scenario ?? `--${idle}`}`
       )
     const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers: options.peers }
     const tasks = seeds.map((seed, index) => ({ ...task, seed, run: { number: index + 1, of: seeds.length } }))
-    return { tasks, estimates: [], description: 'Everything is drawn from the seed.', notes: [] }
+    return { tasks, estimates: [], description: 'Each scenario is generated at random from its seed.', notes: [] }
   }
-  const variants = combinations(await axesOf(options))
+  const variants = combinations(await loadAxes(options))
   if (variants.length * seeds.length > MAX_RUNS)
     throw new Refusal(
       'Usage',
-      `${variants.length} variants with ${seeds.length} seeds are more than ${MAX_RUNS} runs`,
+      `${variants.length} variants with ${seeds.length} seeds exceed the limit of ${MAX_RUNS} runs`,
       { fix: 'lower --seeds, or sweep fewer values' }
     )
-  const flags = overridesOf(options)
+  const flags = collectOverrides(options)
   const tasks: Task[] = []
   const estimates: Estimate[] = []
   const notes = new Set<string>()

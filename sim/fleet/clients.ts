@@ -149,11 +149,11 @@ export class Clients {
     const { now } = this.#fleet.kernel
     for (const { version, begunAt } of this.#waiting)
       if (now - begunAt > this.#options.deadlineMs)
-        return `a call at version ${version} of ${begunAt} ms has neither an answer nor failed`
+        return `a call at version ${version} that started at ${begunAt} ms has neither succeeded nor failed`
     const finished = this.#answered + failed + disallowed
     return finished + this.#waiting.size * this.#weight === calls
       ? undefined
-      : `of ${calls} calls ${finished} have finished, and ${this.#waiting.size} wait`
+      : `${calls} calls were made, but ${finished} have finished and ${this.#waiting.size} are waiting`
   }
 
   end(): Availability {

@@ -75,7 +75,7 @@ export class Convergence {
   /** The number of future simulation objects for each object of each peer. */
   readonly #futures: Uint8Array
   /** The index of the machine at which the previous check stopped. The next check resumes there. */
-  #late = 0
+  #nextToCheck = 0
   #sentBeforeLastMinute = 0
 
   constructor(fleet: Fleet, operator: Operator) {
@@ -124,24 +124,24 @@ export class Convergence {
 
   check(): void {
     const { kernel, network } = this.#fleet
-    if (!this.isReached && this.#isNow()) this.atMs = kernel.now
+    if (!this.isReached && this.#hasConverged()) this.atMs = kernel.now
     if (kernel.now <= this.idleUntilMs - MINUTE_MS) this.#sentBeforeLastMinute = network.sent
   }
 
-  #isNow(): boolean {
+  #hasConverged(): boolean {
     const { kernel, machines } = this.#fleet
     const isLastCheck = kernel.now + CHECK_MS > this.givenUpAtMs
     if (kernel.now < this.#lastMs || !this.#operator.finished) return false
     for (let checked = 0; checked < machines.length; checked++) {
-      const machine = machines[this.#late]!
-      if (this.whyNot(machine) !== undefined || (!isLastCheck && this.#mayGoOn(machine))) return false
-      this.#late = (this.#late + 1) % machines.length
+      const machine = machines[this.#nextToCheck]!
+      if (this.whyNot(machine) !== undefined || (!isLastCheck && this.#mayContinue(machine))) return false
+      this.#nextToCheck = (this.#nextToCheck + 1) % machines.length
     }
     return true
   }
 
   /** Returns whether a peer that appears to be blocked may still continue, on its own or after hearing from other peers. */
-  #mayGoOn(machine: Machine): boolean {
+  #mayContinue(machine: Machine): boolean {
     if (machine.departed || this.#leavers.has(machine.index)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
     for (const [name, { phase, reason }] of Object.entries(machine.objects)) {
@@ -202,13 +202,13 @@ export class Convergence {
   whyNot(machine: Machine): string | undefined {
     const { scenario, world } = this.#fleet
     if (machine.departed) return undefined
-    if (!machine.up && !machine.isSwitchedOff) return 'is off'
+    if (!machine.up && !machine.isSwitchedOff) return 'is down'
     const { servers } = this.#fleet.checkers
     if (servers?.isHalted(machine) === true) return undefined
     const isLeaver = this.#leavers.has(machine.index)
     // The peer has left, but it lost power between its final write and its exit, and was then restarted.
     if (isLeaver && machine.durable.has('left')) return undefined
-    if (isLeaver) return `has not left: ${machine.peer?.leaving ?? 'it does not know the statement'}`
+    if (isLeaver) return `has not left: ${machine.peer?.leaving ?? 'it has not received the command to leave'}`
     const root = world.roots.at(-1)!
     if (root.version > 1 && !machine.durable.has(rootKey(root))) return `does not know root ${root.version}`
     const objects = Object.entries(machine.objects)
@@ -283,13 +283,13 @@ export class Convergence {
     const isBelow = (other: Machine) => Object.values(other.objects).some((one) => one.version < target)
     for (const other of this.failed) {
       if (isBelow(other) && [...other.failures].some((version) => version <= target)) return true
-      if (hasNeverServed(other) && this.#groupOf(other).some(isBelow)) return true
+      if (hasNeverServed(other) && this.#otherMembers(other).some(isBelow)) return true
     }
     return false
   }
 
   /** Returns the other members of the machine's group. */
-  #groupOf(machine: Machine): Machine[] {
+  #otherMembers(machine: Machine): Machine[] {
     const { machines, scenario } = this.#fleet
     return membersOf(scenario, machine.group).flatMap((node) => (node === machine.index ? [] : [machines[node]!]))
   }
@@ -299,7 +299,7 @@ export class Convergence {
     const { machines, checkers } = this.#fleet
     if (!this.#wasIdle || machines[0]!.peer?.neighbours === undefined) return
     if (components === 1 && oneSided === 0) return
-    const text = `the neighbours of an idle fleet form ${components} parts, ${oneSided} are neighbours on one side only`
+    const text = `the neighbours of an idle fleet form ${components} connected components, and ${oneSided} neighbour relations are one-sided`
     checkers.violation('M21', machines[0]!, text)
   }
 
@@ -310,7 +310,7 @@ export class Convergence {
     const sent = network.sent - this.#sentBeforeLastMinute
     const most = (4 * scenario.peers * MINUTE_MS) / (scenario.limits.roundMaxMs ?? MINUTE_MS)
     if (sent > most)
-      checkers.violation('M17', machines[0]!, `${sent} messages in the last idle minute; the bound is ${most}`)
+      checkers.violation('M17', machines[0]!, `${sent} messages in the last idle minute; the limit is ${most}`)
   }
 
   get #wasIdle(): boolean {

@@ -11,7 +11,7 @@ import type { Scenario } from '../scenario.ts'
 const [ENROLLED, CUT, GONE, LOST, OFF] = [1, 2, 4, 8, 16]
 
 /** A peer is absent if it has never served, was removed by an operator, or is outside its online hours. Absence is not downtime. */
-type Service = 'absent' | 'serving' | 'down'
+type PeerState = 'absent' | 'serving' | 'down'
 
 type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'>
 
@@ -95,10 +95,10 @@ export class Downtime {
   }
   /** Returns whether the peer has served before, has not left the fleet, and is within its online hours. */
   isMember(node: number): boolean {
-    return this.#serviceOf(node) !== 'absent'
+    return this.#stateOf(node) !== 'absent'
   }
   serves(node: number): boolean {
-    return this.#serviceOf(node) === 'serving'
+    return this.#stateOf(node) === 'serving'
   }
   isReachable(node: number): boolean {
     return (this.#flags[node]! & CUT) === 0
@@ -150,7 +150,7 @@ export class Downtime {
   }
 
   end(): ServedTime {
-    this.#count()
+    this.#accumulate()
     for (let service = 0; service < this.serving.length; service++)
       if (this.#hasOutage(service)) this.#endOutage(service)
     const share = (down: number, all: number) => Math.round((1 - down / Math.max(all, 1)) * 1e6) / 1e6
@@ -162,26 +162,26 @@ export class Downtime {
     }
   }
 
-  #serviceOf(node: number): Service {
+  #stateOf(node: number): PeerState {
     const flags = this.#flags[node]!
     if ((flags & ENROLLED) === 0 || (flags & (GONE | OFF)) !== 0) return 'absent'
     return this.#objects[node] === this.#allBits && (flags & CUT) === 0 ? 'serving' : 'down'
   }
 
   #set(node: number, objects: number, flags: number): void {
-    const before = this.#serviceOf(node)
+    const before = this.#stateOf(node)
     const isNewlyLost = (flags & LOST) > (this.#flags[node]! & LOST)
     const isNew = (flags & ENROLLED) > (this.#flags[node]! & ENROLLED)
     const service = this.serviceOf(node)
     const hadOutage = this.#hasOutage(service)
     this.#objects[node] = objects
     this.#flags[node] = flags
-    const after = this.#serviceOf(node)
+    const after = this.#stateOf(node)
     if (isNewlyLost && after === 'down') this.#peersLost += 1
     if (before === after) return
-    this.#count()
+    this.#accumulate()
     this.beforeChange(service)
-    const wasMember = this.#membersOf(service) > 0
+    const wasMember = this.#countMembers(service) > 0
     if (isNew) this.enrolled[service]! += 1
     const served = Number(after === 'serving') - Number(before === 'serving')
     this.serving[service]! += served
@@ -190,7 +190,7 @@ export class Downtime {
     this.#peersDown += Number(after === 'down') - Number(before === 'down')
     this.#peers += Number(after !== 'absent') - Number(before !== 'absent')
     if (after === 'absent' && (flags & LOST) !== 0) this.#peersLost -= 1
-    this.#services += Number(this.#membersOf(service) > 0) - Number(wasMember)
+    this.#services += Number(this.#countMembers(service) > 0) - Number(wasMember)
     const hasOutage = this.#hasOutage(service)
     if (hasOutage && !hadOutage) this.#outageSince[service] = this.#now()
     if (hadOutage && !hasOutage) this.#endOutage(service)
@@ -198,7 +198,7 @@ export class Downtime {
     if (after === 'down') this.#noteMost(service)
   }
 
-  #membersOf(service: number): number {
+  #countMembers(service: number): number {
     return this.serving[service]! + this.#down[service]!
   }
   #hasOutage(service: number): boolean {
@@ -221,7 +221,7 @@ export class Downtime {
       most.ofGroup = { members, group: groupName(service), atMs }
   }
 
-  #count(): void {
+  #accumulate(): void {
     const passedMs = this.#now() - this.#countedMs
     if (passedMs === 0) return
     this.#countedMs = this.#now()

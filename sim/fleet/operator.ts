@@ -74,9 +74,9 @@ export class Operator {
     const { what, atMs } = actions[index]!
     const why =
       made === undefined
-        ? 'waits for what it refers to, or for the upgrade before it'
-        : `is accepted by no peer${refusal === undefined ? '' : `, the last refusal is ${refusal}`}`
-    return `the operator's action "${what}" of ${spanOf(atMs)} ${why}`
+        ? 'is waiting for an earlier action or upgrade'
+        : `was not accepted by any peer${refusal === undefined ? '' : ` (last error: ${refusal})`}`
+    return `the operator's action "${what}" at ${spanOf(atMs)} ${why}`
   }
 
   /** Creates the entries and statements of these actions and marks them as done, for a fleet that starts with them (SPEC M32). */

@@ -97,7 +97,7 @@ export class ServerChecker implements ServerChecks {
         `${object} is downgraded to version ${older}, although ${forbidden}`
       )
     member.ran = [...member.ran.filter((one) => one <= older), version]
-    if (this.#fellowsOf(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
+    if (this.#clusterMembers(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
       this.#historyOf(machine, object).unmixed.add(version)
   }
 
@@ -137,9 +137,13 @@ export class ServerChecker implements ServerChecks {
       if (ran[0]! > version) return true
       return ran.includes(version) && statements.some(({ hash }) => one.durable.has(`statement/${hash}`))
     }
-    const other = this.#fellowsOf(machine).find((one) => !this.#isDismissed(one) && !hasAgreed(one))
+    const other = this.#clusterMembers(machine).find((one) => !this.#isDismissed(one) && !hasAgreed(one))
     if (other !== undefined)
-      checkers.violation('M79', machine, `it finishes version ${version} of ${object}, which ${other.id} may not keep`)
+      checkers.violation(
+        'M79',
+        machine,
+        `it finishes version ${version} of ${object}, although ${other.id} could still roll it back`
+      )
   }
 
   /** Returns whether the machine has departed, or an operator has removed it from its cluster. */
@@ -158,12 +162,12 @@ export class ServerChecker implements ServerChecks {
     const isReplaced = world.entries.some((entry) => entry.manifest.replaces?.includes(phase.entry))
     if (this.#clusters.recipeOf(version)?.leader !== true || !isPlain || isReplaced) return
     if (!this.#clusters.isReady(machine, object) || this.#downgradeOf(phase.entry) !== undefined) return
-    const later = this.#fellowsOf(machine).find((one) => {
+    const later = this.#clusterMembers(machine).find((one) => {
       const { current, failures = [] } = stateOf(one, object) ?? {}
       return one !== machine && current != null && current.version < version && failures.length === 0
     })
     if (later !== undefined)
-      checkers.violation('M80', machine, `${object} is the leader, and stops for version ${version} before ${later.id}`)
+      checkers.violation('M80', machine, `${object} is the leader, but stops for version ${version} before ${later.id}`)
   }
 
   /** Explains why a server has not completed its upgrade, or returns undefined if it has. */
@@ -183,7 +187,7 @@ export class ServerChecker implements ServerChecks {
 
   /** Returns whether a machine's cluster is legitimately waiting for an operator action that this scenario does not contain. */
   isHalted(machine: ObservedMachine): boolean {
-    const members = this.#fellowsOf(machine).filter(({ departed }) => !departed)
+    const members = this.#clusterMembers(machine).filter(({ departed }) => !departed)
     return members.some((one) => Object.keys(one.objects).some((object) => this.#needsOperator(one, object)))
   }
 
@@ -206,7 +210,7 @@ export class ServerChecker implements ServerChecks {
   #mayRefuse(machine: Machine, object: string, older: number): boolean {
     if (this.#restoredGroups.has(machine.group) || this.#forbidDowngrade(machine, object, older) !== undefined)
       return true
-    const members = this.#fellowsOf(machine).filter((one) => !this.#isDismissed(one))
+    const members = this.#clusterMembers(machine).filter((one) => !this.#isDismissed(one))
     return this.#memberOf(machine, object).ran.some((version) => {
       const { undo, finish } = this.#clusters.recipeOf(version) ?? {}
       const isGivenUp = finish === true && this.#isFinishStated(this.#fleet.world.entries[version - 1]!.hash)
@@ -216,7 +220,7 @@ export class ServerChecker implements ServerChecks {
   }
 
   /** Returns all members of a machine's cluster, including the machine itself. */
-  #fellowsOf({ index }: ObservedMachine): Machine[] {
+  #clusterMembers({ index }: ObservedMachine): Machine[] {
     return this.#clusters.machinesOf(this.#fleet.machines[index]!)
   }
 

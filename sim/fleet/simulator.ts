@@ -480,7 +480,11 @@ export class Simulator implements Fleet {
     for (const name in record.objects)
       for (const { version, reason } of record.objects[name]!.failed)
         if (!machine.failures.has(version))
-          this.checkers.violation('M13', machine, `it calls version ${version} failed, its host does not: ${reason}`)
+          this.checkers.violation(
+            'M13',
+            machine,
+            `it claims that version ${version} failed, but its host reported no failure: ${reason}`
+          )
   }
 
   /** Returns whether all objects of a machine serve the newest version. Each object follows its own schedule. */
@@ -551,8 +555,8 @@ export class Simulator implements Fleet {
   #describeStuck(stuck: Result['stuck']): string {
     const { kernel, scenario, convergence, operator } = this
     const peers = `${stuck.length} of ${scenario.peers} peers have not reached version ${operator.lastVersion}`
-    const quiet = `no peer got any further for ${spanOf(kernel.now - convergence.progressMs)}`
-    const why = stuck[0] === undefined ? operator.describeUnfinished() : `the first ${stuck[0].why}`
+    const quiet = `no peer has made progress for ${spanOf(kernel.now - convergence.progressMs)}`
+    const why = stuck[0] === undefined ? operator.describeUnfinished() : `first stuck peer: ${stuck[0].why}`
     return `${peers} after ${spanOf(kernel.now)}, and ${quiet}; ${why}`
   }
 

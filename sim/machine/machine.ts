@@ -266,7 +266,7 @@ export class Machine implements ObservedMachine, HostContext {
         return network.gossip.publish(this.index, effect.topic, effect.bytes)
       case 'connect': {
         const to = this.#context.indexOf(effect.peer)
-        if (to === undefined) throw new Error(`${this.id} dials ${effect.peer}, which is not of this fleet`)
+        if (to === undefined) throw new Error(`${this.id} dials ${effect.peer}, which is not in this fleet`)
         return network.dial(this.index, to, effect.addresses.includes(this.#context.addressOf(to)))
       }
       case 'disconnect': {

@@ -81,5 +81,5 @@ export function lost(
     .find((version) => !links.future.includes(version) && !withheld.includes(version))
   return dropped === undefined
     ? undefined
-    : `serves without the SO of version ${dropped}, through which ${acknowledged.own.get(dropped)} writes were made`
+    : `serves without the adapter for version ${dropped}, through which ${acknowledged.own.get(dropped)} writes were made`
 }

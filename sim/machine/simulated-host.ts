@@ -284,7 +284,7 @@ export class SimulatedHost {
         return this.#abandon(hosted, command.attempt)
       case 'simulate':
         this.#context.onRuns(command.version)
-        return hosted.open?.state === 'serving' || hosted.died > 0 ? undefined : 'no object serves'
+        return hosted.open?.state === 'serving' || hosted.died > 0 ? undefined : 'no object is serving'
       case 'remove':
         return command.versions.includes(hosted.open?.version ?? 0) ? 'it removes the current object' : undefined
       case 'clean':
@@ -363,9 +363,9 @@ export class SimulatedHost {
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
     const transforms = [...hosted.inFlight].some((one) => one.command.command === 'transform' && !one.cancelled)
     hosted.open = { attempt, version, past: command.past, future: command.future, state: 'starting' }
-    if (transforms) return 'a TF is reading the state'
-    if (directory === undefined || !directory.complete) return 'its directory is not a whole state'
-    return directory.version === version ? undefined : `its state is of version ${directory.version}`
+    if (transforms) return 'a migration is reading the state'
+    if (directory === undefined || !directory.complete) return 'the state in its directory is incomplete'
+    return directory.version === version ? undefined : `its state belongs to version ${directory.version}`
   }
 
   #beginCopy(
@@ -379,7 +379,7 @@ export class SimulatedHost {
     hosted.copied = attempt
     if (reused) return 'its attempt number was used before'
     const hasObject = hosted.open?.state === 'serving' || hosted.died > 0
-    return command === 'warm' || hasObject ? undefined : 'no object serves'
+    return command === 'warm' || hasObject ? undefined : 'no object is serving'
   }
 
   #beginTransform(
@@ -396,16 +396,16 @@ export class SimulatedHost {
     if (!isInPlace(command)) hosted.attempts.set(attempt, { version, contents: new Contents(), complete: false })
     if (reused) return 'its attempt number was used before'
     if (command.inPlace !== (this.#keepsData(version) ? from?.attempt : undefined))
-      return 'the data must stay in place exactly if the version has no migration'
+      return 'the data must stay in place if and only if the version has no migration'
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state}); drain it first`
     if (from === null)
       return hosted.acknowledged.writes > 0
-        ? `it begins empty, and ${hosted.acknowledged.writes} writes exist`
+        ? `it starts with empty state, although ${hosted.acknowledged.writes} writes were acknowledged`
         : undefined
     const old = hosted.attempts.get(from.attempt)
-    if (old === undefined || !old.complete) return `attempt ${from.attempt} that it reads is not a whole state`
+    if (old === undefined || !old.complete) return `it reads attempt ${from.attempt}, whose state is incomplete`
     this.#installInPlace(hosted, from.attempt, from.version)
-    return old.version === from.version ? undefined : `attempt ${from.attempt} is of version ${old.version}`
+    return old.version === from.version ? undefined : `attempt ${from.attempt} belongs to version ${old.version}`
   }
 
   #beginProve(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'prove' }>): string | undefined {
@@ -413,7 +413,7 @@ export class SimulatedHost {
     for (const one of [version, ...needs(command.past), ...command.future]) this.#context.onRuns(one)
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
     hosted.open = { attempt, version, past: command.past, future: command.future, state: 'proving' }
-    return hosted.attempts.get(command.inPlace ?? attempt)?.complete ? undefined : 'its TF has not ended'
+    return hosted.attempts.get(command.inPlace ?? attempt)?.complete ? undefined : 'its migration has not finished'
   }
 
   #beginServe(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'serve' }>): string | undefined {
@@ -422,7 +422,7 @@ export class SimulatedHost {
     const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
     if (committed !== attempt && !isKept) return `the durable commit names attempt ${committed ?? 'none'}`
     if (hosted.open === null && hosted.died === attempt) return undefined
-    if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not proved its health'
+    if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not passed its health check'
     hosted.open.attempt = committed!
     this.#installInPlace(hosted, committed!, command.version)
     return undefined
@@ -450,14 +450,14 @@ export class SimulatedHost {
     hosted.open = null
     return open.state === 'proving' || open.state === 'proven'
       ? undefined
-      : `it is the current object's (${open.state})`
+      : `the attempt belongs to the current object, which is ${open.state}`
   }
 
   #clean(hosted: SimulatedObject, keep: number): string | undefined {
     const kept = hosted.attempts.get(keep)
     for (const attempt of hosted.attempts.keys()) if (attempt !== keep) hosted.attempts.delete(attempt)
     if (hosted.acknowledged.writes > 0 && (kept === undefined || !kept.complete))
-      return 'it deletes the only whole state'
+      return 'it deletes the only complete state'
     return hosted.open === null || hosted.open.attempt === keep ? undefined : `attempt ${hosted.open.attempt} is open`
   }
 
@@ -466,7 +466,7 @@ export class SimulatedHost {
     switch (command.command) {
       case 'start':
       case 'serve':
-        if (hosted.open === null || !this.#isOpenFor(hosted, command)) return 'its process ended'
+        if (hosted.open === null || !this.#isOpenFor(hosted, command)) return 'its process exited'
         hosted.open.state = 'serving'
         this.#checkWrites(hosted, command.object)
         if (this.#context.clusters?.recipeOf(command.version)) this.#launch(hosted, command.object, hosted.open)
@@ -487,15 +487,15 @@ export class SimulatedHost {
         return ''
       }
       case 'prove':
-        if (hosted.open?.attempt !== command.attempt) return 'its process ended'
+        if (hosted.open?.attempt !== command.attempt) return 'its process exited'
         hosted.open.state = 'proven'
         return ''
       case 'simulate':
-        if (hosted.open?.state !== 'serving') return 'the object ended'
+        if (hosted.open?.state !== 'serving') return 'the object has stopped'
         hosted.open.future = [...new Set([...hosted.open.future, command.version])]
         return ''
       case 'remove':
-        if (hosted.open?.state !== 'serving') return 'the object ended'
+        if (hosted.open?.state !== 'serving') return 'the object has stopped'
         return this.#remove(hosted, hosted.open, command)
       case 'copy':
       case 'warm':
@@ -527,7 +527,7 @@ export class SimulatedHost {
     if (given.length > 0 && !this.#context.mayDiscard())
       this.#context.violation(
         'M14',
-        `${object} discards the SO of version ${given.join(', ')}, without a statement that allows it`
+        `${object} discards the adapter for version ${given.join(', ')} without a statement that allows it`
       )
     open.past = open.past.filter(isOut).slice()
     open.future = open.future.filter(isOut).slice()

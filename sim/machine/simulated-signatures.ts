@@ -351,7 +351,7 @@ export class SigningWorld {
   openTicket(text: string): Ticket {
     const ticket = this.#tickets.get(text)
     if (ticket === undefined)
-      throw new Refusal('WrongSignature', `"${text}" is not a ticket that the fleet's signers made`)
+      throw new Refusal('WrongSignature', `"${text}" is not a ticket that was signed with the fleet's keys`)
     return ticket
   }
 
@@ -360,7 +360,7 @@ export class SigningWorld {
     if (known?.signer !== this || known.kind !== kind) {
       throw new Refusal(
         'WrongSignature',
-        `these bytes are not ${kind === 'entry' || kind === 'annex' ? 'an' : 'a'} ${kind} that the fleet's signers made`
+        `these bytes are not ${kind === 'entry' || kind === 'annex' ? 'an' : 'a'} ${kind} that was signed with the fleet's keys`
       )
     }
     return known.opened!
@@ -368,7 +368,7 @@ export class SigningWorld {
 
   #sign(kind: Kind, bytes: Uint8Array, what: Opened): void {
     const signed = simulated(bytes)
-    if (!(signed instanceof OtherBytes)) throw new Error('only bytes of this world are signed in it')
+    if (!(signed instanceof OtherBytes)) throw new Error('only simulated bytes can be signed')
     signed.signer = this
     signed.kind = kind
     signed.opened = what

@@ -19,18 +19,18 @@ export function withActions(from: Scenario, kept: readonly Action[], gone = -1):
     actions = actions.filter((action) => isComplete(action, actions, from.actions))
   }
   const place = (index: number) => actions.indexOf(from.actions[index]!)
-  const moved = actions.map((action) => withReferences(membersOf(action, actions), place))
+  const moved = actions.map((action) => withReferences(withRemainingMembers(action, actions), place))
   // If a member's exclusion was removed, remove its departure too. Otherwise its group would wait for it forever.
-  const isSaid = (node: number, all: readonly Action[]) =>
+  const isExcluded = (node: number, all: readonly Action[]) =>
     all.some((one) => one.what === 'exclude' && one.node === node)
   const faults = from.faults.filter(
-    (one) => one.what !== 'depart' || isSaid(one.node, actions) || !isSaid(one.node, from.actions)
+    (one) => one.what !== 'depart' || isExcluded(one.node, actions) || !isExcluded(one.node, from.actions)
   )
   return { ...from, faults, actions: renumbered(moved) }
 }
 
 /** Resets a roster to the whole group if the action that removed one of its members is no longer in the scenario. */
-function membersOf(action: Action, kept: readonly Action[]): Action {
+function withRemainingMembers(action: Action, kept: readonly Action[]): Action {
   if (action.what !== 'roster' || action.members === undefined) return action
   const { members, ...whole } = action
   const goes = kept.some((one) => (one.what === 'leave' || one.what === 'exclude') && !members.includes(one.node))

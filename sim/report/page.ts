@@ -61,7 +61,7 @@ function troubles(runs: readonly Run[]): string {
         ),
       ...stuck.first.slice(0, 3).map(({ peer, why }) => `${nameOf(variant)} seed ${seed}: ${peer} ${why}`)
     ])
-  return `<h2 class="bad">${bad.length} of ${runs.length} runs broke a rule</h2><pre>${escaped(lines.join('\n'))}</pre>`
+  return `<h2 class="bad">${bad.length} of ${runs.length} runs violated a rule</h2><pre>${escaped(lines.join('\n'))}</pre>`
 }
 
 export interface Report {
@@ -81,7 +81,7 @@ export function reportOf(runs: readonly Run[], description: string, command: str
     for (const plot of drawn) plots[`${prefix}${plot.name}`] = svgOf(plot)
     const { variant, seed, peers, trace } = run.outcome
     const title = single.length > 1 ? nameOf(variant) : 'The run'
-    const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; the median of the runs with other seeds' : ''}.`
+    const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; this is the median run among all seeds' : ''}.`
     const answers = [resultOf(run.outcome), ...answersOf(run.outcome)]
     const brief = `<p>${briefingOf(run.outcome).slice(1).map(escaped).join('<br>')}</p>`
     const told = `<ul>${answers.map((line) => `<li>${escaped(line.trim())}</li>`).join('')}</ul>`
@@ -93,8 +93,8 @@ export function reportOf(runs: readonly Run[], description: string, command: str
 <p>${escaped(description)}</p>
 <p class="dim said">${runs.length} run${runs.length === 1 ? '' : 's'}; commit ${escaped(commit)}; <code>${escaped(command)}</code></p>
 ${troubles(runs)}
-${compared.length === 0 ? sections.join('\n') : `<h2>Compared</h2>${gallery(compared)}`}
-<h2>Measured</h2><p class="dim">Times since the last upgrade was accepted; rounds are mean times of one broadcast from neighbour to neighbour.</p>
+${compared.length === 0 ? sections.join('\n') : `<h2>Comparison</h2>${gallery(compared)}`}
+<h2>Measurements</h2><p class="dim">Times are measured from when the last upgrade was accepted. A round is the mean time that a broadcast takes for one hop.</p>
 ${table(runs)}
 ${compared.length === 0 ? '' : sections.join('\n')}`
   return { html: framed(`${scenario}: simulated roll-out`, body), plots }

@@ -23,7 +23,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   EISDIR: 'it is a directory',
   EEXIST: 'it is a file',
   ENOTDIR: 'a part of this path is a file',
-  EACCES: 'you may not open it',
+  EACCES: 'permission denied',
   EROFS: 'this disk is read-only',
   ENOSPC: 'the disk is full'
 }
@@ -38,7 +38,7 @@ async function refusing(directory: string, write: () => Promise<unknown>): Promi
   } catch (error) {
     const name = hasCode(error, 'ENOSPC') ? 'NoSpace' : hasCode(error, 'EIO', 'EROFS') ? 'DiskFailure' : 'Usage'
     throw new Refusal(name, `--out ${directory}: ${describeFileError(error)}`, {
-      fix: 'name a directory that you may write to'
+      fix: 'choose a writable directory'
     })
   }
 }
@@ -66,7 +66,9 @@ export async function writeReport(
 /** Checks that the runs can be plotted. Call this before the runs, which may take hours. @throws Refusal Usage if no field is swept */
 export function checkSwept(runs: readonly Pick<Summary, 'variant'>[], measure: string): void {
   if (new Set(runs.map(({ variant }) => nameOf(variant))).size < 2)
-    throw new Refusal('Usage', `--plot ${measure}: no two runs differ in a field`, { fix: 'add --sweep field=a,b,c' })
+    throw new Refusal('Usage', `--plot ${measure}: there is no swept field to plot against`, {
+      fix: 'add --sweep field=a,b,c'
+    })
 }
 
 /** Writes the plot of a measure and returns its path. @throws Refusal Usage if no field is swept, or no run has the measure */
@@ -78,7 +80,9 @@ export async function writeSweepPlot(
   checkSwept(summaries, measure)
   const plot = sweepPlot(summaries, measure)
   if (plot === undefined)
-    throw new Refusal('Usage', `--plot ${measure}: no run has this measure`, { fix: 'name one that the table shows' })
+    throw new Refusal('Usage', `--plot ${measure}: no run has this measure`, {
+      fix: 'choose a measure from the results table'
+    })
   const path = join(directory, `${plot.name}.svg`)
   await refusing(directory, async () => {
     await mkdir(directory, { recursive: true })

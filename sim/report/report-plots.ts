@@ -64,7 +64,8 @@ function spread({ curves }: Run): Plot {
   return {
     name: 'spread',
     title: 'Informed, fetched, upgraded',
-    caption: 'Share of the peers that know of the last upgrade, hold its bundle, and serve it.',
+    caption:
+      'The percentage of peers that have learned of the last upgrade, downloaded its bundle, and started serving it.',
     x: since,
     y: { label: 'peers', format: formatPercent },
     lines: STEPS.map((step) => reachedLine(step, curves, step)),
@@ -87,7 +88,7 @@ function versions(points: readonly Point[]): Plot {
   return {
     name: 'versions',
     title: 'Versions',
-    caption: 'Peers by the version that they came to serve last.',
+    caption: 'The number of peers on each version.',
     x: simulated,
     y: { label: 'peers' },
     lines: lines.map((one) => ({ ...one, name: `version ${one.name}` })),
@@ -107,9 +108,9 @@ function phases(points: readonly Point[]): Plot {
   const down = points.map((point): XY => [point.atMs, downIn(point)])
   return {
     name: 'phases',
-    title: 'On their way',
+    title: 'Upgrade phases',
     caption:
-      'Peers that fetch, that wait for their schedule, that do not serve because they upgrade, and that do not serve for any reason.',
+      'The number of peers that are downloading, waiting for their schedule, down for the upgrade, or down for any reason.',
     x: simulated,
     y: { label: 'peers' },
     lines: [
@@ -158,7 +159,7 @@ function service(points: readonly Point[]): Plot {
   return {
     name: 'service',
     title: 'Calls that failed',
-    caption: 'Share of the calls, each at its caller’s version, that had no answer at their deadline or were refused.',
+    caption: 'The percentage of calls that timed out or were rejected. Each call is made at its caller’s version.',
     x: simulated,
     y: { label: 'calls', format: formatPercent },
     lines: made ? [{ name: 'failed', points: failed }] : [],
@@ -174,10 +175,10 @@ function load(points: readonly Point[]): Plot {
   const changes = asked.some(([, perSecond]) => perSecond !== asked[0]![1])
   return {
     name: 'load',
-    title: 'Calls of clients',
-    caption: 'Calls a second that clients make at the whole fleet.',
+    title: 'Client load',
+    caption: 'Client calls per second across the fleet.',
     x: simulated,
-    y: { label: 'a second' },
+    y: { label: 'per second' },
     lines: changes ? [{ name: 'calls', points: asked }] : []
   }
 }
@@ -187,9 +188,9 @@ function traffic(points: readonly Point[]): Plot {
   return {
     name: 'traffic',
     title: 'Traffic of the fleet',
-    caption: 'Bytes a second that all peers together sent.',
+    caption: 'The total number of bytes per second that the peers sent.',
     x: simulated,
-    y: { label: 'a second', format: bytesOf },
+    y: { label: 'per second', format: bytesOf },
     lines: [{ name: 'sent', points: perSecond }],
     steps: true
   }
@@ -200,8 +201,8 @@ function perPeer({ sentBytes }: Curves): Plot {
     name: 'per-peer',
     title: 'Traffic of a peer',
     caption:
-      'So many bytes, or fewer, did that share of the peers send in the whole run: how evenly the work is spread.',
-    x: { label: 'share of the peers', format: (value) => `${value}%` },
+      'The bytes that each peer sent during the run, by percentile. A flat line means that the traffic is spread evenly.',
+    x: { label: 'percentile of peers', format: (value) => `${value}%` },
     y: { label: 'sent', format: bytesOf },
     lines: [{ name: 'sent', points: sentBytes.map((sent, share): XY => [share, sent]) }]
   }
@@ -230,9 +231,9 @@ export function comparisons(runs: readonly Run[]): Plot[] {
     steps: true
   })
   return [
-    plot('upgraded', 'Upgraded', 'Share of the peers that serve the last upgrade.', reached('upgraded')),
-    plot('fetched', 'Fetched', 'Share of the peers that hold its bundle.', reached('fetched')),
-    plot('informed', 'Informed', 'Share of the peers that know of it.', reached('informed')),
-    plot('down', 'Down', 'Peers that do not serve, for any reason.', down, { label: 'peers' })
+    plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.', reached('upgraded')),
+    plot('fetched', 'Fetched', 'The percentage of peers that have downloaded its bundle.', reached('fetched')),
+    plot('informed', 'Informed', 'The percentage of peers that have learned of it.', reached('informed')),
+    plot('down', 'Down', 'The number of peers that are down for any reason.', down, { label: 'peers' })
   ]
 }

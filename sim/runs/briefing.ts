@@ -16,8 +16,8 @@ export function briefingOf(outcome: Outcome): string[] {
   const { first, start } = outcome
   const order =
     first === undefined
-      ? 'No peer waits for the experience of others.'
-      : `${count(first, 'peer')} ${first === 1 ? 'goes' : 'go'} first; the others follow once these have run it well.`
+      ? 'There are no canaries.'
+      : `${count(first, 'peer')} ${first === 1 ? 'upgrades' : 'upgrade'} first, and the others follow if that succeeds.`
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
   const reached =
     upgraded.peers === 0
@@ -27,13 +27,13 @@ export function briefingOf(outcome: Outcome): string[] {
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${spanOf(longestOutageMs)}`
   return [
     `${scenario}: ${version} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
-    `What happens: it is injected at ${source}. ${order}`,
-    `When: after its injection${at(0)}, ${reached}.`,
+    `What happens: the upgrade is injected at ${source}. ${order}`,
+    `When: counting from the injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
-    `Service: ${formatPercent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
+    `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
     `Network: ${networkIn(outcome)}`,
-    `Risk, a version that fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${count(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each goes back by itself.`,
-    `Risk, a fault on 1% of the peers: ${rareFault(first)}`
+    `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${count(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
+    `Risk if a bug affects 1% of the peers: ${rareFault(first)}`
   ]
 }
 
@@ -41,15 +41,15 @@ const count = (of: number, what: string): string => `${of.toLocaleString('en')} 
 
 function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}
-  const back = failed === 0 ? '' : `, it failed on ${failed.toLocaleString('en')}`
+  const back = failed === 0 ? '' : `, and it failed on ${failed.toLocaleString('en')}`
   const reached = `${upgraded.peers.toLocaleString('en')} of ${count(peers, 'peer')} run it${back}`
-  if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} wait: ${halted.why}`
-  if (gaveUp !== undefined) return `NOT FINISHED: ${reached} when the simulated time was over`
+  if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} are blocked: ${halted.why}`
+  if (gaveUp !== undefined) return `NOT FINISHED: ${reached} at the end of the simulation`
   return `${outcome ?? 'finished'}; ${reached}.`
 }
 
 function networkIn({ sites, messages, peers, cost }: Outcome): string {
-  const all = `${bytesOf(messages.bytesPerPeer * peers)} in all${cost === undefined ? '' : `, which cost ${cost}`}`
+  const all = `${bytesOf(messages.bytesPerPeer * peers)} in total${cost === undefined ? '' : `, at a cost of ${cost}`}`
   const busiest = sites?.busiest[0]
   if (busiest === undefined) return `${all}.`
   const { site, peakSent, peakReceived } = busiest
@@ -59,10 +59,10 @@ function networkIn({ sites, messages, peers, cost }: Outcome): string {
 
 /** Describes the chance (1 − x)ⁿ that the first n peers miss a bug which affects a fraction x of all peers. */
 function rareFault(first: number | undefined): string {
-  if (first === undefined) return 'it is found only where it strikes.'
+  if (first === undefined) return 'without canaries, it is found only when it occurs.'
   const missed = Math.round((1 - RARE) ** first * 100)
   const who = first === 1 ? 'the first peer misses' : `the first ${count(first, 'peer')} miss`
-  return `${who} it with a chance of ${missed}%.`
+  return `${who} it with a probability of ${missed}%.`
 }
 
 function momentOf({ at, timezone }: NonNullable<Outcome['start']>, ms: number): string {

@@ -27,7 +27,7 @@ const EVENTS = {
   /** In a fleet that starts empty, the events for joining and for each group's roster. */
   join: 260,
   roster: 7,
-  /** The extra events for an upgrade with permits. A panel (see `panelsOf`) costs `panel` events once, plus `panelHour` per hour. */
+  /** The extra events for an upgrade with permits. A panel (see `countPanels`) costs `panel` events once, plus `panelHour` per hour. */
   permit: 160,
   panel: 70,
   panelHour: 45,
@@ -41,21 +41,21 @@ const EVENTS = {
 }
 /**
  * With limited bandwidth, all peers download at once. Above `CACHED_TRANSFERS` peers, the transfers no longer fit into the CPU
- * cache. The cost of a piece then grows with the fleet size to the power of `MISSING_TRANSFERS`, by at most `MOST_FACTOR`.
+ * cache. The cost of a piece then grows with the fleet size to the power of `TRANSFER_EXPONENT`, by at most `MAX_FACTOR`.
  */
-const [CACHED_TRANSFERS, MISSING_TRANSFERS, MOST_FACTOR] = [400, 0.25, 1.7]
+const [CACHED_TRANSFERS, TRANSFER_EXPONENT, MAX_FACTOR] = [400, 0.25, 1.7]
 /** The CPU time of a call and of a client write, in microseconds. */
 const [CALL_US, WRITE_US] = [4, 3]
 /**
  * The CPU time of an event in microseconds. Above `CACHED_PEERS` peers, cache misses make it grow with the fleet size to the
- * power of `MISSING`.
+ * power of `EVENT_EXPONENT`.
  */
-const [EVENT_US, CACHED_PEERS, MISSING] = [12, 50_000, 0.2]
+const [EVENT_US, CACHED_PEERS, EVENT_EXPONENT] = [12, 50_000, 0.2]
 /**
  * Peers that wait for other peers compare whole views, which adds `RECORD_US` microseconds per record to an event. Above
- * `CACHED_RECORDS` peers, cache misses make this grow with the fleet size to the power of `MISSING_RECORDS`.
+ * `CACHED_RECORDS` peers, cache misses make this grow with the fleet size to the power of `RECORD_EXPONENT`.
  */
-const [RECORD_US, CACHED_RECORDS, MISSING_RECORDS] = [0.25, 600, 0.15]
+const [RECORD_US, CACHED_RECORDS, RECORD_EXPONENT] = [0.25, 600, 0.15]
 /** The memory that the simulator needs without any peers. */
 const BARE_BYTES = 200e6
 /** The memory per peer, including what other peers store about it. */
@@ -72,10 +72,10 @@ const BYTES = {
   received: 350
 }
 /**
- * Each event leaves `LEFT_BYTES` of garbage. A full garbage collection starts when the heap reaches `FIRST_SEARCH_BYTES`
+ * Each event leaves `GARBAGE_BYTES` of garbage. A full garbage collection starts when the heap reaches `FIRST_GC_BYTES`
  * (`node/cli/sim-launcher.ts`), or has grown by the fraction `GROWTH` of its live size (`optimizing.ts`).
  */
-const [LEFT_BYTES, FIRST_SEARCH_BYTES, GROWTH] = [170, 512e6, 0.8]
+const [GARBAGE_BYTES, FIRST_GC_BYTES, GROWTH] = [170, 512e6, 0.8]
 
 const HOUR_MS = 3_600_000
 /** The number of pieces in the bundles with which `EVENTS.upgrade` was measured. */
@@ -92,7 +92,7 @@ export interface Estimate {
 }
 
 /** Counts the panels in a schedule. A panel is a set of peers that other peers wait for: the canaries, a wave or a domain. */
-function panelsOf(when: Condition): number {
+function countPanels(when: Condition): number {
   if (!dependsOnPeers(when)) return 0
   return Math.min(MOST_PANELS, Math.max(1, [...conditionsOf(when)].flatMap(filtersOf).length))
 }
@@ -100,7 +100,7 @@ function panelsOf(when: Condition): number {
 export function estimateOf(scenario: Scenario): Estimate {
   const { peers, groupSize, actions, faults, calls, writesPerSecond, idleMs, limits, bandwidth } = scenario
   const made = actions.filter((one): one is UpgradeAction => one.what === 'upgrade').slice(1)
-  const panels = made.reduce((sum, { schedule }) => sum + panelsOf(combinedCondition(schedule)), 0)
+  const panels = made.reduce((sum, { schedule }) => sum + countPanels(combinedCondition(schedule)), 0)
   const groups = groupSize > 0 ? peers / groupSize : 0
   const endMs = Math.min(expectedEndMs(scenario), scenario.durationMs) + idleMs
   const { onMs, sessions } = presenceUntil(scenario, endMs)
@@ -108,13 +108,13 @@ export function estimateOf(scenario: Scenario): Estimate {
   const started = isFormed ? 0 : EVENTS.join + groups * EVENTS.roster
   const pieces = made.reduce((sum, one) => sum + Math.max(0, one.pieces - USUAL_PIECES), 0)
   const isLimited = bandwidth.length > 0 || scenario.inventory?.rows.some((one) => one.upBytesPerMs !== null) === true
-  const queued = EVENTS.queuedPiece * Math.min(MOST_FACTOR, Math.max(1, peers / CACHED_TRANSFERS) ** MISSING_TRANSFERS)
+  const queued = EVENTS.queuedPiece * Math.min(MAX_FACTOR, Math.max(1, peers / CACHED_TRANSFERS) ** TRANSFER_EXPONENT)
   const fetched = pieces * (isLimited ? queued : EVENTS.piece)
   const upgraded = made.length * (EVENTS.upgrade + (groups > 0 ? EVENTS.permit : 0)) + fetched
   const viewed = Math.min(limits.view ?? DEFAULT_LIMITS.view, peers)
   const judged = panels * (EVENTS.panel + (onMs / HOUR_MS) * EVENTS.panelHour)
-  const comparedUs = viewed * RECORD_US * Math.max(1, peers / CACHED_RECORDS) ** MISSING_RECORDS
-  const eventUs = EVENT_US * Math.max(1, peers / CACHED_PEERS) ** MISSING
+  const comparedUs = viewed * RECORD_US * Math.max(1, peers / CACHED_RECORDS) ** RECORD_EXPONENT
+  const eventUs = EVENT_US * Math.max(1, peers / CACHED_PEERS) ** EVENT_EXPONENT
   const secondsOf = (each: number) => (peers * each * eventUs) / 1e6
   const absences = faults.filter(({ what }) => what === 'crash' || what === 'depart').length / peers + sessions
   const splits = faults.filter(({ what }) => what === 'partition').length
@@ -127,7 +127,7 @@ export function estimateOf(scenario: Scenario): Estimate {
   const rosters = groups * (isFormed ? BYTES.roster : BYTES.received)
   const upgrades = made.length * BYTES.upgrade + panels * viewed * BYTES.panel
   const used = peers * (BYTES.peer + viewed * BYTES.record + rosters + upgrades + absences * BYTES.absence)
-  const left = Math.min(peers * events * LEFT_BYTES, Math.max(FIRST_SEARCH_BYTES - used, used * GROWTH))
+  const left = Math.min(peers * events * GARBAGE_BYTES, Math.max(FIRST_GC_BYTES - used, used * GROWTH))
   return {
     peers,
     seconds: secondsOf(events) + called,
@@ -161,17 +161,19 @@ export function warningOf(runs: readonly Estimate[], { jobs, memoryBytes }: Mean
   const peers = `${runs.length > 1 ? `${runs.length} runs of ` : ''}${largest.peers.toLocaleString('en')} peers`
   const isForming = sum('startSeconds') > seconds / 2
   const lower = together > 1 ? `lower --jobs (${together}) or --peers` : 'lower --peers'
-  const fewer = isForming ? `--set start=formed, or ${lower}` : lower
+  const fewer = isForming ? `use --set start=formed, or ${lower}` : lower
   if (bytes * LEAST > memoryBytes)
     throw new Refusal(
       'Usage',
-      `${peers} need about ${formatGb(bytes)} of memory, and there are ${formatGb(memoryBytes)}: ${fewer}`
+      `${peers} need about ${formatGb(bytes)} of memory, but only ${formatGb(memoryBytes)} is available; ${fewer}`
     )
   const hints = [
-    ...(bytes > memoryBytes ? [`there are only ${formatGb(memoryBytes)}: it may fail; ${fewer}`] : []),
-    ...(isForming ? ['most of it is for forming the fleet: --set start=formed skips that'] : []),
+    ...(bytes > memoryBytes
+      ? [`only ${formatGb(memoryBytes)} is available, so the simulation may fail; ${fewer}`]
+      : []),
+    ...(isForming ? ['most of this time is spent forming the fleet; use --set start=formed to skip that'] : []),
     ...(largest.peers >= 2 * ENOUGH
-      ? [`--peers ${ENOUGH} answers most questions: docs/simulator.md, "Which size is enough"`]
+      ? [`--peers ${ENOUGH} is enough for most purposes; see docs/simulator.md, "Which size is enough"`]
       : [])
   ]
   return [`${peers} take about ${formatDuration(seconds * 1000)} and ${formatGb(bytes)} of memory`, ...hints].join(

@@ -44,7 +44,8 @@ export type FromWorker = { run: Run } | { progress: RunProgress }
 
 function performIn(worker: Worker, task: Task, watch: (progress: RunProgress) => void): Promise<Run> {
   return new Promise((resolve, reject) => {
-    const ended = (code: number) => reject(new Error(`the worker thread of seed ${task.seed} ended with ${code}`))
+    const ended = (code: number) =>
+      reject(new Error(`the worker thread for seed ${task.seed} exited with code ${code}`))
     const settle = () => worker.off('message', onMessage).off('error', onError).off('exit', ended)
     const onMessage = (message: FromWorker) => {
       if ('progress' in message) return watch(message.progress)

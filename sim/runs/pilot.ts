@@ -22,7 +22,7 @@ export function correctedByPilot(tasks: readonly Task[], estimates: readonly Est
   if (task === undefined || estimate === undefined || !('document' in task)) return estimates
   const size = Math.round(Math.min(MOST, Math.max(LEAST, estimate.peers * SHARE)))
   if (estimate.seconds < WORTH_SECONDS || size * 4 > estimate.peers) return estimates
-  const factor = factorOf(task, size)
+  const factor = measureSlowdown(task, size)
   return estimates.map((one) => ({
     ...one,
     seconds: one.seconds * factor,
@@ -31,7 +31,7 @@ export function correctedByPilot(tasks: readonly Task[], estimates: readonly Est
 }
 
 /** Returns how much longer the pilot takes than predicted, as a factor of at least 1. Returns 1 if the scenario cannot be scaled down. */
-function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknown }>, peers: number): number {
+function measureSlowdown({ document, enclosed, seed }: Extract<Task, { document: unknown }>, peers: number): number {
   let scenario: ReturnType<typeof compile>
   try {
     scenario = compile({ ...document, peers, strict: false }, enclosed, seed)
@@ -43,7 +43,7 @@ function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknow
   optimizeFor(peers)
   // Measure only the second half of the run, because events are several times slower until the code has been optimised.
   const seen: { events: number; ms: number }[] = []
-  const look = ({ kernel }: Simulator) => seen.push({ events: kernel.events, ms: processorMs() })
+  const look = ({ kernel }: Simulator) => seen.push({ events: kernel.events, ms: cpuMs() })
   const simulator = new Simulator(scenario, { watch: look })
   look(simulator)
   simulator.run()
@@ -55,7 +55,7 @@ function factorOf({ document, enclosed, seed }: Extract<Task, { document: unknow
   return Math.max(1, seconds / estimateOf(scenario).seconds)
 }
 
-function processorMs(): number {
+function cpuMs(): number {
   const { user, system } = process.cpuUsage()
   return (user + system) / 1000
 }

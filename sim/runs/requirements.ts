@@ -18,7 +18,7 @@ export function measureNamed(name: string, refusal: (problem: string) => Error):
   const measure = ALIASES.get(name) ?? name
   if (Object.hasOwn(MEASURES, measure)) return measure
   const names = [...ALIASES.keys(), ...Object.keys(MEASURES)]
-  throw refusal(`there is no measure "${name}"${didYouMean(name, names) || `; there are ${names.join(', ')}`}`)
+  throw refusal(`there is no measure "${name}"${didYouMean(name, names) || `; the measures are ${names.join(', ')}`}`)
 }
 
 const COMPARISONS = {
@@ -40,13 +40,13 @@ export interface Requirement {
 export function parseRequirement(text: string): Requirement {
   const refusal = (problem: string) => new Refusal('Usage', `--require "${text}": ${problem}`)
   const [, measure, sign, written] = /^\s*([\w.]+)\s*(>=|<=|>|<|=)\s*(\S.*?)\s*$/.exec(text) ?? []
-  if (measure === undefined) throw refusal('write a measure, a comparison and a limit, like "served >= 99.9%"')
+  if (measure === undefined) throw refusal('expected a measure, a comparison and a limit, such as "served >= 99.9%"')
   const measured = MEASURES[measureNamed(measure, refusal)]!
   const of = measure === 'upgraded' ? (outcome: Outcome) => measured(outcome) / outcome.peers : measured
   const limit = limitOf(written!, isTime(measure))
   if (limit === undefined)
     throw refusal(
-      `"${written}" is not ${isTime(measure) ? 'a duration like 4h' : 'a number like 10, or a share like 99.9%'}`
+      `"${written}" is not ${isTime(measure) ? 'a duration like 4h' : 'a number like 10, or a percentage like 99.9%'}`
     )
   return {
     text: text.trim(),
@@ -70,7 +70,7 @@ export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]):
     const isShare = ALIASES.has(measure) || measure.includes('served')
     const found = Number.isNaN(value)
       ? 'it was not measured'
-      : `it is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? spanOf(value) : value}`
+      : `the actual value is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? spanOf(value) : value}`
     return [`${text}: ${found}`]
   })
 }

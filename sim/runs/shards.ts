@@ -15,7 +15,7 @@ const wholeIn = (text: string | undefined): number | undefined =>
 export function parseShard(text: string): Shard {
   const [index, count, ...more] = text.split('/').map(wholeIn)
   if (index === undefined || count === undefined || more.length > 0 || index < 1 || index > count)
-    throw new Refusal('Usage', `--shard ${text}: write it as I/N, with I from 1 to N (like 2/8)`)
+    throw new Refusal('Usage', `--shard ${text}: expected I/N with I between 1 and N, such as 2/8`)
   return { index: index - 1, count }
 }
 
@@ -56,7 +56,7 @@ export function mergeRuns(files: readonly { file: string; text: string }[]): Run
     if (known !== undefined && known.outcome.trace !== trace)
       throw new Refusal(
         'Malformed',
-        `${file}: seed ${seed} has another result in another file: the commits or scenarios differ`,
+        `${file}: seed ${seed} has a different result in another file, so the shards used different commits or scenarios`,
         { fix: 'run the shards again' }
       )
     runs.set(key, run)
@@ -132,7 +132,7 @@ function parseRun(line: string, where: string): Run | undefined {
   const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
   if (typeof outcome?.trace !== 'string') return undefined
   if (outcome.run === undefined)
-    throw new Refusal('Malformed', `${where}: an earlier release wrote this, and measured less`, {
+    throw new Refusal('Malformed', `${where}: this result is from an earlier release and lacks required fields`, {
       fix: 'run this shard again'
     })
   return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }

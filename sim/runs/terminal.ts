@@ -78,16 +78,16 @@ export function resultOf(outcome: Outcome): string {
       ? `finished after ${ended}`
       : `HALTED after ${spanOf(outcome.halted.atMs)}`
     : outcome.gaveUp === undefined
-      ? `ended by violations after ${ended}`
-      : `GIVEN UP after ${ended}`
+      ? `stopped by violations after ${ended}`
+      : `ABANDONED after ${ended}`
   const { version } = outcome.versions?.at(-1) ?? {}
-  const injected = version === undefined ? 'it' : `version ${version}`
+  const injected = version === undefined ? 'the upgrade' : `version ${version}`
   const went =
     upgraded.peers === 0
       ? ''
       : upgraded.max === 0
         ? ' before the run'
-        : `: half of them ${spanOf(upgraded.p50)} after ${injected} was injected, the last ${spanOf(upgraded.max)} after`
+        : `: half within ${spanOf(upgraded.p50)} and all within ${spanOf(upgraded.max)} of injecting ${injected}`
   return `${outcome.summary || `${peers} peers`}; ${end}; ${upgraded.peers} upgraded${went}`
 }
 
@@ -104,9 +104,9 @@ export function summaryOf(outcome: Outcome): string {
   return [
     `${variant}seed ${seed}: ${resultOf(outcome)}`,
     ...answersOf(outcome),
-    `  overlay: ${components} part${components === 1 ? '' : 's'}, ${oneSided} one-sided; neighbours ${neighbours.least} to ${neighbours.most} (mean ${neighbours.mean}); known to ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
-    ...historyOf(outcome),
-    ...leftBehind(outcome),
+    `  overlay: ${components} component${components === 1 ? '' : 's'}, ${oneSided} one-sided links; ${neighbours.least} to ${neighbours.most} neighbours per peer (mean ${neighbours.mean}); each peer is in ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
+    ...describeVersions(outcome),
+    ...describeStragglers(outcome),
     ...violations
       .filter(({ rule }) => !isTimeOver || rule !== 'M18')
       .flatMap((one) => [
@@ -114,7 +114,7 @@ export function summaryOf(outcome: Outcome): string {
         // If the run was abandoned, one peer's recent events do not explain why, so omit them.
         ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
       ]),
-    ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'on its way' : 'STUCK'} ${peer}: ${why}`),
+    ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'unfinished' : 'STUCK'} ${peer}: ${why}`),
     `  run: ${outcome.messages.sent} messages; ${events} events in ${spanOf(wallMs)}; trace ${outcome.trace}`,
     ''
   ].join('\n')
@@ -124,36 +124,38 @@ export function summaryOf(outcome: Outcome): string {
 export function answersOf(outcome: Outcome): string[] {
   if (outcome.mostDown === undefined) return []
   return [
-    ...bundleOf(outcome),
-    ...serviceOf(outcome),
-    ...badVersionsOf(outcome),
-    ...linesOf(outcome),
-    ...sitesOf(outcome),
-    ...haltedBy(outcome),
-    ...givenUp(outcome)
+    ...describeBundle(outcome),
+    ...describeService(outcome),
+    ...describeBadVersions(outcome),
+    ...describeTraffic(outcome),
+    ...describeSites(outcome),
+    ...describeHalt(outcome),
+    ...describeAbandonment(outcome)
   ]
 }
 
 /** Reports when peers had the bundle. This shows whether bandwidth is sufficient, even if the schedule delays the upgrade itself. */
-const bundleOf = ({ fetched }: Outcome): string[] =>
+const describeBundle = ({ fetched }: Outcome): string[] =>
   fetched.peers === 0
     ? []
-    : [`  bundle: half of the peers had it ${after(fetched.p50)}, the last of ${fetched.peers} ${after(fetched.max)}`]
+    : [
+        `  bundle: downloaded by ${fetched.peers} peers, half within ${spanOf(fetched.p50)} and all within ${spanOf(fetched.max)}`
+      ]
 
 const TIMES = ['never', 'once', 'twice']
 
 /** If there were several upgrades, reports how many peers ran or skipped each version. */
-function historyOf({ versions, changed }: Outcome): string[] {
+function describeVersions({ versions, changed }: Outcome): string[] {
   if (versions.length <= 2) return []
   const ran = versions
     .slice(1)
     .map((one) => `version ${one.version} ran on ${one.ran} peers, ${one.skipped} skipped it`)
   const often = Object.entries(changed).map(([times, count]) => `${count} ${TIMES[Number(times)] ?? `${times} times`}`)
-  return [`  ${ran.join('; ')}; peers transformed: ${often.join(', ')}`]
+  return [`  ${ran.join('; ')}; peers migrated: ${often.join(', ')}`]
 }
 
 /** Reports how many peers each bad version reached, and whether the canaries stopped it. */
-function badVersionsOf({ versions, peers, gaveUp }: Outcome): string[] {
+function describeBadVersions({ versions, peers, gaveUp }: Outcome): string[] {
   return versions.slice(1).flatMap(({ version, isBad, tried, canaries, failed }) => {
     if (!isBad || tried === 0) return []
     const isCaught = tried === canaries && gaveUp === undefined
@@ -163,20 +165,20 @@ function badVersionsOf({ versions, peers, gaveUp }: Outcome): string[] {
 }
 
 /** Reports traffic by kind of link, but only if there are several kinds or traffic has a price. */
-function linesOf({ lines, cost }: Outcome): string[] {
+function describeTraffic({ lines, cost }: Outcome): string[] {
   if (lines.length < 2 && cost === undefined) return []
   const each = lines.map(
     (one) =>
       `${one.line} ${bytesOf(one.sentBytes)} sent${peakIn(one.peakSent)}, ${bytesOf(one.receivedBytes)} received${peakIn(one.peakReceived)}${one.cost === undefined ? '' : ` (cost ${one.cost})`}`
   )
-  return [`  traffic: ${each.join('; ')}${cost === undefined || lines.length < 2 ? '' : `; cost ${cost} in all`}`]
+  return [`  traffic: ${each.join('; ')}${cost === undefined || lines.length < 2 ? '' : `; total cost ${cost}`}`]
 }
 
 const peakIn = (peak: Peak | undefined): string =>
   peak === undefined || peak.bytesPerSecond === 0 ? '' : ` (at most ${rateOf(peak.bytesPerSecond)})`
 
 /** Reports the site at which the upgrade was injected, and the site with the busiest link. */
-function sitesOf({ sites }: Outcome): string[] {
+function describeSites({ sites }: Outcome): string[] {
   const [busiest] = sites?.busiest ?? []
   if (sites === undefined || busiest === undefined) return []
   const { source } = sites
@@ -190,26 +192,26 @@ function sitesOf({ sites }: Outcome): string[] {
       ? ([peakSent.bytesPerSecond, 'sent', peakSent] as const)
       : ([peakReceived.bytesPerSecond, 'received', peakReceived] as const)
   const when = atMs === 0 ? 'in the first minute' : after(atMs)
-  return [`  sites: ${from}the busiest of ${sites.sites}, ${site}, ${what} up to ${rateOf(rate)} (${when})`]
+  return [`  sites: ${from}the busiest of ${sites.sites} sites, ${site}, ${what} up to ${rateOf(rate)} (${when})`]
 }
 
 /** Reports what clients experienced: calls, outages and load. */
-function serviceOf({ availability, mostDown, load }: Outcome): string[] {
+function describeService({ availability, mostDown, load }: Outcome): string[] {
   const { calls, failed, refused, disallowed, served, longestMs, longestOutageMs, outageAtMs } = availability
-  const isRefused = refused > 0 ? `, ${refused} of them for the load` : ''
+  const isRefused = refused > 0 ? `, ${refused} of them because of overload` : ''
   const answered = `${formatPercent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${spanOf(longestMs)})`
   const outage = longestOutageMs === 0 ? '' : `; longest outage ${spanOf(longestOutageMs)} (${after(outageAtMs)})`
   const { peers, lost, atMs, ofGroup } = mostDown
-  const gone = lost > 0 ? `, ${lost} of them for good` : ''
+  const gone = lost > 0 ? `, ${lost} of them permanently` : ''
   const group =
-    ofGroup === undefined ? '' : `; at most ${ofGroup.members} of a group (${ofGroup.group}, ${after(ofGroup.atMs)})`
-  const down = peers === 0 ? 'never a peer down' : `at most ${peers} down at once (${after(atMs)}${gone})${group}`
+    ofGroup === undefined ? '' : `; at most ${ofGroup.members} in one group (${ofGroup.group}, ${after(ofGroup.atMs)})`
+  const down = peers === 0 ? 'no peer was ever down' : `at most ${peers} down at once (${after(atMs)}${gone})${group}`
   const { highest, aboveMs } = load
   const above =
     aboveMs === undefined
       ? ''
       : [
-          `  load: at most ${highest} calls/s at a peer (${Math.round((load.ofCapacity ?? 0) * 100)}% of its capacity, ${after(load.atMs)}); ${aboveMs === 0 ? 'never above it' : `above it for ${spanOf(aboveMs)}`}`
+          `  load: at most ${highest} calls/s per peer (${Math.round((load.ofCapacity ?? 0) * 100)}% of its capacity, ${after(load.atMs)}); ${aboveMs === 0 ? 'never overloaded' : `overloaded for ${spanOf(aboveMs)}`}`
         ]
   return [
     `  served: ${formatPercent(served.time)} of the time${calls === 0 ? '' : `, ${answered}`}${outage}`,
@@ -220,28 +222,30 @@ function serviceOf({ availability, mostDown, load }: Outcome): string[] {
 
 const after = (ms: number): string => `after ${spanOf(ms)}`
 
-function haltedBy({ halted, peers }: Outcome): string[] {
+function describeHalt({ halted, peers }: Outcome): string[] {
   if (halted === undefined) return []
-  return [`  halted: ${halted.peers} of ${peers} peers wait, and nothing will change that by itself: ${halted.why}`]
+  return [`  halted: ${halted.peers} of ${peers} peers are blocked until an operator intervenes: ${halted.why}`]
 }
 
 /** Explains why a run was abandoned, and how to give it more time. */
-function givenUp({ gaveUp, endedAtMs, stuck, peers }: Outcome): string[] {
+function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): string[] {
   if (gaveUp === undefined) return []
   const quiet = endedAtMs - gaveUp.progressMs
   const why =
     gaveUp.because === 'duration'
-      ? `its duration of ${spanOf(endedAtMs)} is over; the last progress of a peer was ${spanOf(quiet)} before`
-      : `no peer got any further for ${spanOf(quiet)}`
+      ? `the time limit of ${spanOf(endedAtMs)} was reached ${spanOf(quiet)} after the last progress`
+      : `no peer made progress for ${spanOf(quiet)}`
   const longer = formatDuration(endedAtMs * 2).replace(' ', '')
-  return [`  given up with ${stuck.peers} of ${peers} peers on their way: ${why}; --duration ${longer} gives it longer`]
+  return [
+    `  abandoned with ${stuck.peers} of ${peers} peers unfinished: ${why}; use --duration ${longer} to allow more time`
+  ]
 }
 
 /** Reports the peers that never upgraded. A run can converge with most peers on the old version, for example after a canary failed. */
-function leftBehind({ peers, upgraded, waiting, alarms }: Outcome): string[] {
+function describeStragglers({ peers, upgraded, waiting, alarms }: Outcome): string[] {
   if (upgraded.peers === peers) return []
-  const told = (all: Record<string, number>) => Object.entries(all).map(([what, count]) => `${count}: ${what}`)
-  const waits = told(waiting).length === 0 ? '' : `; what they wait for: ${told(waiting).join(', ')}`
-  const said = told(alarms).length === 0 ? '' : `; what operators were told: ${told(alarms).join(', ')}`
-  return [`  ${peers - upgraded.peers} never served the newest version${waits}${said}`]
+  const told = (all: Record<string, number>) => Object.entries(all).map(([what, count]) => `${what} (${count})`)
+  const waits = told(waiting).length === 0 ? '' : `; reasons: ${told(waiting).join(', ')}`
+  const said = told(alarms).length === 0 ? '' : `; alarms: ${told(alarms).join(', ')}`
+  return [`  ${peers - upgraded.peers} of ${peers} peers never served the newest version${waits}${said}`]
 }

@@ -127,7 +127,7 @@ function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pic
 function callsOf({ calls, upgrades }: Document): CallOptions {
   const { deadline: deadlineMs, overDay, version, capacity, ...same } = calls
   if (version !== undefined && version > upgrades.length + 1)
-    throw new FieldError(['calls', 'version'], `there are versions 1 to ${upgrades.length + 1} in this scenario`)
+    throw new FieldError(['calls', 'version'], `this scenario only has versions 1 to ${upgrades.length + 1}`)
   const times = Object.entries(overDay ?? {}).map(([time, factor]): [number, number] => {
     return [parseTimeOfDay(time)! * 60_000, factor]
   })
@@ -153,15 +153,21 @@ function mostDown(made: readonly UpgradeAction[]): number {
 function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }: Enclosed): string[] {
   const named = upgrades.flatMap((one, index) => (one.file === undefined ? [] : [{ index, file: real[one.file]! }]))
   if (install.file !== undefined)
-    throw new FieldError(['install', 'file'], 'an upgrade file cannot install version 1; name it under "upgrades"')
+    throw new FieldError(
+      ['install', 'file'],
+      'an upgrade file cannot install version 1; list the file under "upgrades"'
+    )
   const first = named[0]
   if (first === undefined) return classes ?? ['Thing']
   const names = first.file.classes.map(({ from, to }) => from ?? to)
   if (classes !== undefined)
-    throw new FieldError(['classes'], `the upgrade file names the classes (${names.join(', ')}); leave this field out`)
+    throw new FieldError(
+      ['classes'],
+      `the upgrade file already defines the classes (${names.join(', ')}); remove this field`
+    )
   for (const { index, file } of named) {
     if (file.classes.length === names.length) continue
-    const text = `it upgrades ${file.classes.length} classes, the first one ${names.length}; use a scenario for each, since upgrades of one scenario have the same classes`
+    const text = `this file upgrades ${file.classes.length} classes, but the first file upgrades ${names.length}; all upgrades in a scenario must have the same classes, so use a separate scenario for each file`
     throw new FieldError(['upgrades', index, 'file'], text)
   }
   return names
@@ -184,7 +190,7 @@ function timesOf(document: Document): number[] {
     // In a formed fleet, version 1 was installed before the run.
     const before = index === 0 && startingOf(document) === 'formed' ? 0 : times[index]!
     if (at !== undefined && at < before) {
-      const text = `version ${index + 2} comes after version ${index + 1}, which is injected at ${formatDuration(before)}; this says ${formatDuration(at)}`
+      const text = `version ${index + 2} cannot be injected at ${formatDuration(at)}, because version ${index + 1} is only injected at ${formatDuration(before)}; use a later time`
       throw new FieldError(['upgrades', index, 'at'], text)
     }
     times.push(at ?? Math.max(FIRST_UPGRADE_MS, before + (index === 0 ? INSTALLED_MS : BETWEEN_UPGRADES_MS)))
@@ -206,7 +212,7 @@ function upgradeAction(
   if (real?.version === 1)
     throw new FieldError(
       [...path, 'file'],
-      'it installs version 1, which the fleet has; name the file of a later version'
+      'this file installs version 1, which the fleet already runs; use the file of a later version'
     )
   if (real?.classes.some((each) => findServer(each) !== undefined) === true)
     throw new FieldError(
@@ -221,7 +227,7 @@ function upgradeAction(
     one.deadline === undefined ? { when, constraints } : { when: deadline(when, { after: one.deadline }), constraints }
   const simulate = real?.classes.find((each) => each.simulate !== undefined)?.simulate
   if (one.replaces !== undefined && one.replaces > index)
-    throw new FieldError([...path, 'replaces'], `version ${index + 1} can replace versions 1 to ${index}`)
+    throw new FieldError([...path, 'replaces'], `version ${index + 1} can only replace versions 1 to ${index}`)
   return {
     atMs,
     what: 'upgrade',
@@ -276,10 +282,10 @@ function scheduleOf(
     const named = document.schedules[written] ?? written
     const read = typeof named === 'string' ? bare(named) : named
     if (read === undefined) {
-      const there = names.length === 0 ? '' : `; under "schedules" there are: ${names.join(', ')}`
+      const there = names.length === 0 ? '' : `; the scenario defines ${names.join(', ')}`
       const text = takesArguments(written)
         ? `"${written}" takes arguments; write it like "gradual: { over: 1h }"`
-        : `there is no schedule "${written}"${there}; or write default, or write a condition, like "gradual: { over: 1h }"`
+        : `there is no schedule "${written}"${there}; use "default", a name under "schedules", or a condition such as "gradual: { over: 1h }"`
       throw new FieldError(path, text)
     }
     return scheduleOf(document, read, isRepair, path)
@@ -343,7 +349,7 @@ function listedRegions({ peers }: PeerList): Record<string, number> {
   for (const [index, { labels, name }] of peers.entries()) {
     const region = labels['region']
     if (region === undefined) {
-      const text = `the inventory has no region for ${name ?? `peer ${index + 1}`}; fill the column, or say "shares" here`
+      const text = `the inventory has no region for ${name ?? `peer ${index + 1}`}; fill in the column "region" for every peer`
       throw new FieldError(['topology'], text)
     }
     counts[region] = (counts[region] ?? 0) + 1
@@ -357,12 +363,12 @@ function sharesOf(
 ): Record<string, number> {
   const isListed = inventory?.labels.some((label) => label.toLowerCase() === 'region') === true
   if (isListed && written !== undefined)
-    throw new FieldError(['topology', 'shares'], 'the inventory has a column "region"; leave this field out')
+    throw new FieldError(['topology', 'shares'], 'the inventory already has a column "region"; remove this field')
   if (isListed) return listedRegions(inventory!)
   if (written !== undefined) return written
   throw new FieldError(
     ['topology'],
-    'say "shares" of the regions, like { eu: 60%, us: 40% }; or name an inventory with a column "region"'
+    'the sizes of the regions are missing; add "shares", such as { eu: 60%, us: 40% }, or use an inventory with a column "region"'
   )
 }
 
@@ -394,7 +400,7 @@ function placesOf({ topology, groups }: Document, inventory: PeerList | undefine
     .flatMap(([a, row]) => [a, ...Object.keys(row)])
     .find((name) => !names.includes(name))
   if (stranger !== undefined)
-    throw new FieldError(['topology', 'latency'], `${stranger} is not a region; there are ${names.join(', ')}`)
+    throw new FieldError(['topology', 'latency'], `${stranger} is not a region; the regions are ${names.join(', ')}`)
   const delaysMs = names.map((a) => names.map((b) => delayMs(a, b)))
   const shares = names.map((name) => written[name]!)
   return {
@@ -455,7 +461,7 @@ function checkGroups({ groups }: Document, inventory: PeerList | undefined, made
   const { size, unavailable } = groups
   if (unavailable > Math.max(1, size)) {
     const text = size === 0 ? 'there are no groups' : `a group has ${size} members`
-    throw new FieldError(['groups', 'unavailable'], `${text}; write at most ${Math.max(1, size)}`)
+    throw new FieldError(['groups', 'unavailable'], `${text}; use a value of at most ${Math.max(1, size)}`)
   }
   const alone = inventory?.peers.findIndex(({ group }) => group === null) ?? -1
   if (size === 0 || alone < 0) return
@@ -463,7 +469,7 @@ function checkGroups({ groups }: Document, inventory: PeerList | undefined, made
     const all = schedulesOf(upgrade)
     if (index === 0 || !all.some(({ constraints }) => constraints.some(({ kind }) => kind === 'rolling'))) continue
     const name = inventory!.peers[alone]!.name ?? `peer ${alone + 1}`
-    const text = `${name} has no group, and version ${index + 1} upgrades one by one in groups, so it would wait for ever; give it a group of its own`
+    const text = `${name} has no group, so it would wait forever in the rolling upgrade to version ${index + 1}; give it a group of its own`
     throw new FieldError(['inventory'], text)
   }
 }
@@ -481,12 +487,12 @@ function checkLabels(
     for (const [label, value] of Object.entries(labels)) listed.set(label, (listed.get(label) ?? new Set()).add(value))
   for (const [label, found] of listed) {
     if (values.has(label))
-      throw new FieldError(['labels', label], `the inventory has a column "${label}"; leave this field out`)
+      throw new FieldError(['labels', label], `the inventory already has a column "${label}"; remove this field`)
     values.set(label, [...found])
   }
   if (places !== null) {
     if (document.labels['region'] !== undefined)
-      throw new FieldError(['labels', 'region'], 'the topology gives this label; leave it out here')
+      throw new FieldError(['labels', 'region'], 'the topology already sets this label; remove it here')
     values.set('region', places.names)
   }
   const check = (where: Where, path: (string | number)[], field = ['where']) => {
@@ -494,7 +500,7 @@ function checkLabels(
       const known = values.get(label)
       const unknown = wanted.find((one) => known?.includes(one) !== true)
       if (unknown === undefined) continue
-      const text = known === undefined ? `label "${label}"; there are` : `${label} "${unknown}"; there are`
+      const text = known === undefined ? `label "${label}"; known labels:` : `${label} "${unknown}"; known values:`
       const all = new Set([...values.keys(), ...(inventory?.labels ?? [])])
       const named = (known ?? [...all]).slice(0, 8).join(', ')
       throw new FieldError(
@@ -517,14 +523,14 @@ function checkLabels(
     if (typeof from === 'string' && !names.has(from))
       throw new FieldError(
         ['upgrades', index, 'from'],
-        `no peer of this run has the name "${from}"; write one of the inventory, or labels like { region: eu }`
+        `no peer in this run is named "${from}"; use a name from the inventory, or labels such as { region: eu }`
       )
   }
   const { sites } = document
   if (typeof sites === 'string' && sites !== 'group' && !values.has(sites))
     throw new FieldError(
       ['sites'],
-      `no peer has the label "${sites}"; there are ${[...values.keys()].join(', ') || 'none'}`
+      `no peer has the label "${sites}"; known labels: ${[...values.keys()].join(', ') || 'none'}`
     )
   for (const [index, { fails }] of [document.install, ...document.upgrades].entries())
     for (const [place, { where }] of (fails ?? []).entries())

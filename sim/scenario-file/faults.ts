@@ -71,7 +71,7 @@ function one(
 function signed(by: string | number, path: (string | number)[]): number {
   const found = /^\s*([+-]?)(\d+)\s*(ms|s|m|h)?\s*$/.exec(String(by))
   if (found === null)
-    throw new FieldError([...path, 'by'], `"${by}" is not a duration with a sign; write it like +10m or -30s`)
+    throw new FieldError([...path, 'by'], `"${by}" is not a signed duration; write it like +10m or -30s`)
   const ms =
     Number(found[2]) * { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }[(found[3] ?? 'ms') as 'ms' | 's' | 'm' | 'h']
   return found[1] === '-' ? -ms : ms
@@ -93,16 +93,17 @@ function chosen(
   const { peers } = scenario
   const given = Object.entries({ nodes, count, share }).flatMap(([name, one]) => (one === undefined ? [] : [name]))
   if (given.length > 1)
-    throw new FieldError([...path, given[1]!], `"${given[0]}" says already which peers; leave one of the two out`)
+    throw new FieldError([...path, given[1]!], `"${given[0]}" already selects the peers; remove one of the two fields`)
   const beyond = nodes?.find((node) => node >= peers)
-  if (beyond !== undefined) throw new FieldError([...path, 'nodes'], `peer ${beyond}: peers are 0 to ${peers - 1}`)
+  if (beyond !== undefined)
+    throw new FieldError([...path, 'nodes'], `there is no peer ${beyond}; peers are numbered 0 to ${peers - 1}`)
   const all = nodes ?? Array.from({ length: peers }, (_, node) => node)
   const alike = Object.keys(where).length === 0 ? all : all.filter((node) => matches(labelsOf(scenario, node), where))
   if (alike.length === 0)
     throw new FieldError([...path, 'where'], 'no peer has these labels; see "labels" and "topology"')
   if (count === undefined && share === undefined) return alike
   if (count !== undefined && count > alike.length)
-    throw new FieldError([...path, 'count'], `there are ${alike.length} such peers; write at most that`)
+    throw new FieldError([...path, 'count'], `only ${alike.length} peers match; use a lower count`)
   // Select at least one peer, as for canaries. Otherwise the fault would be silently dropped in a small fleet.
   return random.sample(alike, count ?? Math.max(share! > 0 ? 1 : 0, Math.round(alike.length * share!)))
 }

@@ -62,8 +62,8 @@ export interface Loaded {
 /** @param named a file path or the name of a built-in scenario, or undefined for the default fault-free fleet */
 export async function loadScenario(named: string | undefined, overrides: readonly Override[]): Promise<Loaded> {
   if (named?.endsWith('.upgrade'))
-    throw new Refusal('Usage', `${named} is an upgrade, and no scenario`, { fix: `write --upgrade ${named}` })
-  const { name, text: written, folder, own = folder } = named === undefined ? empty() : await textOf(named)
+    throw new Refusal('Usage', `${named} is an upgrade file, not a scenario`, { fix: `use --upgrade ${named}` })
+  const { name, text: written, folder, own = folder } = named === undefined ? empty() : await readScenario(named)
   if (/\.[ct]sv$/i.test(named ?? '')) throw listsPeers(named!)
   const text = new ScenarioText(named ?? 'flags', written, overrides)
   // A `peers` array means that the file is the output of `upstart status --json`.
@@ -73,10 +73,14 @@ export async function loadScenario(named: string | undefined, overrides: readonl
   for (const [index, { file, transform }] of [document.install, ...document.upgrades].entries()) {
     const path = index === 0 ? ['install'] : ['upgrades', index - 1]
     if (file !== undefined)
-      enclosed.upgrades[file] ??= await about(text, [...path, 'file'], readUpgrade(resolve(folder, file)))
+      enclosed.upgrades[file] ??= await attributeToField(text, [...path, 'file'], readUpgrade(resolve(folder, file)))
     if (transform !== undefined && 'rehearsal' in transform) {
       const rehearsal = resolve(folder, transform.rehearsal)
-      enclosed.rehearsals[transform.rehearsal] ??= await about(text, [...path, 'transform'], readRehearsal(rehearsal))
+      enclosed.rehearsals[transform.rehearsal] ??= await attributeToField(
+        text,
+        [...path, 'transform'],
+        readRehearsal(rehearsal)
+      )
     }
   }
   for (const [index, { schedule }] of [document.install, ...document.upgrades].entries()) {
@@ -84,14 +88,14 @@ export async function loadScenario(named: string | undefined, overrides: readonl
     const used = typeof schedule === 'string' ? document.schedules[schedule] : schedule
     for (const module of customModulesIn(used)) {
       enclosed.code ??= {}
-      enclosed.code[module] ??= await about(text, path, readCode(resolve(folder, module)))
+      enclosed.code[module] ??= await attributeToField(text, path, readCode(resolve(folder, module)))
     }
   }
   if (document.inventory !== undefined) {
     const file = resolve(text.isSetByOption(['inventory']) ? process.cwd() : own, document.inventory)
-    const fix = 'name a table with a row for each peer'
-    const read = bytesOf(file, MAX_INVENTORY_BYTES, fix).then((bytes) => parseInventory(document.inventory!, bytes))
-    enclosed.inventory = withInventory(text, document, enclosed, await about(text, ['inventory'], read))
+    const fix = 'specify a CSV file with one row per peer'
+    const read = readPrefix(file, MAX_INVENTORY_BYTES, fix).then((bytes) => parseInventory(document.inventory!, bytes))
+    enclosed.inventory = withInventory(text, document, enclosed, await attributeToField(text, ['inventory'], read))
   }
   return { name, text, document, enclosed }
 }
@@ -104,7 +108,7 @@ function withInventory(text: ScenarioText, document: Document, enclosed: Enclose
   if (sizes.size > 0 && groups?.size !== undefined)
     throw text.refusal(
       ['groups', 'size'],
-      'the inventory has a column "group"; leave this field out, or rename the column'
+      'the inventory already has a column "group"; remove this field, or rename the column'
     )
   if (peers === undefined) document.peers = list.peers.length
   if (sizes.size > 0 || groups?.size === undefined) document.groups.size = Math.max(0, ...sizes.values())
@@ -115,7 +119,7 @@ function withInventory(text: ScenarioText, document: Document, enclosed: Enclose
 }
 
 const listsPeers = (named: string): Refusal =>
-  new Refusal('Usage', `${named} lists peers, and is no scenario`, { fix: `write --set inventory=${named}` })
+  new Refusal('Usage', `${named} is an inventory, not a scenario`, { fix: `use --set inventory=${named}` })
 
 interface Written {
   name: string
@@ -129,7 +133,7 @@ interface Written {
 const empty = (): Written => ({ name: 'calm', text: '', folder: process.cwd() })
 
 /** Attributes an error in a referenced file to the scenario field that refers to the file. */
-async function about<T>(text: ScenarioText, path: (string | number)[], read: Promise<T>): Promise<T> {
+async function attributeToField<T>(text: ScenarioText, path: (string | number)[], read: Promise<T>): Promise<T> {
   try {
     return await read
   } catch (error) {
@@ -148,26 +152,26 @@ export function fitting<T>({ text }: Loaded, compiled: () => T): T {
   }
 }
 
-async function textOf(named: string): Promise<Written> {
+async function readScenario(named: string): Promise<Written> {
   const isPath = extname(named) !== '' || named.includes('/')
   if (!isPath) {
     const { folder, names } = await readyFolder()
     if (!names.includes(named))
       throw new Refusal(
         'Usage',
-        `there is no scenario "${named}"${didYouMean(named, names) || `; there are ${names.join(', ')} (or name a file, like ./${named}.yaml)`}`
+        `there is no scenario "${named}"${didYouMean(named, names) || `; the built-in scenarios are ${names.join(', ')} (or pass a file, such as ./${named}.yaml)`}`
       )
     const text = await readFile(new URL(`${named}.yaml`, folder), 'utf8')
     return { name: named, text, folder: process.cwd(), own: fileURLToPath(folder) }
   }
-  const bytes = await bytesOf(named, MAX_SCENARIO_BYTES, 'name a scenario file')
+  const bytes = await readPrefix(named, MAX_SCENARIO_BYTES, 'specify a scenario file')
   if (bytes.length === MAX_SCENARIO_BYTES)
-    throw new Refusal('Oversize', `${named}: a scenario file is smaller than ${MAX_SCENARIO_BYTES} bytes`)
+    throw new Refusal('Oversize', `${named}: a scenario file must be smaller than ${MAX_SCENARIO_BYTES} bytes`)
   return { name: basename(named, extname(named)), text: normalText(named, bytes), folder: dirname(resolve(named)) }
 }
 
 /** Reads up to `most` bytes from the start of a file. */
-async function bytesOf(path: string, most: number, fix: string): Promise<Buffer> {
+async function readPrefix(path: string, most: number, fix: string): Promise<Buffer> {
   try {
     const file = await open(path, 'r')
     try {
@@ -187,13 +191,13 @@ async function bytesOf(path: string, most: number, fix: string): Promise<Buffer>
 
 /** Reads the log entry, which is the first member of an upgrade file. Signatures are irrelevant to a simulation and are not verified. */
 async function readUpgrade(path: string): Promise<RealUpgrade> {
-  const head = await bytesOf(path, HEAD_BYTES, 'name a file that "upstart pack" wrote')
+  const head = await readPrefix(path, HEAD_BYTES, 'specify a file created by "upstart pack"')
   const archive = extract()
   Readable.from([head])
     .on('error', (error) => archive.destroy(error))
     .pipe(archive)
   const refusal = (why: string) =>
-    new Refusal('Malformed', `${path}: ${why}`, { fix: 'name a file that "upstart pack" wrote' })
+    new Refusal('Malformed', `${path}: ${why}`, { fix: 'specify a file created by "upstart pack"' })
   try {
     for await (const member of archive) {
       if (member.header.name !== 'entry.json' || (member.header.size ?? 0) > MAX_ENTRY_BYTES) break
@@ -214,7 +218,7 @@ export async function scheduleIn(written: string): Promise<unknown> {
     return classes[0]!.schedule
   }
   if (!/\.ya?ml$/.test(written)) return overrideOf('--compare', 'schedule', written).value
-  const bytes = await bytesOf(written, MAX_SCENARIO_BYTES, 'name a file with a schedule')
+  const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')
   return new ScenarioText(written, normalText(written, bytes)).plain
 }
 
@@ -225,8 +229,8 @@ const rehearsalSchema = z.object({
 })
 
 async function readRehearsal(path: string): Promise<RealRehearsal> {
-  const fix = 'name what "upstart rehearse … --json" wrote'
-  const text = normalText(path, await bytesOf(path, MAX_SCENARIO_BYTES, fix))
+  const fix = 'specify a file with the output of "upstart rehearse … --json"'
+  const text = normalText(path, await readPrefix(path, MAX_SCENARIO_BYTES, fix))
   let told: unknown
   try {
     told = JSON.parse(text)

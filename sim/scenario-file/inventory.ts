@@ -63,31 +63,31 @@ interface Column {
 /** @throws Refusal Malformed, with the row, the column, the cause and a fix */
 export function parseInventory(name: string, bytes: Uint8Array): PeerList {
   const text = normalText(name, bytes)
-  const list = /^\s*[[{]/.test(text) ? ofStatus(name, text) : ofTable(name, parseTable(name, text))
+  const list = /^\s*[[{]/.test(text) ? parseStatus(name, text) : parseRows(name, parseTable(name, text))
   if (list.peers.length === 0)
-    throw new Refusal('Malformed', `${name}: it lists no peers`, { fix: 'write a row for each' })
+    throw new Refusal('Malformed', `${name}: it lists no peers`, { fix: 'add one row per peer' })
   const members = new Map<string, number>()
   for (const { group } of list.peers) if (group !== null) members.set(group, (members.get(group) ?? 0) + 1)
   for (const [group, count] of members)
     if (count > MAX_GROUP_MEMBERS)
       throw new Refusal(
         'Malformed',
-        `${name}: group "${group}" has ${count} members, and ${MAX_GROUP_MEMBERS} are the most`,
-        { fix: 'a group is a set of replicas: rename the column if it is another one' }
+        `${name}: group "${group}" has ${count} members, but the limit is ${MAX_GROUP_MEMBERS}`,
+        { fix: 'a group is a set of replicas, so rename the column if it means something else' }
       )
   return list
 }
 
 // ---- tables
 
-function ofTable(name: string, rows: TableRow[]): PeerList {
+function parseRows(name: string, rows: TableRow[]): PeerList {
   const filled = ({ cells }: TableRow) => cells.filter((cell) => cell !== '')
   // Skip any title rows above the header. A title fills only one cell.
   const isWide = rows.some((row) => filled(row).length > 1)
   const head = rows.findIndex((row) => !isWide || filled(row).length > 1 || meaningOf(filled(row)[0]!) !== 'label')
   if (head < 0) return { peers: [], labels: [] }
   const body = rows.slice(head + 1)
-  const columns = columnsOf(name, rows[head]!, body)
+  const columns = parseColumns(name, rows[head]!, body)
   checkTitles(name, rows[head]!.number, columns, body)
   const remark = body.findLast((row, index) => isRemark(filled(row), row, isWide ? body[index - 1] : undefined))
   if (remark !== undefined)
@@ -103,8 +103,8 @@ function ofTable(name: string, rows: TableRow[]): PeerList {
     const peer = reader.peer()
     const twin = peer.name === null ? undefined : rowOf.get(peer.name)
     if (twin !== undefined) {
-      const text = `row ${row.number}: ${show(peer.name)} is in row ${twin}, too`
-      const fix = 'give each peer a name of its own, or write one row with a column "count"'
+      const text = `row ${row.number}: ${show(peer.name)} is already listed in row ${twin}`
+      const fix = 'give each peer a unique name, or use one row with a "count" column'
       throw new Refusal('Malformed', `${name}: ${text}`, { fix })
     }
     if (peer.name !== null) rowOf.set(peer.name, row.number)
@@ -126,14 +126,14 @@ function meaningOf(title: string): Column['meaning'] {
 }
 
 /** Splits a header such as "up (Mbit/s)", "Up [Mbit/s]", "up in Mbit/s" or "up_mbit" into its name and its unit. */
-function titleOf(header: string): [title: string, unit?: string] {
+function splitHeader(header: string): [title: string, unit?: string] {
   const found =
     /^(.+?)\s*[([]([^)\]]*)[)\]]$/.exec(header) ??
     /^(.+?)(?:\s+in\s+|[\s_]+)([kmg]?b(?:its?)?(?:\/s|ps)?)$/i.exec(header)
   return found === null ? [header] : [found[1]!, found[2]]
 }
 
-function columnsOf(name: string, { number, cells }: TableRow, body: readonly TableRow[]): Column[] {
+function parseColumns(name: string, { number, cells }: TableRow, body: readonly TableRow[]): Column[] {
   const width = Math.max(cells.length, ...body.slice(0, 1000).map((row) => row.cells.length))
   const columns: Column[] = []
   for (let index = 0; index < width; index++) {
@@ -142,10 +142,10 @@ function columnsOf(name: string, { number, cells }: TableRow, body: readonly Tab
     if (written === '') {
       const first = body.find((row) => (row.cells[index] ?? '') !== '')
       if (first === undefined) continue
-      const text = `column ${index + 1} has no name, and ${show(first.cells[index])} in row ${first.number}; name it in row ${number}`
+      const text = `column ${index + 1} has no header, but contains ${show(first.cells[index])} in row ${first.number}; add a header in row ${number}`
       throw new Refusal('Malformed', `${name}: ${text}`)
     }
-    const [title, unit] = titleOf(written)
+    const [title, unit] = splitHeader(written)
     const bytesPerMs = unit === undefined ? undefined : parseRateUnit(unit)
     const meaning = meaningOf(title)
     const column = { index, meaning, unit: bytesPerMs, name: written }
@@ -153,8 +153,8 @@ function columnsOf(name: string, { number, cells }: TableRow, body: readonly Tab
       meaning === 'label' ? simple(one.name) === simple(written) : one.meaning === meaning
     )
     if (twin !== undefined) {
-      const text = `columns "${twin.name}" and "${written}" ${meaning === 'label' ? 'have one name' : `both say "${meaning}"`}`
-      throw new Refusal('Malformed', `${name}: row ${number}: ${text}`, { fix: 'rename or delete one' })
+      const text = `columns "${twin.name}" and "${written}" ${meaning === 'label' ? 'have the same name' : `both mean "${meaning}"`}`
+      throw new Refusal('Malformed', `${name}: row ${number}: ${text}`, { fix: 'rename or delete one of them' })
     }
     columns.push(column)
   }
@@ -194,27 +194,36 @@ function checkTitles(name: string, row: number, columns: readonly Column[], body
     if (column.meaning !== 'label') continue
     const [cell] = cellsOf(column)
     if (cell === undefined) continue
-    const [title] = titleOf(column.name)
+    const [title] = splitHeader(column.name)
     const known = translated(title)
     if (known !== undefined && lacks(meaningOf(known)))
-      throw new Refusal('Malformed', `${name}: row ${row}: column "${title}" would be a label`, {
-        fix: `call it "${known}"`
-      })
+      throw new Refusal(
+        'Malformed',
+        `${name}: row ${row}: column "${title}" is not recognised and would be treated as a label`,
+        {
+          fix: `rename it to "${known}"`
+        }
+      )
     const refusal = (text: string) =>
-      new Refusal('Malformed', `${name}: row ${row}: there is no column "${title}", and ${show(cell)} is no label`, {
-        fix: text
-      })
+      new Refusal(
+        'Malformed',
+        `${name}: row ${row}: column "${title}" is not recognised, and ${show(cell)} does not look like a label`,
+        {
+          fix: text
+        }
+      )
     for (const [meaning, fits] of Object.entries(CELLS)) {
       if (!lacks(meaning) || !fits(cell, column)) continue
       const similar = similarName(title, MEANINGS[meaning as Meaning])
       if (similar !== undefined) throw refusal(`did you mean ${similar}?`)
     }
-    if (lacks('up', 'down') && isSpeed(cell, column)) throw refusal('name it "up" or "down", or delete it')
-    if (lacks('timezone') && CELLS.timezone!(cell, column)) throw refusal('name it "time zone", or delete it')
+    if (lacks('up', 'down') && isSpeed(cell, column)) throw refusal('rename the column to "up" or "down", or delete it')
+    if (lacks('timezone') && CELLS.timezone!(cell, column))
+      throw refusal('rename the column to "time zone", or delete it')
     if (lacks('on', 'off') && times.length === 2 && times.includes(column))
-      throw refusal('call it "opens" or "closes", or delete it')
+      throw refusal('rename the column to "opens" or "closes", or delete it')
     if (lacks('on') && /^\d\d?[:.]\d\d\s*[-–]\s*\d\d?[:.]\d\d$/.test(cell))
-      throw refusal('write the two times in columns "opens" and "closes"')
+      throw refusal('split it into the columns "opens" and "closes"')
   }
 }
 
@@ -229,7 +238,7 @@ function similarName(title: string, names: readonly string[]): string | undefine
 
 /** Returns whether the header or the cell has a bandwidth unit. A plain "GB" is a size, not a bandwidth. */
 function isSpeed(text: string, column: Column): boolean {
-  const [, unit] = titleOf(column.name)
+  const [, unit] = splitHeader(column.name)
   const [, own = ''] = /^[\d.,'\s]+(.*)$/.exec(text) ?? []
   return isRate(text, column) && /bit|\/s|ps/i.test(own === '' ? (unit ?? '') : own)
 }
@@ -268,19 +277,16 @@ class RowReader {
   count(): number {
     const isCount = (count: number | null) => count === null || (Number.isInteger(count) && count <= MAX_COUNT)
     const count = this.#number('count')
-    if (!isCount(count)) throw this.#refusal('count', `${count} is no number of peers; write a whole number`)
+    if (!isCount(count)) throw this.#refusal('count', `${count} is not a valid number of peers; enter a whole number`)
     if ((count ?? 1) > 1 && this.#text('group') !== null)
-      throw this.#refusal('count', 'peers of a group have a row each; write one for every member')
+      throw this.#refusal('count', 'a count cannot be combined with a group; add one row per member')
     return count ?? 1
   }
 
   #capacity(): number | null {
     const capacity = this.#number('capacity')
     if (capacity === 0)
-      throw this.#refusal(
-        'capacity',
-        'a peer answers more than 0 calls a second; leave the cell empty if it is not limited'
-      )
+      throw this.#refusal('capacity', 'the capacity must be greater than 0; leave the cell empty for no limit')
     return capacity
   }
 
@@ -293,14 +299,17 @@ class RowReader {
     const session = this.#read('session', duration, (text) => `${show(text)} is not a duration like 20m`)
     if ((from === null) !== (to === null)) {
       const [there, missing] = from === null ? (['off', 'on'] as const) : (['on', 'off'] as const)
-      throw this.#refusal(there, `it has no time "${missing}"; write both, or none if the peer is always on`)
+      throw this.#refusal(
+        there,
+        `the "${missing}" time is missing; enter both times, or neither if the peer is always online`
+      )
     }
     if (from === null && days === null && session === null) return null
     const times = onlineTimes(from ?? undefined, to ?? undefined, days ?? undefined, session ?? undefined)
     if (session !== null && session > lengthOf(times))
       throw this.#refusal(
         'session',
-        'it is longer than the time in which the peer is on; leave the cell empty if it is on throughout'
+        "the session is longer than the peer's online hours; leave the cell empty if the peer is online for all of them"
       )
     return times
   }
@@ -333,12 +342,12 @@ class RowReader {
     if (text === null) return null
     const number = parseNumber(text, this.#sign)
     if (number === undefined)
-      throw this.#refusal(meaning, `${show(text)} is not a number; write one, or leave the cell empty`)
+      throw this.#refusal(meaning, `${show(text)} is not a number; enter a number, or leave the cell empty`)
     if (Number.isNaN(number)) {
       const [whole, thousands] = text.trim().split(/[.,]/) as [string, string]
       const sign = text.includes('.') ? 'point' : 'comma'
       const both = `${whole}${thousands} or ${Number(`${whole}.${thousands}`)}`
-      throw this.#refusal(meaning, `${show(text)} may be ${both}; write it without the ${sign}`)
+      throw this.#refusal(meaning, `${show(text)} could mean ${both}; write it without the ${sign}`)
     }
     return number
   }
@@ -353,7 +362,7 @@ class RowReader {
     if (digits === '')
       throw this.#refusal(
         meaning,
-        `${show(text)} is not a speed; write it like "50 Mbit/s", or leave the cell empty if the line is not limited`
+        `${show(text)} is not a speed; write it like "50 Mbit/s", or leave the cell empty for no limit`
       )
     const bytesPerMs = unit === '' ? column.unit : parseRateUnit(unit)
     if (bytesPerMs === undefined) {
@@ -361,7 +370,8 @@ class RowReader {
       throw this.#refusal(meaning, `${wrong}; write it like "50 Mbit/s", or name the column "${meaning} (Mbit/s)"`)
     }
     const rate = this.#number(meaning, digits)! * bytesPerMs
-    if (rate <= 0) throw this.#refusal(meaning, 'a line carries more than 0; leave the cell empty if it is not limited')
+    if (rate <= 0)
+      throw this.#refusal(meaning, 'the bandwidth must be greater than 0; leave the cell empty for no limit')
     return rate
   }
 
@@ -389,8 +399,8 @@ const statusSchema = z.object({
   )
 })
 
-function ofStatus(name: string, text: string): PeerList {
-  const fix = 'name a table, or what "upstart status --json" wrote'
+function parseStatus(name: string, text: string): PeerList {
+  const fix = 'specify a CSV file, or a file with the output of "upstart status --json"'
   let written: unknown
   try {
     written = JSON.parse(text)

@@ -16,24 +16,24 @@ export interface Issue {
 const KINDS: Readonly<Record<string, string>> = {
   number: 'a number',
   int: 'a whole number',
-  string: 'a text',
+  string: 'a string',
   boolean: 'true or false',
   array: 'a list, like [a, b]'
 }
 
-const UNITS: Readonly<Record<string, string>> = { array: ' in the list', string: ' characters' }
+const UNITS: Readonly<Record<string, string>> = { array: ' items', string: ' characters' }
 
 /** Returns the message for an error that has no custom message in the schema. */
 export function describeIssue(issue: z.core.$ZodRawIssue): string | undefined {
-  const written = issue.input === undefined ? 'it is missing' : `${show(issue.input)} does not fit`
+  const written = issue.input === undefined ? 'the value is missing' : `${show(issue.input)} is not valid`
   const isQuoted = typeof issue.input === 'string' && /^[\d.,'\s]*\d$/.test(issue.input)
   if (issue.code === 'invalid_type' && isQuoted && ['number', 'int'].includes(issue.expected))
-    return `${show(issue.input)} is a text: write the number without quotes, signs between thousands and a decimal comma`
+    return `${show(issue.input)} is a string; write the number without quotes, thousands separators or a decimal comma`
   if (issue.code === 'invalid_type')
-    return `${written}: write ${KINDS[issue.expected] ?? 'fields, each as "name: value"'}`
-  if (issue.code === 'too_small') return `${written}: write at least ${issue.minimum}${UNITS[issue.origin] ?? ''}`
-  if (issue.code === 'too_big') return `${written}: write at most ${issue.maximum}${UNITS[issue.origin] ?? ''}`
-  if (issue.code === 'invalid_value') return `${written}: write ${issue.values.join(' or ')}`
+    return `${written}; expected ${KINDS[issue.expected] ?? 'a map of "name: value" fields'}`
+  if (issue.code === 'too_small') return `${written}; expected at least ${issue.minimum}${UNITS[issue.origin] ?? ''}`
+  if (issue.code === 'too_big') return `${written}; expected at most ${issue.maximum}${UNITS[issue.origin] ?? ''}`
+  if (issue.code === 'invalid_value') return `${written}; expected ${issue.values.join(' or ')}`
   return undefined
 }
 

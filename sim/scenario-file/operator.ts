@@ -21,8 +21,7 @@ export function operatorActions(document: Document, fleet: Scenario, upgrades: n
   const lifted = (index: number) => operator.slice(0, index).findLastIndex(({ do: what }) => PAUSES.has(what))
   operator.forEach((one, index) => {
     const unfit = (field: string, text: string) => new FieldError(['operator', index, field], text)
-    if (LIFTS.has(one.do) && lifted(index) < 0)
-      throw unfit('do', 'there is no pause or hold before it that it could lift')
+    if (LIFTS.has(one.do) && lifted(index) < 0) throw unfit('do', 'there is no earlier pause or hold to lift')
     check(one, fleet, upgrades, unfit)
   })
   return operator.map((one, index) => actionOf(one, fleet, upgrades + rosters + lifted(index)))
@@ -38,17 +37,17 @@ function check(
   unfit: (field: string, text: string) => FieldError
 ): void {
   if ('version' in one && one.version !== null && one.version > upgrades)
-    throw unfit('version', `there are versions 1 to ${upgrades} in this scenario`)
+    throw unfit('version', `this scenario only has versions 1 to ${upgrades}`)
   if ('node' in one && one.node !== undefined && one.node >= fleet.peers)
-    throw unfit('node', `peers are 0 to ${fleet.peers - 1}`)
+    throw unfit('node', `there is no such peer; peers are numbered 0 to ${fleet.peers - 1}`)
   const isOfGroup = one.do === 'roster' || one.do === 'exclude'
   const group = one.do === 'roster' ? one.group : one.do === 'exclude' ? groupOf(fleet, one.node) : 0
   if (isOfGroup && membersOf(fleet, group).length === 0)
     throw unfit(one.do === 'roster' ? 'group' : 'do', 'there is no such group; see "groups" and "peers"')
   if (one.do === 'hold' && one.node === undefined && one.class === undefined && Object.keys(one.where).length === 0)
-    throw unfit('do', 'a hold names a "node", labels ("where") or a "class"; "pause" holds all peers')
+    throw unfit('do', 'a hold needs "node", "where" or "class"; use "pause" to hold all peers')
   if (one.do === 'hold' && Object.values(one.where).some((values) => values.length > 1))
-    throw unfit('where', 'a hold takes one value of each label; write a hold for each value')
+    throw unfit('where', 'a hold accepts only one value per label; add a separate hold for each value')
 }
 
 /** @param pause the index of the action that created the most recent pause */
@@ -105,8 +104,11 @@ export function checkApprovals({ operator }: Document, made: readonly UpgradeAct
     const awaits = schedulesOf(upgrade).some(({ when }) => needsApproval(when))
     const isSaid = operator.some((one) => (one.do === 'approve' || one.do === 'hasten') && one.version === version)
     if (!awaits || isSaid) return
-    const fix = `add it: operator: [{ at: 10m, do: approve, version: ${version} }]`
-    throw new FieldError(['operator'], `the schedule of version ${version} waits for an approval (manual); ${fix}`)
+    const fix = `add operator: [{ at: 10m, do: approve, version: ${version} }]`
+    throw new FieldError(
+      ['operator'],
+      `the schedule of version ${version} waits for a manual approval that the scenario never gives; ${fix}`
+    )
   })
 }
 

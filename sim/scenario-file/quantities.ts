@@ -55,23 +55,23 @@ export const duration = z.unknown().transform((value, context): number => {
   context.issues.push({
     code: 'custom',
     input: value,
-    message: `${value === undefined ? 'it is missing' : `${show(value)} is not a duration`}: write ${DURATION_FORM}`
+    message: `${value === undefined ? 'the value is missing' : `${show(value)} is not a duration`}: write ${DURATION_FORM}`
   })
   return z.NEVER
 })
 /** A size, converted to bytes. */
-export const size = quantity(SIZES, 'size: write a number and B, kB, MB, GB, KiB, MiB or GiB (like 40MiB)', 1)
+export const size = quantity(SIZES, 'size; use a number with the unit B, kB, MB, GB, KiB, MiB or GiB (like 40MiB)', 1)
 /** A bandwidth, converted to bytes per millisecond. */
 export const rate = quantity(
   RATES,
-  'rate: write a number and kbit/s, Mbit/s, Gbit/s, kB/s or MB/s (like 100Mbit/s)'
-).refine((one) => one > 0, 'a line carries more than 0; leave the field out if it is not limited')
+  'rate; use a number with the unit kbit/s, Mbit/s, Gbit/s, kB/s or MB/s (like 100Mbit/s)'
+).refine((one) => one > 0, 'the bandwidth must be greater than 0; omit the field for no limit')
 /** A relative weight. Weights of 3 and 1 are equivalent to 75% and 25%. */
-export const weight = quantity(PERCENT, 'weight: write a number, or like 5%', 1)
+export const weight = quantity(PERCENT, 'weight; use a number, or a percentage such as 5%', 1)
 /** A fraction between 0 and 1. */
-export const share = quantity(PERCENT, 'share: write a number from 0 to 1, or like 5%', 1).refine(
+export const share = quantity(PERCENT, 'share; use a number from 0 to 1, or a percentage such as 5%', 1).refine(
   (one) => one <= 1,
-  'a share is at most 1, or 100%'
+  'a share must be at most 1 (100%)'
 )
 
 const percentagesIn = (all: object): number[] =>
@@ -88,25 +88,27 @@ export const sharesOf = (name: z.ZodType<string, string>) =>
       const percentages = percentagesIn(value)
       const count = Object.keys(value).length
       const wrong = (message: string) => issues.push({ code: 'custom', input: value, message })
-      if (count === 0) wrong('name at least one')
+      if (count === 0) wrong('list at least one value')
       else if (percentages.length === 0) return
       else if (percentages.length < count)
-        wrong('some are percentages, others not; write percentages of all, or weights like 3 and 1')
+        wrong('percentages and weights cannot be mixed; use only percentages, or only weights such as 3 and 1')
       else if (Math.abs(sumOf(percentages) - 100) > ROUNDED_PERCENT) {
         const sum = Number(sumOf(percentages).toFixed(2))
-        wrong(`they are ${sum}% together; write 100%, or weights like 3 and 1`)
+        wrong(`the percentages add up to ${sum}%; make them add up to 100%, or use weights such as 3 and 1`)
       }
     })
     .pipe(z.record(name, weight))
-    .refine((all) => sumOf(Object.values(all)) > 0, 'all are 0; write at least one above it')
+    .refine((all) => sumOf(Object.values(all)) > 0, 'all shares are 0; at least one must be greater than 0')
 
 /** A minimum and a maximum duration, or a single duration that serves as both. */
 export const range = z.union(
   [
-    z.tuple([duration, duration]).refine(([least, most]) => least <= most, 'write the least first: [least, most]'),
+    z
+      .tuple([duration, duration])
+      .refine(([least, most]) => least <= most, 'the minimum must come first, as in [min, max]'),
     duration.transform((one): [number, number] => [one, one])
   ],
   {
-    error: 'write a duration (like 20ms), or two: [least, most]'
+    error: 'expected a duration such as 20ms, or a range [min, max]'
   }
 )

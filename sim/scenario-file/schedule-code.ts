@@ -22,7 +22,7 @@ export async function readCode(path: string): Promise<string> {
     return outputFiles[0]!.text
   } catch (error) {
     const why = (error as Error).message.split('\n').at(-1)!
-    throw new Refusal('Malformed', why, { fix: 'name a module whose default export is a ScheduleFunction' })
+    throw new Refusal('Malformed', why, { fix: 'specify a module whose default export is a ScheduleFunction' })
   }
 }
 
@@ -34,7 +34,8 @@ export function functionOf(text: string): Decide {
   if (found === undefined) {
     const made: { exports: { default?: unknown } } = { exports: {} }
     runInThisContext(`(module, exports) => {${text}\n}`)(made, made.exports)
-    if (typeof made.exports.default !== 'function') throw new Error('the module has no function as its default export')
+    if (typeof made.exports.default !== 'function')
+      throw new Error('the default export of the module is not a function')
     found = made.exports.default as Decide
     compiled.set(text, found)
   }

@@ -60,7 +60,7 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
   const forms = FORMS[name] ?? ['plain']
   const [few, ...others] = name === 'canary' && isMap(written) ? CANARIES.filter((one) => one in written) : []
   if (others.length > 0)
-    throw new ScheduleError(`"${few}" says already which peers are canaries; leave one of the two out`, [
+    throw new ScheduleError(`"${few}" already selects the canaries; remove one of the two fields`, [
       ...path,
       others[0]!
     ])
@@ -74,7 +74,7 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
   } catch (error) {
     if (error instanceof ScheduleError) throw error
     // A combinator throws a Refusal for an invalid value. Any other error means that an argument has the wrong type.
-    const text = error instanceof Refusal ? error.message : 'it takes other arguments'
+    const text = error instanceof Refusal ? error.message : 'the arguments have the wrong form'
     const fix = EXAMPLES[name] === undefined ? '' : `; write it like ${EXAMPLES[name]}`
     throw new ScheduleError(`${text.startsWith(name) ? text : `${name}: ${text}`}${fix}`, path)
   }
@@ -130,14 +130,14 @@ function limitOrConditionOf(value: unknown, path: (string | number)[]): object {
   if (more.length > 0 && [name, ...more].every((one) => typeof one === 'string' && one in functions)) {
     const list = [name, ...more].map((one) => `{ ${one}: … }`).join(', ')
     throw new ScheduleError(
-      `these are ${more.length + 1} conditions; write { all: [${list}] }, or a sequence of them`,
+      `found ${more.length + 1} conditions where one is expected; combine them with { all: [${list}] } or with "sequence"`,
       path
     )
   }
   const meant = more.length === 0 && typeof name === 'string' ? didYouMean(name, names) : ''
   throw new ScheduleError(
     meant === ''
-      ? `${show(value)} is not a condition; there are ${names.join(', ')}`
+      ? `${show(value)} is not a condition; the conditions are ${names.join(', ')}`
       : `there is no condition "${name}"${meant}`,
     path
   )
@@ -168,10 +168,10 @@ export const scheduleOrName = z.unknown().transform((value, context): WrittenSch
     const inWhen = whole === value ? ['when'] : []
     const unknown = Object.keys(whole).find((name) => name !== 'when' && name !== 'constraints')
     if (unknown !== undefined)
-      throw new ScheduleError(`there is no field "${unknown}" here; there are when, constraints`, [unknown])
+      throw new ScheduleError(`there is no field "${unknown}" here; the valid fields are when, constraints`, [unknown])
     const list = whole['constraints']
     if (list !== undefined && !Array.isArray(list))
-      throw new ScheduleError('constraints are a list, like [{ rolling: { by: group, unavailable: 1 } }]', [
+      throw new ScheduleError('constraints must be a list, such as [{ rolling: { by: group, unavailable: 1 } }]', [
         'constraints'
       ])
     const when = conditionOf(whole['when'], inWhen)

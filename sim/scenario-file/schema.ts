@@ -30,24 +30,24 @@ export function fields<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
     error: (issue) =>
       issue.code === 'unrecognized_keys'
         ? `there is no field "${issue.keys[0]}" here${meantAmong(issue.keys[0]!, names)}`
-        : `write fields here, each as "name: value"${names.length > MAX_LISTED ? '' : `; there are ${names.join(', ')}`}`
+        : `expected a map of "name: value" fields${names.length > MAX_LISTED ? '' : `; the valid fields are ${names.join(', ')}`}`
   })
 }
 
 /** Returns the end of an error message about an unknown name: a suggestion if a name is similar, or else all valid names. */
 export const meantAmong = (written: string, names: readonly string[]): string =>
-  didYouMean(written, names) || `; there are ${names.join(', ')}`
+  didYouMean(written, names) || `; expected one of ${names.join(', ')}`
 
 /** Builds the error message for a union whose discriminating field is missing or invalid. */
 const notOneOf = (what: string, example: string) => (issue: z.core.$ZodRawIssue) => {
   const { discriminator: field, options } = issue as { discriminator?: string; options?: string[] }
-  if (field === undefined || options === undefined) return `write ${example}`
+  if (field === undefined || options === undefined) return `expected ${example}`
   const written = (issue.input ?? {}) as Record<string, unknown>
   const kind = written[field]
   if (kind !== undefined) return `there is no ${what} ${show(kind)}${meantAmong(String(kind), options)}`
   const similar = Object.keys(written).find((key) => nearest(key, [field]) !== null)
   if (similar !== undefined) return `there is no field "${similar}" here; did you mean ${field}?`
-  return `"${field}" is missing: ${options.join(', ')}`
+  return `"${field}" is missing; set it to one of ${options.join(', ')}`
 }
 
 const label = z.string().min(1).max(64)
@@ -56,7 +56,7 @@ const labelValue = z.union([label, z.union([z.number(), z.boolean()]).transform(
 const where = z.record(
   label,
   z
-    .union([labelValue, z.array(labelValue).min(1)], 'write a value of the label, or a list of some')
+    .union([labelValue, z.array(labelValue).min(1)], 'expected a label value, or a list of values')
     .transform((one) => [one].flat())
 )
 const whole = z.int().min(0)
@@ -68,7 +68,8 @@ const firstMatching = <Item extends z.ZodType<object>>(item: Item) =>
   z.array(item).check(({ value, issues }) => {
     const forAll = value.findIndex((one) => !('where' in one) || Object.keys(one.where as object).length === 0)
     if (forAll < 0 || forAll === value.length - 1) return
-    const message = 'it is never used: the one before it is for all peers; write that one last'
+    const message =
+      'this rule is never used, because the previous rule matches all peers; move the previous rule to the end'
     issues.push({ code: 'custom', input: value, path: [forAll + 1], message })
   })
 
@@ -77,12 +78,12 @@ const transform = z.union(
   [
     fields({ least: duration, p50: duration, p95: duration, most: duration }).refine(
       ({ least, p50, p95, most }) => least <= p50 && p50 <= p95 && p95 <= most,
-      'least, p50, p95 and most ascend'
+      'least, p50, p95 and most must be in ascending order'
     ),
     fields({ rehearsal: z.string().min(1) }),
     range
   ],
-  { error: 'write a duration, [least, most], { least, p50, p95, most }, or { rehearsal: FILE }' }
+  { error: 'expected a duration, [min, max], { least, p50, p95, most }, or { rehearsal: FILE }' }
 )
 
 const fails = z.union(
@@ -90,21 +91,26 @@ const fails = z.union(
     share.transform((one) => [{ share: one, where: {} as Record<string, string[]> }]),
     firstMatching(fields({ share, where: where.default({}) })).min(1)
   ],
-  'write a share like 5%, or those of labels: [{ share: 5%, where: { line: thin } }]'
+  'expected a share such as 5%, or shares by label such as [{ share: 5%, where: { hardware: old } }]'
 )
 
 export const upgradeSchema = fields({
   /** The time at which the operator injects the upgrade. */
   at: duration.optional(),
   /** The peer at which the upgrade is injected, given as labels or as a name in the inventory. @default any peer */
-  from: z.union([z.string().min(1), where], 'write labels like { region: eu }, or a name of the inventory').optional(),
+  from: z
+    .union([z.string().min(1), where], 'expected labels such as { region: eu }, or a peer name from the inventory')
+    .optional(),
   /** A file from `upstart pack`, whose classes, schedules, bundle size and adapters the simulation uses. */
   file: z.string().min(1).optional(),
   schedule: scheduleOrName.optional(),
   /** The longest time that a peer waits for the schedule's condition after learning of the upgrade. */
   deadline: duration.optional(),
   bundle: size
-    .refine((one) => one >= 1000 && one <= MAX_BUNDLE_BYTES, 'a bundle is 1 kB to 1 GiB; write its unit, like 40MiB')
+    .refine(
+      (one) => one >= 1000 && one <= MAX_BUNDLE_BYTES,
+      'the bundle size must be between 1 kB and 1 GiB; include the unit, as in 40MiB'
+    )
     .optional(),
   future: z.boolean().optional(),
   past: z.boolean().optional(),
@@ -130,7 +136,7 @@ export const upgradeSchema = fields({
   }).optional()
 }).refine(({ broken, fails }) => !broken || fails === undefined, {
   path: ['broken'],
-  error: '"fails" says already where its objects fail; leave one of the two out'
+  error: '"broken" and "fails" cannot be combined; remove one of the two fields'
 })
 
 const at = duration
@@ -193,7 +199,7 @@ const faultSchema = z.discriminatedUnion(
     fields({
       ...struck,
       what: z.literal('lock'),
-      for: duration.refine((one) => one <= MAX_LOCK_MS, 'a lock lasts 7d at most')
+      for: duration.refine((one) => one <= MAX_LOCK_MS, 'a lock can last at most 7d')
     }),
     fields({ ...struck, what: z.literal('forge') }),
     fields({ ...struck, what: z.literal('rot') }),
@@ -232,7 +238,7 @@ const topologySchema = z.union(
     z.literal('scale-free'),
     z.discriminatedUnion('kind', [regions, clusters], { error: notOneOf('topology', TOPOLOGIES) })
   ],
-  { error: `a topology is ${TOPOLOGIES}` }
+  { error: `the topology must be ${TOPOLOGIES}` }
 )
 
 const networkSchema = fields({
@@ -317,7 +323,7 @@ const limitsSchema = fields({
   epoch: duration.optional()
 })
 
-const ONLINE_FORM = 'write { from: "08:00", to: "18:00", days: mon-fri }, or "20 minutes a day"'
+const ONLINE_FORM = 'expected { from: "08:00", to: "18:00", days: mon-fri }, or "20 minutes a day"'
 /** When peers are online. A rule without `where` applies to all peers. */
 const onlineSchema = z.union(
   [
@@ -332,14 +338,15 @@ const onlineSchema = z.union(
       /** Each peer's hours are delayed by a random offset of up to this duration. */
       spread: duration.optional()
     })
-      .refine(({ from, to }) => (from === undefined) === (to === undefined), 'write both "from" and "to", or neither')
+      .refine(({ from, to }) => (from === undefined) === (to === undefined), 'set both "from" and "to", or neither')
       .transform(({ where, from, to, days, for: session, spread }) => ({
         where,
         times: onlineTimes(from, to, days, session, spread)
       }))
       .refine(({ times }) => (times.sessionMs ?? 0) <= lengthOf(times), {
         path: ['for'],
-        error: 'it is longer than the time between "from" and "to"; leave it out if peers are on throughout'
+        error:
+          'the session is longer than the time between "from" and "to"; omit "for" if peers are online for the whole period'
       })
   ],
   ONLINE_FORM
@@ -353,20 +360,21 @@ const timezoneSchema = z.union(
       .record(label, z.record(label, timeZone))
       .refine(
         (all) => Object.keys(all).length === 1,
-        'time zones go by one label, like { region: { eu: Europe/Berlin } }'
+        'time zones can depend on only one label, as in { region: { eu: Europe/Berlin } }'
       )
   ],
   {
     error:
-      'write a time zone like Europe/Berlin, or those of a label: { region: { eu: Europe/Berlin, us: America/New_York } }'
+      'expected a time zone such as Europe/Berlin, or time zones by label such as { region: { eu: Europe/Berlin, us: America/New_York } }'
   }
 )
 
 const notAStart = (input: unknown): string =>
-  `${show(input)} is not a duration: write a number and ms, s, m, h or d (like 90s); or "formed"`
+  `${show(input)} is not a duration; use a number with the unit ms, s, m, h or d (such as 90s), or "formed"`
 
 /** Prices are per gigabyte. Clouds charge only for outgoing traffic, while mobile networks charge for both directions. */
-const PRICE_FORM = 'a price is a number, of a gigabyte that is sent; or { sent: 5, received: 5 }'
+const PRICE_FORM =
+  'expected the price per gigabyte sent, or prices for both directions such as { sent: 5, received: 5 }'
 const amount = z.number(PRICE_FORM).min(0, PRICE_FORM)
 const price = z.union(
   [
@@ -381,14 +389,14 @@ const line = {
   price: price.optional()
 }
 
-const factor = z.number('write a factor of "perSecond", like 0.5').min(0).max(1000)
+const factor = z.number('expected a factor for "perSecond", such as 0.5').min(0).max(1000)
 
 const callsSchema = fields({
   /** The number of calls per second across the fleet. */
   perSecond: z.number().min(0).max(1e6).default(20),
   deadline: duration.default(5000),
   /** Whether calls come from external clients, which call continuously, or from peers, which call only while they are serving. */
-  from: z.enum(['clients', 'fleet'], 'calls come from: clients (outside of the fleet) or fleet').default('clients'),
+  from: z.enum(['clients', 'fleet'], 'expected "clients" (external callers) or "fleet"').default('clients'),
   /** The version at which clients call. @default clients upgrade at the same pace as the peers */
   version: version.optional(),
   /** Factors for `perSecond` by time of day. The load is interpolated linearly between the given times. */
@@ -396,12 +404,12 @@ const callsSchema = fields({
     .record(
       z.string().refine((time) => parseTimeOfDay(time) !== undefined),
       factor,
-      `write the load as { "08:00": 0.5, "12:00": 2 }: a factor for ${TIME_OF_DAY_FORM}`
+      `expected load factors such as { "08:00": 0.5, "12:00": 2 }, where each key is ${TIME_OF_DAY_FORM}`
     )
-    .refine((all) => Object.keys(all).length > 0, 'name at least one time, like { "12:00": 2 }')
+    .refine((all) => Object.keys(all).length > 0, 'list at least one time, such as { "12:00": 2 }')
     .optional(),
   /** The number of calls per second that one peer can serve. */
-  capacity: z.number().positive('a capacity is a number of calls a second, above 0').max(1e6).optional()
+  capacity: z.number().positive('the capacity must be a positive number of calls per second').max(1e6).optional()
 })
 
 export const requestsSchema = fields({
@@ -423,7 +431,7 @@ export const requestsSchema = fields({
     .default([])
 })
 
-const UPLOAD_HOURS_FORM = 'write hours like 22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
+const UPLOAD_HOURS_FORM = 'expected hours such as "22:00-06:00" or "22:00-06:00 Europe/Berlin"'
 const uploadHours = z.string(UPLOAD_HOURS_FORM).transform((text, context) => {
   const [hours = '', zone = 'UTC'] = text.trim().split(/\s+/)
   const window = dailyWindow(hours, zone)
@@ -452,10 +460,10 @@ export const documentSchema = fields({
     {}
   ),
   classes: z
-    .array(z.string().regex(/^[A-Za-z]\w{0,30}$/, 'a class is a letter, then letters and digits'))
+    .array(z.string().regex(/^[A-Za-z]\w{0,30}$/, 'a class name must be a letter followed by letters or digits'))
     .min(1)
     .max(8)
-    .refine((names) => new Set(names).size === names.length, 'a class is there twice; name each once')
+    .refine((names) => new Set(names).size === names.length, 'a class is listed twice; remove the duplicate')
     .optional(),
   labels: z.record(label, shares).default({}),
   topology: topologySchema.default('random'),
@@ -464,11 +472,11 @@ export const documentSchema = fields({
   bandwidth: z
     .union(
       [firstMatching(fields({ where: where.default({}), ...line })), fields(line)],
-      'write { up: 10Mbit/s, down: 50Mbit/s }, or a list of such lines with "where"'
+      'expected { up: 10Mbit/s, down: 50Mbit/s }, or a list of such rules with "where"'
     )
     .default([]),
   /** Which peers share a network link: `group`, a label name, or a number of peers. `bandwidth` or the inventory describes the link. */
-  sites: z.union([z.int().min(1), label], 'write group, a label, or how many peers a site has').optional(),
+  sites: z.union([z.int().min(1), label], 'expected "group", a label name, or the number of peers per site').optional(),
   /** The `uploadHours` setting of all peers. They upload bundles only during these hours. */
   uploadHours: uploadHours.optional(),
   /** The price per gigabyte on links that have no price of their own. */
@@ -478,7 +486,7 @@ export const documentSchema = fields({
   /** Makes every version a server with the hooks `leader` and `beforeStop`, and every group a cluster. */
   servers: fields({
     catchUp: range.default([1000, 5000]),
-    leaderMoves: duration.refine((ms) => ms >= 100, 'write at least 100ms').optional(),
+    leaderMoves: duration.refine((ms) => ms >= 100, 'the interval must be at least 100ms').optional(),
     notYet: share.default(0)
   }).optional(),
   /** Shared CPUs. If this field is omitted, computation takes no simulated time. */
@@ -493,7 +501,7 @@ export const documentSchema = fields({
   late: fields({ share, at: duration }).optional(),
   /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction that never comes back. */
   churn: fields({
-    stay: duration.refine((ms) => ms > 0, 'peers stay for more than 0 ms'),
+    stay: duration.refine((ms) => ms > 0, 'the time online must be greater than 0'),
     away: duration.default(60_000),
     forever: share.default(0),
     from: duration.default(0),
@@ -513,7 +521,9 @@ export const documentSchema = fields({
   /** The number of client writes per second across the fleet. */
   writes: z.number().min(0).max(1e6).default(20),
   /** The time limit for convergence. @default the run continues until no peer makes progress */
-  duration: duration.refine((ms) => ms >= 1000, 'a run lasts at least 1s; write its unit, like 2h').optional(),
+  duration: duration
+    .refine((ms) => ms >= 1000, 'the duration must be at least 1s; include the unit, as in 2h')
+    .optional(),
   /** How long the run continues after the fleet has converged. */
   idle: duration.default(0),
   /** Enables extra checks, and records the recent events of each peer. @default true for up to 300 peers */

@@ -9,7 +9,7 @@ export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers
   if (start === 'formed')
     throw new FieldError(
       ['start'],
-      'servers have to elect a leader first, so their fleet cannot start formed; write 1s'
+      'servers have to elect a leader first, so their fleet cannot start formed; use a duration such as 1s'
     )
   const { catchUp: catchUpMs, leaderMoves: leaderMovesMs, notYet } = servers
   return { servers: { catchUpMs, hooks: { notYet }, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
@@ -32,7 +32,10 @@ export function serverOf(
     )
   const { undo, fault, finish = false, downgrades = false } = server ?? {}
   if (downgrades && replaces === undefined)
-    throw new FieldError([...path, 'server', 'downgrades'], 'name the version that it undoes in "replaces"')
+    throw new FieldError(
+      [...path, 'server', 'downgrades'],
+      'a downgrade needs "replaces"; set it to the version that is rolled back'
+    )
   const recipe = { leader: true, beforeStop: true, finish, downgrades, migrates: transform !== undefined }
   return { server: { ...recipe, ...(undo && { undo }), ...(fault && { fault }) }, future: false, past: false }
 }

@@ -20,24 +20,30 @@ const SEPARATORS = [';', '\t', ',', '|']
 export function parseTable(name: string, written: string): TableRow[] {
   // Some spreadsheets declare the separator on the first line.
   const named = /^sep=(.)\r?\n/i.exec(written)
-  if (named !== null) return rowsOf(name, written.slice(named[0].length), named[1]!, 2)
+  if (named !== null) return parseRows(name, written.slice(named[0].length), named[1]!, 2)
   const [best] = SEPARATORS.map((separator) => ({ separator, ...regularity(written, separator) })).sort(
     (a, b) => b.rows - a.rows || b.cells - a.cells
   )
-  return rowsOf(name, written, best!.separator, 1)
+  return parseRows(name, written, best!.separator, 1)
 }
 
 /** Scores a separator by the most common number of cells in the first 100 rows, and by how many rows have it. Single cells are ignored. */
 function regularity(text: string, separator: string): { rows: number; cells: number } {
   const counts = new Map<number, number>()
-  for (const { cells } of rowsOf(undefined, text, separator, 1, 100))
+  for (const { cells } of parseRows(undefined, text, separator, 1, 100))
     if (cells.length > 1) counts.set(cells.length, (counts.get(cells.length) ?? 0) + 1)
   const [most] = [...counts].sort(([, a], [, b]) => b - a)
   return { rows: most?.[1] ?? 0, cells: most?.[0] ?? 0 }
 }
 
 /** @param name the file name for errors, or undefined to tolerate unclosed quotes */
-function rowsOf(name: string | undefined, text: string, separator: string, first: number, most = Infinity): TableRow[] {
+function parseRows(
+  name: string | undefined,
+  text: string,
+  separator: string,
+  first: number,
+  most = Infinity
+): TableRow[] {
   const rows: TableRow[] = []
   let [at, number] = [0, first]
   for (; at < text.length && rows.length < most; number++) {
@@ -45,8 +51,8 @@ function rowsOf(name: string | undefined, text: string, separator: string, first
     for (let ended = false; !ended; ) {
       const found = cellAt(text, at, separator)
       if (found.isOpen && name !== undefined)
-        throw new Refusal('Malformed', `${name}: row ${number}: a cell begins with " and does not end`, {
-          fix: 'add the " after it'
+        throw new Refusal('Malformed', `${name}: row ${number}: a quoted cell is not closed`, {
+          fix: 'add the closing quote'
         })
       cells.push(found.text)
       at = found.end

@@ -9,8 +9,8 @@ const NAMES = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday',
 const EVERY_DAY = [0, 1, 2, 3, 4, 5, 6]
 const WORKDAYS = [1, 2, 3, 4, 5]
 
-export const TIME_OF_DAY_FORM = 'a time of the day like "08:00"'
-export const DAYS_FORM = 'days like mon-fri, or "sat, sun"'
+export const TIME_OF_DAY_FORM = 'a time of day like "08:00"'
+export const DAYS_FORM = 'a list of days like mon-fri or "sat, sun"'
 
 /** Parses a time such as 08:00, 8:00:00, 8 or 6 pm into minutes since midnight. 24:00 is the end of the day. */
 export function parseTimeOfDay(text: string): number | undefined {
@@ -54,7 +54,7 @@ export function isTimeZone(name: string): boolean {
 }
 
 export const noTimeZone = (name: string): string =>
-  `there is no time zone "${name}"; name one like "Europe/Berlin" or "UTC"`
+  `there is no time zone "${name}"; use a name like "Europe/Berlin" or "UTC"`
 
 /** Returns a time zone's offset from UTC at a given time, in milliseconds. */
 function offsetAt(atMs: number, timeZone: string): number {
@@ -124,6 +124,6 @@ export const onceADay = z.string().transform((text, context): OnlineTimes => {
   return z.NEVER
 })
 
-export const sessionLength = duration.refine((ms) => ms > 0, 'a peer is on for more than 0 ms')
+export const sessionLength = duration.refine((ms) => ms > 0, 'the session length must be greater than 0')
 
 export const START_FORM = 'a date or a time like 2026-12-21 20:00'

@@ -32,8 +32,8 @@ export interface Override {
 
 /** Messages for the most common YAML mistakes, by the parser's error code. */
 const FIXES: Readonly<Record<string, string>> = {
-  DUPLICATE_KEY: 'this field is there already; delete one of the two',
-  TAB_AS_INDENT: 'a tab is no indentation; write spaces'
+  DUPLICATE_KEY: 'this field is set twice; remove the duplicate',
+  TAB_AS_INDENT: 'YAML does not allow tabs for indentation; use spaces'
 }
 
 /**
@@ -72,7 +72,7 @@ export class ScenarioText {
     for (const [index, { option, path }] of this.#overrides.entries()) {
       const twin = this.#overrides.slice(0, index).find((one) => one.path === path)
       if (twin !== undefined)
-        throw new Refusal('Usage', `${twin.option} and ${option} both set ${path}`, { fix: 'leave one of them out' })
+        throw new Refusal('Usage', `${twin.option} and ${option} both set ${path}`, { fix: 'remove one of them' })
     }
     this.plain = plain
   }
@@ -144,8 +144,8 @@ function set(plain: unknown, { option, path, value }: Override): string {
     const key = Array.isArray(at) && step === 'last' ? String(Math.max(0, at.length - 1)) : step
     if (Array.isArray(at) && !(Number(key) <= at.length)) {
       const list = taken.join('.')
-      throw new Refusal('Usage', `${option}: ${list} is a list of ${at.length}`, {
-        fix: `write ${list}.last, or ${list}.0 for the first item`
+      throw new Refusal('Usage', `${option}: ${list} is a list of length ${at.length}`, {
+        fix: `use ${list}.last, or ${list}.0 for the first item`
       })
     }
     taken.push(key)

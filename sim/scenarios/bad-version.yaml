@@ -1,6 +1,6 @@
 description: >
-  Version 2 fails its health check everywhere. The canaries find out and go back, nobody else sets out; the operator
-  aborts it and mends it by version 3, which replaces it.
+  Version 2 fails its health check everywhere. The canaries detect this and roll back, and no other peer upgrades. The
+  operator aborts version 2 and replaces it with version 3.
 peers: 300
 groups: { size: 0 }
 limits: { view: 64 }

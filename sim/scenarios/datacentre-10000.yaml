@@ -1,6 +1,6 @@
 description: >
-  A data centre of 10,000 in groups of 3, in 20 rows behind thin links; canaries, then a gradual roll-out, then a
-  second upgrade that begins before everybody has thought about the first.
+  A data centre with 10,000 peers in groups of 3, in 20 rows that are connected by slow links. Canaries are followed by a
+  gradual roll-out, and a second upgrade starts before the first is complete.
 peers: 10000
 groups: { size: 3, unavailable: 1 }
 labels:

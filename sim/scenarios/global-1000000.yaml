@@ -1,6 +1,6 @@
 description: >
-  A million peers on five continents, on lines of very different widths; they come and go while an upgrade spreads
-  within an hour.
+  A million peers on five continents, with widely varying bandwidth. Peers come and go while an upgrade rolls out over an
+  hour.
 peers: 1000000
 groups: { size: 0 }
 labels:

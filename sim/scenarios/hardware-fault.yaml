@@ -1,6 +1,6 @@
 description: >
-  A version that does not start on one type of hardware, which a tenth of 1,000 peers have. 2 % go first; all others wait
-  until these have run the version for an hour.
+  A version fails to start on one type of hardware, which 10% of the 1,000 peers have. 2% of the peers upgrade first, and
+  the others wait until those canaries have run the version for an hour.
 peers: 1000
 groups: { size: 0 }
 labels: { hardware: { new: 60%, usual: 30%, old: 10% } }

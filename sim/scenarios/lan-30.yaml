@@ -1,4 +1,5 @@
-description: A LAN of 30 in groups of 3; one upgrade, one member of a group at a time.
+description: >
+  A LAN with 30 peers in groups of 3. One upgrade rolls out to one member of each group at a time.
 peers: 30
 groups: { size: 3, unavailable: 1 }
 network: { delay: 0.5ms, jitter: 0.5ms }

@@ -1,6 +1,6 @@
 description: >
-  Two fifths of the fleet come at once, after two upgrades: they install the newest version directly, fetch its bundle from
-  those who have it, and the fleet goes on serving.
+  40% of the fleet joins at once, after two upgrades. The new peers download the newest version from other peers and
+  install it directly, while the fleet keeps serving.
 peers: 500
 groups: { size: 0 }
 bandwidth: { up: 100Mbit/s, down: 1Gbit/s }

@@ -1,6 +1,6 @@
 description: >
-  300 peers in groups of 3, whose load doubles at noon. Each answers 10 calls a second, or 20 at noon, and can answer 25. A
-  member that upgrades leaves its share to the two others. The upgrade is injected at eleven.
+  300 peers in groups of 3, whose load doubles at noon. Each peer serves 10 calls per second, or 20 at noon, and has a
+  capacity of 25. While a member upgrades, the other two take over its load. The upgrade is injected at 11:00.
 peers: 300
 groups: { size: 3, unavailable: 1 }
 startsAt: 2027-01-13 11:00Z

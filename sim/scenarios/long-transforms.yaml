@@ -1,5 +1,5 @@
 description: >
-  1,000 groups of 3 whose state takes from ten minutes to two hours to transform; one member of a group at a time.
+  1,000 groups of 3, whose migrations take between ten minutes and two hours. One member of each group upgrades at a time.
 peers: 3000
 groups: { size: 3, unavailable: 1 }
 start: formed

@@ -1,5 +1,6 @@
 description: >
-  Version 2 spreads over two hours. Half-way version 3 comes, which replaces it: peers that have not begun skip version 2.
+  Version 2 rolls out over two hours. Halfway through, version 3 replaces it, and peers that have not started yet skip
+  version 2.
 peers: 1000
 groups: { size: 0 }
 start: formed

@@ -1,4 +1,5 @@
-description: 50,000 peers, each of which is on for 40 % of the day, at any time.
+description: >
+  50,000 peers, each of which is online for 40% of the day, at a random time.
 peers: 50000
 groups: { size: 0 }
 online: 576 minutes a day

@@ -1,6 +1,6 @@
 description: >
-  The network falls into two halves in the middle of a gradual roll-out, for ten minutes; each group has
-  members on both sides. Never more than one of a group is down for the upgrade, and each half can call every group.
+  The network splits in half for ten minutes during a gradual roll-out, and each group has members on both sides. At most
+  one member of a group is ever down for the upgrade, and each half can still call every group.
 peers: 300
 groups: { size: 3, unavailable: 1 }
 topology:

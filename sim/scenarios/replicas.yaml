@@ -1,6 +1,6 @@
 description: >
-  100 groups of three, whose state takes ten minutes to transform. Within four hours a fifth of the machines fails for half an
-  hour. How many members of a group may be down for the upgrade if 99.9 % of the service is wanted?
+  100 groups of 3, whose migrations take ten minutes. Over four hours, 20% of the machines fail for half an hour each. How
+  many members of a group may upgrade at once if the availability target is 99.9%?
 peers: 300
 groups: { size: 3, unavailable: 1 }
 start: formed

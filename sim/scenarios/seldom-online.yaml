@@ -1,5 +1,6 @@
 description: >
-  10,000 devices that are on for 20 minutes a day, each day at another time, and 1,000 servers that are always on.
+  10,000 devices that are online for 20 minutes a day, at a different time each day, and 1,000 servers that are always
+  online.
 inventory: seldom-online.csv
 start: formed
 upgrades:

@@ -1,6 +1,6 @@
 description: >
-  2,000 shops with three tills each in three time zones. The tills of a shop share its DSL line, and may upgrade from one to
-  five at night only. The upgrade is injected a minute after midnight in New York.
+  2,000 shops in three time zones, with three tills each. The tills of a shop share its DSL line, and may upgrade only
+  between 01:00 and 05:00. The upgrade is injected a minute after midnight in New York.
 peers: 6000
 groups: { size: 0 }
 sites: 3

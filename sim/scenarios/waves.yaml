@@ -1,6 +1,6 @@
 description: >
-  10,000 peers upgrade in waves of 1, 10, 50 and 100 %. The version does not start on 3 % of the machines: where nine in ten
-  suffice it comes to all others, where all have to run it the first wave stops it.
+  10,000 peers upgrade in waves of 1%, 10%, 50% and 100%. The version fails to start on 3% of the machines. If a wave needs
+  90% success, the roll-out completes. If it needs 100%, the roll-out stops after the first wave.
 peers: 10000
 groups: { size: 0 }
 start: formed

@@ -1,6 +1,6 @@
 description: >
-  5,000 peers get 400 MB, and may upgrade at the weekend. The upgrade is injected on Friday at noon; bundles travel from ten in
-  the evening to six in the morning.
+  5,000 peers download a 400 MB bundle and may upgrade at the weekend. The upgrade is injected on Friday at noon, and
+  bundles are sent only between 22:00 and 06:00.
 peers: 5000
 groups: { size: 0 }
 startsAt: 2027-01-15 12:00Z

@@ -38,16 +38,16 @@ const RECHECKS = 3
 const MAX_SHRUNK = 3
 
 const program = new Command('scripts/swarm')
-  .description('runs simulated fleets whose scenarios are drawn from seeds, and checks every event')
-  .option('--seed <n>', 'first seed (default: new ones, from the time)', whole)
+  .description('simulate random scenarios, and check the invariants after every event')
+  .option('--seed <n>', 'first seed (default: derived from the current time)', whole)
   .option('--seeds <n>', 'number of seeds', whole, 100)
-  .option('--jobs <n>', 'runs at a time, in threads', whole, 2)
-  .option('--peers <n>', 'size of the fleets, which have whole groups (default: drawn)', whole)
-  .option('--servers', 'turns the classes of each scenario into clusters of servers', false)
-  .option('--shrink <n>', 'most runs to reduce a scenario that fails; 0: none', whole, 150)
-  .option('--out <directory>', 'where scenarios that fail are written', join(tmpdir(), 'upstart-swarm'))
-  .option('--replay <file>', 'runs a scenario that was written there')
-  .option('--first', 'ends at the first seed that fails, and prints it as JSON (null: none fails)', false)
+  .option('--jobs <n>', 'number of runs to execute in parallel', whole, 2)
+  .option('--peers <n>', 'number of peers, rounded to whole groups (default: random)', whole)
+  .option('--servers', 'turn the classes of each scenario into clusters of servers', false)
+  .option('--shrink <n>', 'maximum number of runs for shrinking a failing scenario, or 0 to skip shrinking', whole, 150)
+  .option('--out <directory>', 'directory in which failing scenarios are saved', join(tmpdir(), 'upstart-swarm'))
+  .option('--replay <file>', 'rerun a saved scenario')
+  .option('--first', 'stop at the first failing seed and print it as JSON, or print null if no seed fails', false)
 
 const draw = (seed: number, { peers, servers }: Options): Scenario =>
   (servers ? drawServerScenario : drawScenario)(seed, peers).scenario
@@ -115,8 +115,8 @@ async function sweep(options: Options): Promise<boolean> {
   display.done()
   const { user, system } = process.cpuUsage(before)
   const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
-  const took = `${events} events in ${seconds(performance.now() - begunMs)}, ${seconds((user + system) / 1000)} of processor`
-  console.log(`${seeds - failed.length} of ${seeds} seeds hold; ${took}`)
+  const took = `${events} events in ${seconds(performance.now() - begunMs)}, ${seconds((user + system) / 1000)} of CPU time`
+  console.log(`${seeds - failed.length} of ${seeds} seeds passed; ${took}`)
   if (options.shrink > 0) for (const outcome of failed.slice(0, MAX_SHRUNK)) await reduce(outcome, options)
   return failed.length > 0
 }

@@ -49,7 +49,7 @@ export function parseReplay(file: string, text: string): ReplayFile {
   } catch (error) {
     if (error instanceof Refusal) throw error
     throw new Refusal('Malformed', `${file}: ${(error as Error).message}`, {
-      fix: 'name a file that scripts/swarm wrote'
+      fix: 'specify a file created by scripts/swarm'
     })
   }
   const parsed = fileSchema.safeParse(value)
@@ -57,7 +57,7 @@ export function parseReplay(file: string, text: string): ReplayFile {
     const [issue] = parsed.error.issues
     const where = issue?.path.join('.') ?? ''
     throw new Refusal('Malformed', `${file}: ${where}: ${issue?.message}`, {
-      fix: 'name a file that scripts/swarm wrote'
+      fix: 'specify a file created by scripts/swarm'
     })
   }
   const { rule, commit } = parsed.data

@@ -28,7 +28,8 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
     before = JSON.stringify(best)
     dropGroups(() => best, takes)
     const faults = reduced(best.faults, (left) => takes({ ...best, faults: left }), isRemovable)
-    if (faults.length !== best.faults.length) throw new Error('the best scenario has the faults that were left')
+    if (faults.length !== best.faults.length)
+      throw new Error('the smallest scenario does not match the faults that remain after shrinking')
     dropActions(() => best, takes)
     for (const simpler of SIMPLER) {
       const candidate = simpler(best)

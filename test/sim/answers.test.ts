@@ -60,7 +60,7 @@ describe('answers of the simulator', () => {
     const outcome = await play({ peers: 40, ...slow })
     const { converged, endedAtMs, upgraded } = outcome
     const lateMs = endedAtMs - 60_000 - upgraded.max
-    const minutes = /half of them (\d+)m [\d.]+s after version 2 was injected, the last (\d+)m/.exec(summaryOf(outcome))
+    const minutes = /half within (\d+)m [\d.]+s and all within (\d+)m/.exec(summaryOf(outcome))
     assert.deepEqual(
       minutes?.slice(1).map(Number),
       [upgraded.p50, upgraded.max].map((ms) => Math.floor(ms / 60_000))

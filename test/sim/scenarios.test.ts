@@ -85,7 +85,7 @@ describe('sim/scenarios', () => {
     assert.match(summaryOf(outcome), /; 0 upgraded\n/)
     assert.match(
       summaryOf(outcome),
-      /\n {2}20 never served the newest version; what they wait for: 18: waits for canaries; /
+      /\n {2}20 of 20 peers never served the newest version; reasons: waits for canaries \(18\); /
     )
     const [summary] = summarize([outcome])
     assert.ok(!('upgraded.max' in summary!.measures), 'nobody upgraded in no time')

@@ -131,7 +131,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
           command.command === 'drain' ? [command, { command: 'clean', object: command.object, keep: 0 }] : [command]
         )
     })
-    found(result, 'M13', /deletes the only whole state|not a whole state/)
+    found(result, 'M13', /deletes the only complete state|incomplete/)
   })
 
   it('M14: begins with an empty state where writes exist', () => {
@@ -189,7 +189,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
   })
 
   it('M16: keeps more records than its view may hold', () => {
-    found(runDefective({ viewSize: 257 }), 'M16', /257 records; the bound is 256/)
+    found(runDefective({ viewSize: 257 }), 'M16', /\b257\b.*\b256\b/)
   })
 
   it('M17: goes on talking when there is nothing to say', () => {
@@ -257,7 +257,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
           ? { ...event, ok: false, reason: 'imagined' }
           : event
     })
-    found(result, 'M13', /calls version 2 failed, its host does not/)
+    found(result, 'M13', /version 2 failed, but its host/)
   })
 
   it('no check of a run goes through all statements: there is a roster for each group', () => {

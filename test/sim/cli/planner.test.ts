@@ -71,11 +71,14 @@ describe('answers for planners', function () {
       'fetched.max < 1ms'
     )
     assert.equal(code, 1)
-    assert.match(error, /^upstart: not fulfilled: all runs seed 1: fetched\.max < 1ms: it is \d+ms\n$/)
+    assert.match(
+      error,
+      /^upstart: requirement not met: all runs seed 1: fetched\.max < 1ms: the actual value is \d+ms\n$/
+    )
     for (const [wrong, expected] of [
       ['upgraded.maxx <= 1h', /there is no measure "upgraded\.maxx"; did you mean upgraded/],
       ['constructor > 1', /there is no measure "constructor"/],
-      ['served 99%', /write a measure, a comparison and a limit/],
+      ['served 99%', /--require "served 99%": .*comparison/],
       ['upgraded.max <= 99%', /"99%" is not a duration like 4h/]
     ] as const) {
       const refused = await say('--require', wrong)
@@ -92,7 +95,7 @@ describe('answers for planners', function () {
     assert.match(await readFile(file, 'utf8'), /<svg [\s\S]*upgraded\.max over upgrades\.last\.transform/)
     const { code, error, out: ran } = await say('--peers', '3', ...CALM, '--plot', 'served')
     assert.deepEqual([code, ran], [2, ''])
-    assert.match(error, /--plot availability\.served\.time: no two runs differ in a field; add --sweep/)
+    assert.match(error, /--plot availability\.served\.time: .*--sweep/)
     const unpriced = await say('--peers', '3', ...CALM, ...swept, '--plot', 'cost')
     assert.match(unpriced.error, /--plot cost: no run has this measure/)
   })
@@ -102,14 +105,14 @@ describe('answers for planners', function () {
     const lines = out.trim().split('\n')
     assert.ok(lines.length <= 10)
     // The default schedule begins with one peer.
-    assert.match(out, /\nWhat happens: .* 1 peer goes first; the others follow/)
-    assert.match(out, /\nWhen: after its injection \(.*\), half of the peers have it after /)
-    assert.match(out, /\nRisk, a fault on 1% of the peers: the first peer misses it with a chance of 99%\./)
+    assert.match(out, /\nWhat happens: .* 1 peer upgrades first, and the others follow/)
+    assert.match(out, /\nWhen: counting from the injection \(.*\), half of the peers have it after /)
+    assert.match(out, /\nRisk if a bug affects 1% of the peers: the first peer misses it with a probability of 99%\./)
   })
 
   it('M75: they tell on how many peers the version failed', async () => {
     const { out } = await say('--peers', '3', ...CALM, '--set', 'upgrades.last.fails=100%', '--brief')
-    assert.match(out, /\nResult: finished; 0 of 3 peers run it, it failed on 3\.\n/)
+    assert.match(out, /\nResult: finished; 0 of 3 peers run it, and it failed on 3\.\n/)
   })
 
   it('M30: runs of several sizes are merged into a sweep', async () => {

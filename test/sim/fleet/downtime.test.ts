@@ -89,7 +89,7 @@ describe('sim/fleet/downtime', () => {
     assert.ok(longestOutageMs >= 5 * MINUTE && longestOutageMs < 5 * MINUTE + 500, `${longestOutageMs}`)
     assert.match(
       summaryOf(outcome),
-      /served: 91\.7% of the time, 91\.\d% of 3600 calls .*longest outage 5m \(after 20m\)\n {2}peers: at most 6 down at once \(after 20m\); at most 3 of a group/
+      /served: 91\.7% of the time, 91\.\d% of 3600 calls .*longest outage 5m \(after 20m\)\n {2}peers: at most 6 down at once \(after 20m\); at most 3 in one group/
     )
     const inside = await play({ ...fields, faults, 'calls.from': 'fleet' })
     assert.ok(inside.availability.calls < 3350, 'peers that are down do not call')

@@ -41,10 +41,10 @@ describe('sim/fleet/patience', () => {
     const outcome = await play({ 'upgrades.0.transform': '30m', duration: '40m' })
     assert.deepEqual([outcome.converged, outcome.gaveUp?.because, outcome.stuck.peers], [false, 'duration', 2])
     const [line, ...more] = summaryOf(outcome).split('\n')
-    assert.match(line!, /GIVEN UP after 40m; 1 upgraded/)
+    assert.match(line!, /ABANDONED after 40m; 1 upgraded/)
     assert.match(
       more.join('\n'),
-      /\n {2}given up with 2 of 3 peers on their way: its duration of 40m is over; the last progress of a peer was [89]m(?: \d+s)? before; --duration 80m gives it longer\n/
+      /\n {2}abandoned with 2 of 3 peers unfinished: the time limit of 40m was reached [89]m(?: \d+s)? after the last progress; use --duration 80m to allow more time\n/
     )
     assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })

@@ -49,14 +49,17 @@ describe('sim/report', () => {
     for (const title of [
       'Informed, fetched, upgraded',
       'Versions',
-      'On their way',
+      'Upgrade phases',
       'What peers wait for',
       'Traffic of the fleet',
       'Traffic of a peer',
       'Calls that failed'
     ])
       assert.equal(html.split(`aria-label="${title}"`).length, 3, title)
-    assert.equal(html.match(/<li>4 peers; finished after [^<]*, the last [^<]* after</g)!.length, 2)
+    assert.equal(
+      html.match(/<li>4 peers; finished after [^<]* and all within [^<]* of injecting version 2</g)!.length,
+      2
+    )
     assert.equal(html.match(/<li>served: [\d.]+% of the time, [\d.]+% of \d+ calls/g)!.length, 2)
     for (const plot of ['upgraded', 'fetched', 'informed', 'down'])
       assert.match(files[`compared-${plot}.svg`]!, /^<svg xmlns=/)

@@ -106,7 +106,7 @@ describe('sim/runs/estimate', () => {
     const long = estimated(`peers: 100000\n${hour}`)
     assert.match(
       warningOf([long], means)!,
-      /^100,000 peers take about \d\d\ds and 2\.9 GB of memory\n {2}--peers 10000 answers/
+      /^100,000 peers take about \d\d\ds and 2\.9 GB of memory\n {2}--peers 10000 is enough/
     )
     // A tenth fewer peers are no help.
     assert.doesNotMatch(warningOf([estimated(`peers: 11000\n${hour.replace('1h', '30d')}`)], means)!, /10000/)
@@ -114,18 +114,15 @@ describe('sim/runs/estimate', () => {
       warningOf([long, long], { ...means, jobs: 2 })!,
       /^2 runs of 100,000 peers take about \d\d\ds and 5\.7 GB/
     )
-    assert.match(warningOf([estimated('peers: 2000\nstart: 1s')], means)!, /for forming the fleet: --set start=formed/)
+    assert.match(warningOf([estimated('peers: 2000\nstart: 1s')], means)!, /--set start=formed/)
   })
 
   it('M35: where memory may not do the mend is told, and where it cannot do nothing begins', () => {
     const long = estimated(`peers: 100000\n${hour}`)
-    assert.match(
-      warningOf([long], { jobs: 1, memoryBytes: 2 * GB })!,
-      /there are only 2\.0 GB: it may fail; lower --peers/
-    )
+    assert.match(warningOf([long], { jobs: 1, memoryBytes: 2 * GB })!, /2\.0 GB.*lower --peers/)
     assert.throws(() => warningOf([long, long], { jobs: 2, memoryBytes: GB }), {
       name: 'Usage',
-      message: /need about 5\.7 GB of memory, and there are 1\.0 GB: lower --jobs \(2\) or --peers$/
+      message: /5\.7 GB.*1\.0 GB.*lower --jobs \(2\) or --peers$/
     })
   })
 

@@ -24,7 +24,7 @@ describe('sim/document', () => {
   const wrong: [string, string, RegExp][] = [
     ['no YAML', 'a: [', /^x\.yaml: line 1, column 5: /],
     ['a field told twice', 'peers: 3\npeers: 4', /^x\.yaml: line 2, column 1: /],
-    ['no map', '- 3', /^x\.yaml: line 1, column 1: the scenario: write fields here/],
+    ['no map', '- 3', /^x\.yaml: line 1, column 1: the scenario: .*"name: value"/],
     [
       'an unknown field',
       'peers: 3\nnetwork:\n  los: 3',
@@ -33,7 +33,7 @@ describe('sim/document', () => {
     [
       'an unknown field that is like no other',
       'network: { speed: 3 }',
-      /line 1, column 12: network\.speed: there is no field "speed" here; there are delay, jitter, /
+      /line 1, column 12: network\.speed: there is no field "speed" here; .*delay, jitter, /
     ],
     [
       'a misspelt field that is needed',
@@ -46,16 +46,12 @@ describe('sim/document', () => {
       /upgrades\.0\.transform\.rehersal: there is no field "rehersal" here; did you mean rehearsal\?$/
     ],
     ['a misspelt kind', 'faults: [{ at: 3s, wat: crash }]', /there is no field "wat" here; did you mean what\?$/],
-    ['a share above one', 'network:\n  loss: 200%', /line 2, column 3: network\.loss: a share is at most 1/],
-    [
-      'a wrong unit',
-      'start: 3 years',
-      /line 1, column 1: start: "3 years" is not a duration: write a number and ms, s, m, h or d/
-    ],
+    ['a share above one', 'network:\n  loss: 200%', /line 2, column 3: network\.loss: .*100%/],
+    ['a wrong unit', 'start: 3 years', /line 1, column 1: start: "3 years" .*duration.*"formed"/],
     [
       'a wrong unit in a list',
       'faults:\n  - at: 3s\n    what: crash\n    down: 3x',
-      /line 4, column 5: faults\.0\.down: write a duration/
+      /line 4, column 5: faults\.0\.down: .*duration/
     ],
     [
       'an unknown fault',
@@ -65,13 +61,13 @@ describe('sim/document', () => {
     [
       'a missing field',
       'upgrades:\n  - transform: { least: 3s }',
-      /line 2, column 5: upgrades\.0\.transform\.p50: it is missing: write a number and ms/
+      /line 2, column 5: upgrades\.0\.transform\.p50: .*missing/
     ],
-    ['a text for a number', 'writes: many', /line 1, column 1: writes: "many" does not fit: write a number$/],
-    ['one item for a list', 'upgrades: { at: 1m }', /upgrades: \{"at":"1m"\} does not fit: write a list, like/],
-    ['a number that is too small', 'peers: -3', /peers: -3 does not fit: write at least 1$/],
-    ['a text for a switch', 'strict: maybe', /strict: "maybe" does not fit: write true or false$/],
-    ['no such topology', 'topology: rndom', /line 1, column 1: topology: a topology is random, /],
+    ['a text for a number', 'writes: many', /line 1, column 1: writes: "many" is not valid; expected a number$/],
+    ['one item for a list', 'upgrades: { at: 1m }', /upgrades: \{"at":"1m"\} .*a list/],
+    ['a number that is too small', 'peers: -3', /peers: -3 .*at least 1$/],
+    ['a text for a switch', 'strict: maybe', /strict: "maybe" .*true or false$/],
+    ['no such topology', 'topology: rndom', /line 1, column 1: topology: .*random, /],
     [
       'no such condition',
       'upgrades: [{ schedule: { all: [immediatly] } }]',
@@ -90,24 +86,16 @@ describe('sim/document', () => {
     [
       'no such schedule',
       'schedules: { calm: immediately }\nupgrades: [{ schedule: fast }]',
-      /line 2, column 14: upgrades\.0\.schedule: there is no schedule "fast"; under "schedules" there are: calm/
+      /line 2, column 14: upgrades\.0\.schedule: there is no schedule "fast"; .*calm/
     ],
-    [
-      'a version that is not made',
-      'operator: [{ at: 1m, do: abort, version: 9 }]',
-      /operator\.0\.version: there are versions 1 to 2/
-    ],
+    ['a version that is not made', 'operator: [{ at: 1m, do: abort, version: 9 }]', /operator\.0\.version: .*1 to 2/],
     [
       'an approval that nobody gives',
       'upgrades: [{ schedule: { sequence: [manual, { gradual: { over: 1h } }] } }]',
-      /operator: the schedule of version 2 waits for an approval \(manual\); add it: operator: \[\{ at: 10m, do: approve, version: 2 \}\]/
+      /operator: .*version 2 .*operator: \[\{ at: 10m, do: approve, version: 2 \}\]/
     ],
-    ['a hold of nobody', 'operator: [{ at: 1m, do: hold, for: 1h }]', /operator\.0\.do: a hold names a "node", labels/],
-    [
-      'a release of nothing',
-      'operator: [{ at: 1m, do: release }]',
-      /operator\.0\.do: there is no pause or hold before/
-    ],
+    ['a hold of nobody', 'operator: [{ at: 1m, do: hold, for: 1h }]', /operator\.0\.do: .*"node".*"where".*"class"/],
+    ['a release of nothing', 'operator: [{ at: 1m, do: release }]', /operator\.0\.do: .*pause or hold/],
     [
       'an exclusion without groups',
       'groups: { size: 0 }\noperator: [{ at: 1m, do: exclude, node: 2, roster: 2 }]',
@@ -116,7 +104,7 @@ describe('sim/document', () => {
     [
       'a peer that is not there',
       'peers: 3\nfaults: [{ at: 1s, what: kill, nodes: [3] }]',
-      /line 2, column 32: faults\.0\.nodes: peer 3: peers are 0 to 2/
+      /line 2, column 32: faults\.0\.nodes: .*peer 3.*0 to 2/
     ],
     [
       'labels that nobody has',
@@ -126,85 +114,65 @@ describe('sim/document', () => {
     [
       'a line of nobody',
       'labels: { line: { thin: 1 } }\nbandwidth: [{ where: { lin: thin }, up: 1Mbit/s, down: 1Mbit/s }]',
-      /line 2, column 15: bandwidth\.0\.where: no peer has the label "lin"; there are line/
+      /line 2, column 15: bandwidth\.0\.where: .*"lin".*: line/
     ],
     [
       'a failure of nobody',
       'labels: { line: { thin: 1 } }\nupgrades: [{ fails: [{ share: 5%, where: { line: thn } }] }]',
-      /upgrades\.0\.fails\.0\.where: no peer has the line "thn"; there are thin/
+      /upgrades\.0\.fails\.0\.where: .*"thn".*: thin/
     ],
     [
       'a hold of two values',
       'labels: { a: { b: 1, c: 1 } }\noperator: [{ at: 1m, do: hold, for: 1h, where: { a: [b, c] } }]',
-      /operator\.0\.where: a hold takes one value of each label/
+      /operator\.0\.where: .*one value/
     ],
     [
       'a version before the one that it follows',
       'upgrades: [{ at: 5m }, { at: 1m }]',
-      /upgrades\.1\.at: version 3 comes after version 2, which is injected at 5m; this says 60s/
+      /upgrades\.1\.at: version 3 .*60s.*version 2 .*5m/
     ],
     [
       'a time without its unit',
       '{ start: 1s, upgrades: [{ at: 10 }] }',
-      /upgrades\.0\.at: version 2 comes after version 1, which is injected at 2s; this says 10ms/
+      /upgrades\.0\.at: version 2 .*10ms.*version 1 .*2s/
     ],
     [
       'a range from the most to the least',
       'faults: [{ at: 1m, what: crash, down: [2m, 10s] }]',
-      /faults\.0\.down: write the least first/
+      /faults\.0\.down: .*minimum/
     ],
-    [
-      'a line without a speed',
-      'bandwidth: { up: 0Mbit/s }',
-      /bandwidth\.up: a line carries more than 0; leave the field out/
-    ],
-    ['a speed in place of a line', 'bandwidth: 10Mbit/s', /bandwidth: write \{ up: 10Mbit\/s, down: 50Mbit\/s \}/],
+    ['a line without a speed', 'bandwidth: { up: 0Mbit/s }', /bandwidth\.up: .*than 0/],
+    ['a speed in place of a line', 'bandwidth: 10Mbit/s', /bandwidth: .*\{ up: 10Mbit\/s, down: 50Mbit\/s \}/],
     [
       'a line behind that of all peers',
       'labels: { line: { thin: 1 } }\nbandwidth: [{ up: 1Mbit/s }, { where: { line: thin }, up: 2Mbit/s }]',
-      /line 2, column 30: bandwidth\.1: it is never used: the one before it is for all peers; write that one last/
+      /line 2, column 30: bandwidth\.1: .*never used/
     ],
-    [
-      'percentages of more than all',
-      'labels: { a: { b: 90%, c: 20% } }',
-      /labels\.a: they are 110% together; write 100%/
-    ],
-    ['percentages beside weights', 'labels: { a: { b: 90%, c: 1 } }', /labels\.a: some are percentages, others not/],
-    ['shares of nothing', 'labels: { a: { b: 0, c: 0 } }', /labels\.a: all are 0; write at least one above it/],
+    ['percentages of more than all', 'labels: { a: { b: 90%, c: 20% } }', /labels\.a: .*110%.*100%/],
+    ['percentages beside weights', 'labels: { a: { b: 90%, c: 1 } }', /labels\.a: .*mixed/],
+    ['shares of nothing', 'labels: { a: { b: 0, c: 0 } }', /labels\.a: .*are 0/],
     [
       'a label that is there twice',
       'labels: { region: { a: 1 } }\ntopology: { kind: regions, shares: { a: 1 }, latency: { a: { a: 1ms } } }',
-      /line 1, column 11: labels\.region: the topology gives this label/
+      /line 1, column 11: labels\.region: .*topology/
     ],
-    ['a bundle without its unit', 'upgrades: [{ bundle: 40 }]', /bundle: a bundle is 1 kB to 1 GiB; write its unit/],
-    ['a share above one in a list of forms', 'upgrades: [{ fails: 120% }]', /fails: write a share like 5%/],
-    ['two answers to one question', 'upgrades: [{ fails: 5%, broken: true }]', /broken: "fails" says already where/],
-    [
-      'two selections of a fault',
-      'faults: [{ at: 1m, what: kill, count: 3, share: 5% }]',
-      /faults\.0\.share: "count" says already which peers; leave one of the two out/
-    ],
-    ['more peers than there are', 'faults: [{ at: 1m, what: kill, count: 31 }]', /count: there are 30 such peers/],
-    [
-      'more members than a group has',
-      'groups: { size: 3, unavailable: 4 }',
-      /unavailable: a group has 3 members; write at/
-    ],
+    ['a bundle without its unit', 'upgrades: [{ bundle: 40 }]', /bundle: .*1 kB.*1 GiB/],
+    ['a share above one in a list of forms', 'upgrades: [{ fails: 120% }]', /fails: .*5%/],
+    ['two answers to one question', 'upgrades: [{ fails: 5%, broken: true }]', /broken: .*"fails"/],
+    ['two selections of a fault', 'faults: [{ at: 1m, what: kill, count: 3, share: 5% }]', /faults\.0\.share: "count"/],
+    ['more peers than there are', 'faults: [{ at: 1m, what: kill, count: 31 }]', /count: .*\b30\b/],
+    ['more members than a group has', 'groups: { size: 3, unavailable: 4 }', /unavailable: a group has 3 members/],
     ['members without groups', 'groups: { size: 0, unavailable: 2 }', /unavailable: there are no groups/],
-    ['a class that is there twice', 'classes: [Shop, Shop]', /classes: a class is there twice/],
-    ['peers that do not stay', 'churn: { stay: 0, away: 0, until: 1h }', /churn\.stay: peers stay for more than 0 ms/],
-    ['half of a time', 'online: { from: "08:00" }', /online: write \{ from: "08:00", to: "18:00"/],
-    [
-      'a session longer than its times',
-      'online: { from: 8, to: 9, for: 2h }',
-      /online\.for: it is longer than the time/
-    ],
-    ['a number in quotes', 'peers: "300"', /peers: "300" is a text: write the number without quotes/],
-    ['a number with a sign for thousands', 'peers: 1,000', /peers: "1,000" is a text: write the number without/],
+    ['a class that is there twice', 'classes: [Shop, Shop]', /classes: .*twice/],
+    ['peers that do not stay', 'churn: { stay: 0, away: 0, until: 1h }', /churn\.stay: .*than 0/],
+    ['half of a time', 'online: { from: "08:00" }', /online: .*\{ from: "08:00", to: "18:00"/],
+    ['a session longer than its times', 'online: { from: 8, to: 9, for: 2h }', /online\.for: .*longer/],
+    ['a number in quotes', 'peers: "300"', /peers: "300" .*quotes/],
+    ['a number with a sign for thousands', 'peers: 1,000', /peers: "1,000" .*thousands/],
     [
       'a misspelt field beside a condition',
       'upgrades: [{ schedule: { when: immediately, constraint: [] } }]',
-      /line 1, column 45: upgrades\.0\.schedule\.constraint: there is no field "constraint" here; there are when, constraints/
+      /line 1, column 45: upgrades\.0\.schedule\.constraint: there is no field "constraint" here; .*when, constraints/
     ],
     [
       'a constraint as a condition',
@@ -214,17 +182,17 @@ describe('sim/document', () => {
     [
       'two conditions without what joins them',
       'upgrades: [{ schedule: { gradual: { over: 2h }, manual: } }]',
-      /schedule: these are 2 conditions; write \{ all: \[\{ gradual: … \}, \{ manual: … \}\] \}/
+      /schedule: .*2 conditions.*\{ all: \[\{ gradual: … \}, \{ manual: … \}\] \}/
     ],
     [
       'arguments of another form',
       'upgrades: [{ schedule: { byLabel: { region: { eu: immediately } } } }]',
-      /byLabel: it takes other arguments; write it like \{ byLabel: \[region, /
+      /byLabel: .*\{ byLabel: \[region, /
     ],
     [
       'canaries that are named twice',
       'upgrades: [{ schedule: { canary: { count: 5, fraction: 0.1, soak: 10m } } }]',
-      /canary\.count: "fraction" says already which peers are canaries; leave one of the two out/
+      /canary\.count: "fraction"/
     ],
     [
       'a condition without its arguments',
@@ -234,7 +202,7 @@ describe('sim/document', () => {
     [
       'a wrong value within a constraint',
       'upgrades: [{ schedule: { when: immediately, constraints: [{ rolling: { by: all, unavailable: 1 } }] } }]',
-      /constraints\.0\.by: "all" does not fit: write group/
+      /constraints\.0\.by: "all" .*group/
     ],
     [
       'a gap in the latencies',
@@ -257,7 +225,7 @@ describe('sim/document', () => {
 
   it('M28: a field that two options set is refused', () => {
     const options = [overrideOf('--peers', 'peers', '4'), overrideOf('--set', 'peers', '5')]
-    assert.throws(() => new ScenarioText('x.yaml', '', options), /--set peers=5 both set peers; leave one of them out/)
+    assert.throws(() => new ScenarioText('x.yaml', '', options), /--set peers=5 both set peers/)
   })
 
   it('M28: values of labels may be written as numbers, and shares of schedules as percentages', () => {
@@ -277,7 +245,7 @@ describe('sim/document', () => {
 
   it('M28: what a flag says is refused in its own words', () => {
     const text = new ScenarioText('x.yaml', 'peers: 4', [overrideOf('--set', 'network.loss', '3')])
-    assert.throws(() => text.document(), /^Malformed: --set network\.loss=3: network\.loss: a share is at most 1/)
+    assert.throws(() => text.document(), /^Malformed: --set network\.loss=3: network\.loss: .*100%/)
   })
 
   it('M28: an alias that unfolds to gigabytes is refused', () => {
