@@ -10,7 +10,7 @@ import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 
 const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
-const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'measured', 'load', 'readiness', 'addresses'])
+const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'measured', 'readiness', 'addresses'])
 
 export class HeldBatch {
   readonly batch: Batch
@@ -45,6 +45,7 @@ export class HeldBatch {
 
 function subjectKey(event: Event): unknown {
   if (event.type === 'connected') return `connected ${event.peer}`
+  if (event.type === 'load') return `load ${event.below}`
   if (!REPLACED.has(event.type)) return event
   return [event.type, 'object' in event && event.object, 'version' in event && event.version].join(' ')
 }
