@@ -86,9 +86,10 @@ export class CopiedFiles {
     this.#stamps.delete(path)
     // Another file system may be mounted below the directory.
     if (this.#device !== undefined && status.dev !== this.#device) return
-    // Sync first, because a write through a memory mapping updates the timestamps only if earlier writes have reached the disk.
-    if (file !== undefined && ambiguousUntil(status) >= this.#syncedAt) fsyncSync(file)
+    // The stamp is taken before the sync, because a page that is written again during the sync may still get the same ctime.
     const source = stampOf(status)
+    // A write through a memory mapping updates the timestamps only if earlier writes have reached the disk.
+    if (file !== undefined && ambiguousUntil(status) >= this.#syncedAt) fsyncSync(file)
     if (source !== undefined) this.#stamps.set(path, { source })
   }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import {
+import fs, {
   chmodSync,
   chownSync,
   existsSync,
@@ -19,6 +19,7 @@ import {
   utimesSync,
   writeFileSync
 } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CopiedFiles } from '../../../node/files/copied-files.ts'
@@ -283,6 +284,26 @@ describe('Z4: mirror', () => {
     assert.equal(isUnchanged(second - 5000, second, second + 900), false, 'so may the copy')
     assert.equal(isUnchanged(second, second, second + 1100), true)
     assert.equal(isUnchanged(second + 0.5, second + 900.5, second + 901), true, 'finer times need no such wait')
+  })
+
+  it('H8: a file is read again if its second ended only during the sync', () => {
+    const status = { ...statSync(join(from, 'notes/b')), ctimeMs: 5000 } as Stats
+    const [{ now }, { fsyncSync }] = [Date, fs]
+    const copied = new CopiedFiles()
+    Date.now = () => 5500
+    fs.fsyncSync = () => {
+      Date.now = () => 6500
+    }
+    syncBuiltinESMExports()
+    try {
+      copied.note('b', status, 0)
+      copied.noteCopy('b', status)
+      assert.deepEqual([Date.now(), copied.isUnchanged('b', status, status)], [6500, false])
+    } finally {
+      Date.now = now
+      fs.fsyncSync = fsyncSync
+      syncBuiltinESMExports()
+    }
   })
 
   it('H8: a file whose copy has failed does not count as copied', async () => {
