@@ -3,7 +3,7 @@
  * over the context file. If a flag or a variable selects the root of a different fleet, the context file is ignored entirely,
  * so that its keys never sign for that fleet.
  */
-import { existsSync, statSync } from 'node:fs'
+import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../src/errors.ts'
@@ -61,11 +61,11 @@ function findContextFile(): string | undefined {
 
 /**
  * Refuses a context file that belongs to another user, unless that user is root. Anyone can create a file in a shared directory
- * such as /tmp, and the file decides which hosts receive signed commands.
+ * such as /tmp, and the file decides which hosts receive signed commands. A symlink counts too, because the root and the
+ * archive for hosts are looked up next to the symlink.
  */
 function checkOwner(file: string): string {
-  const { uid } = statSync(file)
-  if (uid === 0 || uid === process.getuid?.()) return file
+  if ([lstatSync(file), statSync(file)].every(({ uid }) => uid === 0 || uid === process.getuid?.())) return file
   throw new Refusal('Usage', `${file} belongs to another user, so it is not used automatically`, {
     fix: `use it with --context ${file}, or ignore it with --context none`
   })

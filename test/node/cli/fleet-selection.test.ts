@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { appendFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { appendFile, lchown, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -74,6 +74,16 @@ describe('the context file', function () {
     await appendFile(file, 'pears: []\n')
     assert.equal(JSON.parse((await upstart('status --json')).out).error.name, 'Malformed')
     assert.equal((await upstart(`status --context none --root ../.upstart/root.json --peer ${OTHER}`)).code, 0)
+  })
+
+  it("C60: another user's symlink to it is refused", async function () {
+    if (process.getuid?.() !== 0) return this.skip() // lacks: root, who alone can give files away
+    const link = fleet.path('below/upstart-fleet.yaml')
+    await symlink(file, link)
+    await symlink(fleet.path('.upstart'), fleet.path('below/.upstart'))
+    assert.equal((await upstart('status')).code, 0)
+    await lchown(link, 1234, 1234)
+    assert.deepEqual([(await upstart('status')).code, reached.length], [2, 1])
   })
 
   it('C60: saving a host keeps comments and other hosts', async () => {
