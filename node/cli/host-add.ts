@@ -9,7 +9,7 @@ import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { type HostState, RemoteHost } from '../fleet/remote-host.ts'
 import type { Status } from '../operator/status.ts'
 import type { Answer } from './command-output.ts'
-import { type HostOptions, HostSetup } from './host-setup.ts'
+import { type HostOptions, HostSetup, isElsewhere } from './host-setup.ts'
 import { readTrust } from './options.ts'
 import type { Invocation } from './steps.ts'
 
@@ -104,12 +104,6 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   return { remote, state, name, group: present ?? wantedGroup ?? listed?.group ?? setup.context.name, listed }
 }
 
-/** Returns whether the peer still exists at its listed destination, and that destination is a different machine from the examined one. */
-async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState): Promise<boolean> {
-  const there = await new RemoteHost(listed.ssh!).inspect().catch(toRefusal)
-  return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId
-}
-
 /** Installs upstart-peer on a host, issues its ticket, and records the host in the context file. */
 async function prepare(setup: HostSetup, candidate: Candidate): Promise<FleetHost> {
   const { remote, name, group, listed } = candidate
@@ -137,29 +131,33 @@ async function prepare(setup: HostSetup, candidate: Candidate): Promise<FleetHos
  * Issues a ticket unless the host has a valid one. A revoked ticket is replaced only after `host remove`, so that rerunning the
  * command never readmits a compromised host.
  */
-async function admit(setup: HostSetup, { remote, state, name }: Candidate, wasRemoved: boolean): Promise<void> {
+async function admit(setup: HostSetup, { remote, state, name, listed }: Candidate, wasRemoved: boolean): Promise<void> {
   const { steps } = setup
   const known = await readTrust(setup.options.root)
   if (!known.isPrivate) return
   const ticket = wasRemoved ? undefined : await setup.findTicket(state)
   const peer = setup.addressesWithout(state.peer)
-  if (ticket !== undefined) {
+  if (ticket !== undefined || (!wasRemoved && (listed !== undefined || state.hasStore))) {
     const fleet = await steps
       .connected(peer, async (connection) => ({ trust: await connection.trust(), history: await connection.history() }))
       .catch(toRefusal)
     const { trust, history } = fleet instanceof Refusal ? { trust: undefined, history: undefined } : fleet
+    const isCovered =
+      ticket !== undefined &&
+      (trust === undefined || !(attempt(() => trust.openTicket(ticket.text)) instanceof Refusal))
+    // A compromised host can delete its ticket or forge one, so only a verified ticket can supersede a revocation.
+    const number = isCovered ? ticket.number : 0
     const isRevoked = history?.items.some(
       (item) =>
         item.kind === 'statement' &&
         item.statement.what === 'revoke' &&
-        item.statement.peer === ticket.peer &&
-        item.statement.upTo >= ticket.number
+        item.statement.peer === state.peer &&
+        item.statement.upTo >= number
     )
     if (isRevoked === true)
       throw new Refusal('NotAdmitted', `the ticket of ${name} was revoked, so it is not admitted again automatically`, {
         fix: `if you trust the host, run "upstart host remove ${name} --failed" and add it again`
       })
-    const isCovered = trust === undefined || !(attempt(() => trust.openTicket(ticket.text)) instanceof Refusal)
     if (isCovered && ticket.expires > Date.now()) return
     if (isCovered)
       throw new Refusal('NotAdmitted', `the ticket of ${name} has expired`, { fix: 'run "upstart renew" first' })

@@ -13,7 +13,7 @@ import { type HostState, RemoteHost, TAR_FLAGS, TRANSFER } from '../fleet/remote
 import { awaitProgram, type Source, toSource } from '../fleet/ssh.ts'
 import { readAbout } from '../relocation/backup/contents.ts'
 import type { Answer } from './command-output.ts'
-import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
+import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
 import { readTrust } from './options.ts'
 import type { Invocation } from './steps.ts'
 
@@ -56,6 +56,11 @@ export async function replaceHost(
 
   // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
   const hasMoved = state.hasStore && (isSameHost || state.isEnabled || state.isActive)
+  // A host that was replaced while it was unreachable still has its key, and data that is out of date.
+  if (hasMoved && !isSameHost && (await isElsewhere(old, state)))
+    throw new Refusal('Usage', `${destination} has another copy of the peer ${old.name}`, {
+      fix: `stop the peer on ${destination}, and move ${state.configuration!.data} aside on that host`
+    })
   if (!hasMoved) {
     await setup.install({ name: newName }, remote, state)
     await transfer(setup, old, { name: newName, remote, state }, options)

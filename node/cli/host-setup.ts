@@ -1,7 +1,7 @@
 /** The steps that `host add`, `host remove`, `host replace` and `host update` share (SPEC C64). */
 import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
-import { attempt, Refusal } from '../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../src/names.ts'
 import { parseTicket } from '../../src/trust/signed-metadata.ts'
 import { isLater } from '../../src/trust/ticket.ts'
@@ -292,6 +292,12 @@ export function findUnsettledMember({ peer: own, peers, rosters }: Status, group
 }
 
 export const remoteOf = ({ ssh }: FleetHost): RemoteHost => new RemoteHost(ssh!)
+
+/** Returns whether the peer still exists at its listed destination, and that destination is a different machine from the examined one. */
+export async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState): Promise<boolean> {
+  const there = await remoteOf(listed).inspect().catch(toRefusal)
+  return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId
+}
 
 export async function writeArchive(invocation: Invocation, { out, arch }: { out: string; arch: Architecture }) {
   const steps = new Steps(invocation, { root: '' })
