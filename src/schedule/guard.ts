@@ -1,6 +1,10 @@
 /**
  * Decides whether a guard halts a version, and whether the evidence blames that version (SPEC S22, S23, S51, S53). Peers that
  * have not started the upgrade act on this verdict, and the status shows the same verdict.
+ *
+ * Errors count as worse if the failure rate exceeds the baseline by both the guard's factor and its margin, and by more than
+ * chance would explain. Ten failed calls are enough without a baseline if they are the majority. `traffic-comparison.ts` has
+ * these tests.
  */
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { type Constraint, MILLION, type Slower, type Worse } from './schedule.ts'

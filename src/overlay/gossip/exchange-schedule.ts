@@ -1,4 +1,8 @@
-/** Decides when a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` decides what it sends. */
+/**
+ * Decides when a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` decides what it sends. By default,
+ * rounds start one second apart. While nothing changes, they back off to one a minute, or to one every 30 minutes in a large
+ * fleet.
+ */
 import { listOf } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 
