@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { tryForm } from '../../node/library/forms/laws.ts'
+import { createTestGroup, runTransform } from '../../node/testing/index.ts'
 import { type Block, blocksOf } from './pages.ts'
 import { Reader } from './reader.ts'
 
@@ -24,6 +25,26 @@ describe(PAGE, function () {
     const isCommands = ({ language }: Block): boolean => language === 'sh'
     for (const block of blocks.filter((one) => !isCommands(one))) await reader.write(block)
     for (const block of blocks.filter(isCommands)) await reader.run(block)
+  })
+
+  it('its hand-written adapters serve both versions, and its reverse migration restores the state', async () => {
+    const files = ['v1/phones', 'v2/phones', 'v2/transform', 'v2/undo/transform', 'v2/past', 'v2/future']
+    const [former, object, transform, undo, past, future] = await Promise.all(
+      files.map(async (file) => (await import(join(reader.directory, `phones/${file}.ts`))).default)
+    )
+    await using group = await createTestGroup({
+      classes: { Phones: { object: former, upgrades: [{ object, transform, past, future }] } }
+    })
+    const peer = group.peers[0]!
+    const [v1, v2] = [peer.object<any>('Phones', 1), peer.object<any>('Phones', 2)]
+    await v1.set('ann', '1')
+    await v2.save('bob', { phone: '2' })
+    assert.deepEqual([await v2.find('ann'), await v1.get('bob'), await v2.find('eve')], [{ phone: '1' }, '2', null])
+    await peer.upgrade('Phones')
+    await v1.set('cy', '3')
+    assert.deepEqual([await v2.find('ann'), await v1.get('bob'), await v1.get('eve')], [{ phone: '1' }, '2', null])
+    const undone = await runTransform(undo, { old: peer.stored('Phones') })
+    assert.deepEqual(undone.new, { 'phone/ann': '1', 'phone/bob': '2', 'phone/cy': '3' })
   })
 
   it('its upgrade that replaces another one is accepted', async () => {

@@ -14,7 +14,8 @@ const read = (page: string) => blocksOf(readFileSync(resolve(import.meta.dirname
 
 describe(PAGE, function () {
   this.timeout(300_000)
-  const blocks = read(PAGE)
+  // The SQLite recipe has its own test, sqlite-recipe.long.test.ts.
+  const blocks = read(PAGE).filter(({ text }) => !/^ ?(#|\/\/) notes\//.test(text))
   let reader: Reader
   let first: string
   before(async () => {
