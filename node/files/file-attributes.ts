@@ -100,5 +100,5 @@ export function noteUnkept(unkept: Map<string, string>, what: string, path: stri
 export const copyTimes = ({ atimeMs, mtimeMs }: Stats, path: string | Buffer): void =>
   lutimesSync(path, secondsOf(atimeMs), secondsOf(mtimeMs))
 
-/** Converts milliseconds to seconds for `utimes`. Node.js mishandles negative numbers, but accepts times before 1970 as strings. */
+/** Converts milliseconds to seconds for `utimes`. Node mishandles negative numbers, but accepts times before 1970 as strings. */
 const secondsOf = (ms: number): number | string => (ms < 0 ? String(ms / 1000) : ms / 1000)

@@ -1,5 +1,5 @@
 /**
- * System calls that Node.js does not expose: extended attributes, sparse file lookups, reflinks and `syncfs`. They require
+ * System calls that Node does not expose: extended attributes, sparse file lookups, reflinks and `syncfs`. They require
  * 64-bit Linux and either the `koffi` package or Node's FFI module. Without them, copies lose their extended attributes.
  */
 import { execFile } from 'node:child_process'
@@ -111,7 +111,7 @@ function byKoffi(): Library | undefined {
 }
 
 /**
- * Loads the functions through Node's experimental FFI module. Node.js 24 lacks it, and early releases of Node.js 26 need
+ * Loads the functions through Node's experimental FFI module. Node 24 lacks it, and early releases of Node 26 need
  * `--experimental-ffi`.
  */
 function byNode(): Library | undefined {

@@ -24,11 +24,11 @@ import { bytePath, systemPath } from './byte-paths.ts'
 
 const DESCRIPTORS = '/proc/self/fd'
 const canHold = process.platform === 'linux' && existsSync(DESCRIPTORS)
-/** Linux's O_PATH flag, for which Node.js has no constant. It does not require read permission on the directory. */
+/** Linux's O_PATH flag, for which Node has no constant. It does not require read permission on the directory. */
 const WITHOUT_READING = 0o10000000
 /** Longer paths are accessed through descriptors. The system limits the length of a path, but not the depth of a tree. */
 const LONGEST_PATH = 3000
-/** ASCII paths are passed as strings, which Node.js handles faster than buffers. */
+/** ASCII paths are passed as strings, which Node handles faster than buffers. */
 const isAscii = (path: string): boolean => !/[\x80-\xff]/.test(path)
 
 /** A name in a directory that is held open. */

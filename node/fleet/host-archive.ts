@@ -1,6 +1,6 @@
 /**
  * Builds the archive from which hosts are installed (SPEC J20). It contains this package, exactly the dependencies in the lock
- * file, and the locked Node.js binary. npm verifies each download against the lock file. The build is reproducible, so a
+ * file, and the locked Node binary. npm verifies each download against the lock file. The build is reproducible, so a
  * checksum identifies a release.
  */
 import { spawn } from 'node:child_process'
@@ -53,7 +53,7 @@ export interface ArchiveInit {
 }
 
 async function runProgram(program: string, args: readonly string[], cwd: string): Promise<void> {
-  // The package's scripts must run with the same Node.js binary as this command.
+  // The package's scripts must run with the same Node binary as this command.
   const env = { ...process.env, PATH: `${dirname(process.execPath)}${delimiter}${process.env['PATH']}` }
   const child = spawn(program, args, { cwd, env })
   child.stdin.end()
@@ -113,7 +113,7 @@ async function copyPackage(
   await runProgram('tar', ['-xzf', file, '--no-same-owner', '--strip-components=1', '-C', target], work)
 }
 
-/** Installs the locked production dependencies. The Node.js binary is installed as a package too, so npm also verifies it. */
+/** Installs the locked production dependencies. The Node binary is installed as a package too, so npm also verifies it. */
 async function installLocked(manifest: PackageManifest, architecture: Architecture, directory: string) {
   const node = `node-linux-${architecture}`
   const lock = await readJson<Lock>(LOCK_FILE)

@@ -53,7 +53,7 @@ if [ -e ${RELEASES}/current ] && [ -e /usr/local/bin/upstart-peer ]; then
   if [ -e "$data/peer.key" ]; then ${AS_PEER} ${PEER} --peer-id | fact peer; fi
 fi`
 
-/** A script that installs libatomic, which the bundled Node.js needs, and bubblewrap, which the sandbox needs. */
+/** A script that installs libatomic, which the bundled Node needs, and bubblewrap, which the sandbox needs. */
 const INSTALL_PACKAGES = `
 lacks() { ! command -v bwrap >/dev/null || ! ldconfig -p | grep -q libatomic.so.1; }
 if lacks && command -v apt-get >/dev/null; then

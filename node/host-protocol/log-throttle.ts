@@ -13,7 +13,7 @@ const LINES_AT_ONCE = 500
 
 /**
  * Matches the lines of a crash report that do not state the cause: empty lines, indented lines, closing brackets and the
- * Node.js version.
+ * Node version.
  */
 export const ASIDE = /^\s|^[\])}]*$|^Node\.js v/
 

@@ -193,7 +193,7 @@ export class HostedProcess {
 
   /**
    * Kills the process and resolves as soon as its code can no longer run. Freeing its memory takes the kernel about as long as
-   * starting Node.js, and an upgrade does not need to wait for that.
+   * starting Node, and an upgrade does not need to wait for that.
    */
   async halt(reason: string): Promise<void> {
     if (process.platform !== 'linux') return await this.kill(reason)

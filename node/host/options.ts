@@ -13,7 +13,7 @@ export interface HostOptions {
    * @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, otherwise 'compiled' in `directory`
    */
   compiledDirectory?: string
-  /** The loopback port for the Node.js inspector, when a single object is hosted. For development only. @default none */
+  /** The loopback port for the Node inspector, when a single object is hosted. For development only. @default none */
   inspector?: number
   /**
    * The directory with the objects' state. It is used to find leftover processes of an earlier daemon that are still writing

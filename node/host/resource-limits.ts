@@ -10,7 +10,7 @@ import { isAtLimit } from '../os/system-errors.ts'
 import { processesOf } from './orphans.ts'
 import type { ProcessMark } from './process-mark.ts'
 
-/** The unit of CPU times in /proc. It is the same on every architecture that Node.js supports. */
+/** The unit of CPU times in /proc. It is the same on every architecture that Node supports. */
 const TICK_MS = 10
 const KIB = 1024
 

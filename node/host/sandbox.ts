@@ -71,7 +71,7 @@ const trials = new Map<string, Promise<Sandbox>>()
 const withoutCapabilities = new Set<string>()
 
 /**
- * Resolves the `--sandbox` setting for this host. Bubblewrap may be installed but not permitted to run, so this starts Node.js
+ * Resolves the `--sandbox` setting for this host. Bubblewrap may be installed but not permitted to run, so this starts Node
  * in it once as a test.
  * @throws Refusal `Usage` if the setting is `bwrap` and bubblewrap does not work
  */
@@ -120,7 +120,7 @@ async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
 }
 
 /**
- * Runs Node.js in bubblewrap once.
+ * Runs Node in bubblewrap once.
  * @throws Error at a process or file limit, because a temporary failure must not cause code to run unsandboxed
  */
 function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
@@ -159,7 +159,7 @@ function suggestFix(why: string): string {
     : 'allow this user to create user namespaces; in a container, which already isolates the whole peer, use --sandbox none'
 }
 
-/** @param bwrap the path of bubblewrap, or null to run without a sandbox @param nodeFlags additional flags for Node.js */
+/** @param bwrap the path of bubblewrap, or null to run without a sandbox @param nodeFlags additional flags for Node */
 export function commandLine(
   bwrap: string | null,
   confinement: Confinement,

@@ -65,7 +65,7 @@ export function addressesOn(port: number): string[] {
 
 export const isWildcard = (address: string): boolean => address === '0.0.0.0' || address === '::'
 
-/** Returns whether a Node.js listener on `host` accepts connections to `address`. A listener on `::` accepts both IPv4 and IPv6. */
+/** Returns whether a Node listener on `host` accepts connections to `address`. A listener on `::` accepts both IPv4 and IPv6. */
 export const covers = (host: string, address: string): boolean =>
   host === address ||
   host === '::' ||

@@ -66,7 +66,7 @@ export class LogOutput {
 
   /** Returns the log output for stderr. It also keeps other failed writes to stderr from crashing the process. */
   static ofProcess(): LogOutput {
-    // Accessing `process.stderr` also makes Node.js switch a pipe or socket to non-blocking mode.
+    // Accessing `process.stderr` also makes Node switch a pipe or socket to non-blocking mode.
     process.stderr.on('error', () => undefined)
     const output = new LogOutput(process.stderr.fd)
     process.on('exit', () => output.#writeLast())

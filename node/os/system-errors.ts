@@ -33,7 +33,7 @@ export function obstacle(error: unknown): string {
   return WORDS[known ?? ''] ?? message
 }
 
-/** Compares the errno, because Node.js has no name for EDQUOT and reports "Unknown system error -122". */
+/** Compares the errno, because Node has no name for EDQUOT and reports "Unknown system error -122". */
 const isOverQuota = (error: unknown): boolean => (error as NodeJS.ErrnoException).errno === -constants.errno.EDQUOT
 
 const LIMITS: ReadonlySet<unknown> = new Set(['EAGAIN', 'EMFILE', 'ENFILE', 'ENOMEM'])

@@ -13,7 +13,7 @@ import { openDatabase } from '../sqlite/sqlite.ts'
 const TAKEN_AT_ONCE = 1000
 const TAKEN_BYTES_AT_ONCE = 1024 * 1024
 
-/** Keys are stored as bytes, because some Node.js releases truncate a string at a NUL character. */
+/** Keys are stored as bytes, because some Node releases truncate a string at a NUL character. */
 type Row = { id: number; space: string; key: Uint8Array; value: Uint8Array | null }
 
 export class ChangeSpool {

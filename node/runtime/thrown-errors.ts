@@ -27,7 +27,7 @@ const MAX_CAUSES = 3
 const OWN = ['src', 'node', 'dist'].map((name) => `${join(import.meta.dirname, '../..', name)}/`)
 
 /**
- * Returns whether a stack frame belongs to Node.js or to upstart-peer, including the parts of upstart-peer that are compiled
+ * Returns whether a stack frame belongs to Node or to upstart-peer, including the parts of upstart-peer that are compiled
  * into bundles.
  */
 const isForeign = (frame: string): boolean =>
@@ -107,7 +107,7 @@ function redactError(error: unknown, causes: number = MAX_CAUSES): unknown {
 }
 
 /**
- * Formats an error and its causes as Node.js would, with positions in the author's sources. The frames of Node.js and
+ * Formats an error and its causes as Node would, with positions in the author's sources. The frames of Node and
  * upstart-peer are omitted.
  */
 export function stackOf(error: unknown, modules: readonly string[]): string {

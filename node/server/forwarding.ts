@@ -59,7 +59,7 @@ function passEnding(from: Socket, to: Socket): void {
  * response.
  */
 export function cut(socket: Socket): void {
-  // Node.js cannot reset a socket that is already shutting down, and would then never close it.
+  // Node cannot reset a socket that is already shutting down, and would then never close it.
   if (socket.connecting || socket.writableEnded) socket.destroy()
   else if (!socket.destroyed) socket.resetAndDestroy()
 }

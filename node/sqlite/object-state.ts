@@ -69,7 +69,7 @@ export function filesOf(directory: string, space: string): string {
 const isIllFormed = (key: string): boolean => typeof key === 'string' && !key.isWellFormed()
 
 type Row = { key: string; value: Uint8Array }
-/** `whole` holds the bytes of a key that contains NUL, because some Node.js releases truncate strings at that character. */
+/** `whole` holds the bytes of a key that contains NUL, because some Node releases truncate strings at that character. */
 type PageRow = Row & { whole: Uint8Array | null }
 
 const PAGE = `SELECT key, value, CASE WHEN instr(CAST(key AS BLOB), x'00') THEN CAST(key AS BLOB) END AS whole

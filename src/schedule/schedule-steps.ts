@@ -179,7 +179,7 @@ function constraintText(constraint: Constraint): string {
       return `${unavailable} of each group at a time${alive}`
     }
     case 'guard':
-      return 'a guard halts them if the version does badly'
+      return 'the guard halts the roll-out if the version fails'
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
     case 'server':

@@ -45,8 +45,8 @@ describe('what a start loads', () => {
     const exit = once(daemon.process, 'exit')
     daemon.process.kill('SIGTERM')
     await exit
-    await assertFew('daemon', 305)
-    await assertFew('status', 169)
+    await assertFew('daemon', 360)
+    await assertFew('status', 185)
   })
 
   it('D28: the command line starts for a user without a home, too', async () => {
@@ -70,7 +70,7 @@ describe('what a start loads', () => {
     // It ends when its pipe does, which it reads when all is loaded.
     ;(child.stdio[3] as Duplex).end()
     await exit
-    const loaded = await assertFew('hosted', 47)
+    const loaded = await assertFew('hosted', 53)
     assert.deepEqual(
       loaded.filter((url) => url.includes('zod')),
       []

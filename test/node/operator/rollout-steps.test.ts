@@ -75,7 +75,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     assert.deepEqual(textsOf(careful, [guard({ failedAbove: 0 })]), [
       'while no program of the host holds a lock, or after 2h',
       'canaries: 5% of the fleet, or 10m have passed',
-      'all other peers; a guard halts them if the version does badly'
+      'all other peers; the guard halts the roll-out if the version fails'
     ])
     const night = window({ cron: '0 2 * * *', duration: '2h', timezone: 'UTC' })
     assert.deepEqual(textsOf(byClass({ Shop: any(night, after({ delay: '7d' })) })), [
@@ -87,7 +87,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
   const canaries: Schedule = { when: canary({ count: 2, soak: '1h' }), constraints: [guard({ failedAbove: 0 })] }
   const first = 'canaries: 2 peers'
   const soak = 'soak for 60m'
-  const rest = 'all other peers; a guard halts them if the version does badly'
+  const rest = 'all other peers; the guard halts the roll-out if the version fails'
 
   it('say where the fleet is: canaries, their soak, the others', () => {
     assert.deepEqual(shown(canaries, { states: ['runs', 'waits', 'waits'], run: 1, waits: [['canary', 'one of 2']] }), [
