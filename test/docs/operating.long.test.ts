@@ -24,6 +24,23 @@ const PORTS = ['4101', '4102', '4103', '4104']
 
 const EXPORTED = ['UPSTART_ROOT', 'UPSTART_PEER', 'UPSTART_TICKET', 'UPSTART_IDENTITY']
 
+/** Brings a fleet of one peer to version 2. */
+const SECOND_VERSION = [
+  'upstart keygen me',
+  'upstart root new --open --root me.pub --sign me',
+  'export UPSTART_ROOT=root.json',
+  'export UPSTART_PEER=/ip4/127.0.0.1/tcp/4101/p2p/$(upstart-peer --data p1 --root root.json --peer-id)',
+  'upstart-peer --data p1 --root root.json --listen /ip4/127.0.0.1/tcp/4101',
+  'upstart init shop --class Cart',
+  'upstart pack shop/v1 --no-check --sign me -o v1.upgrade',
+  'upstart inject v1.upgrade',
+  'upstart wait 1 --for 2m',
+  'upstart init shop --parent v1.upgrade',
+  'upstart pack shop/v2 --parent v1.upgrade --no-check --sign me -o v2.upgrade',
+  'upstart inject v2.upgrade',
+  'upstart wait 2 --for 2m'
+]
+
 describe('commands for operators', function () {
   this.timeout(240_000)
   let whole: string
@@ -86,26 +103,6 @@ describe('commands for operators', function () {
     return { code, text: out + error }
   }
 
-  /** The commands of a chapter that shows no answers: loops as what they do, lines and what stands beside each other apart. */
-  function plainCommandsOf(page: string, chapter: string): string[] {
-    const text = page
-      .split(`\n## ${chapter}`)[1]!
-      .split('\n## ')[0]!
-      .replaceAll(/ *\\\n */g, ' ')
-    const lines = text.split('\n').filter((line) => line.startsWith('    '))
-    return lines.flatMap((line) => {
-      const command = line.replace(/ +# .*$/, '').trim()
-      if (command.startsWith('export '))
-        return command
-          .slice(7)
-          .split(/ (?=\w+=)/)
-          .map((one) => `export ${one}`)
-      const [, name, values, repeated] = /^for (\w+) in (.*?); do (.*?);? done$/.exec(command) ?? []
-      if (name === undefined) return command.split('; ')
-      return values!.split(' ').map((value) => repeated!.replaceAll(`$${name}`, value))
-    })
-  }
-
   const withFreePorts = (command: string): string =>
     command.replaceAll(new RegExp(PORTS.join('|'), 'g'), (port) => free[PORTS.indexOf(port)]!)
 
@@ -132,25 +129,15 @@ describe('commands for operators', function () {
     assert.equal(peers.length, 4)
   })
 
-  it('so do those of the first fleet in the README', async () => {
+  it('the commands for an incident pause a fleet and roll it back', async () => {
     for (const name of EXPORTED) delete process.env[name]
     await Promise.all(peers.splice(0).map((peer) => peer.close()))
-    directory = join(directory, 'first')
+    directory = join(directory, 'incident')
     await mkdir(directory)
-    const [install, path, ...commands] = plainCommandsOf(
-      await readFile(join(ROOT, 'README.md'), 'utf8'),
-      'A fleet of three'
-    )
-    assert.deepEqual([install, path], ['npm ci', 'export PATH="$PWD/node_modules/.bin:$PATH"'])
-    for (const command of commands) {
-      const isDone = async () => (await run(withFreePorts(command))).code === 0
-      if (LOOKING.test(command)) await until(command, isDone, 60_000)
-      else assert(await isDone(), command)
+    for (const command of SECOND_VERSION) {
+      const { code, text } = await run(withFreePorts(command))
+      assert.equal(code, 0, `${command}\n${text}`)
     }
-    assert.equal(peers.length, 3)
-  })
-
-  it('the first orders of an incident stop that fleet, and bring its old code back', async () => {
     const page = await readFile(join(ROOT, 'docs/operating.md'), 'utf8')
     const [pause, , undo] = [...page.matchAll(/^\| .+ \| `(upstart (?:pause|abort|undo)\b[^`]*?) --sign .*` \| /gm)]
     const codeOf = async (command: string) => (await run(command)).code
