@@ -54,7 +54,7 @@ export const isAlike = (method: string, model: MethodModel<any>, one: Outcome, o
 const MAX_UNKNOWN = 4
 
 /**
- * Finds every way of matching the model's generated values to the code's under which the result is accepted.
+ * Finds every mapping from the model's generated values to the code's generated values under which the result is accepted.
  * @param answer the code's result, with placeholders for its generated values
  * @param expected the model's result, with the model's placeholders
  */

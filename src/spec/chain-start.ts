@@ -22,8 +22,8 @@ async function failureOf(setup: ChainSetup, [first, ...levels]: readonly number[
   const response = responses.at(-1)
   if (response === undefined) return await installationFailure(setup, first!)
   const history = historyRows(setup, { first: first!, steps: steps.slice(0, responses.length) }, [responses])
-  // Ignore conversion errors here, because a migration may rely on data that every real peer has. Histories with calls report
-  // them.
+  // Ignore conversion errors here, because a migration may rely on data that every real peer has. These errors are reported by
+  // the histories that contain calls.
   return response.kind === 'none' && response.obstacle !== 'conversion' ? { response, history } : undefined
 }
 

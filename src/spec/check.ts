@@ -73,8 +73,8 @@ export interface CheckReport {
   breaches: Breach[]
   undecided: Undecided[]
   /**
-   * The refusals that are unnecessary in this design. `droppableByInterception` lists those that would become unnecessary if
-   * the simulation objects intercepted every mutator.
+   * The refusals that are unnecessary in this design. `droppableByInterception` lists the refusals that would become
+   * unnecessary if the simulation objects intercepted every mutator.
    */
   droppable: Droppable[]
   droppableByInterception: Droppable[]
@@ -119,8 +119,8 @@ const PASSES: readonly Pass[] = [
 const CALLERS_SHARE = 0.1
 
 /**
- * Returns the delegate's mutators that a simulation object can observe. If it is derived from a form or belongs to a replicated
- * class, it shares the delegate's state and so observes all of them.
+ * Returns the delegate's mutators that a simulation object can observe. If the simulation object is derived from a form or
+ * belongs to a replicated class, it shares the delegate's state and so observes every mutator.
  */
 const seenBy = ({ interface: own, intercepts }: CheckedSimulation, delegate: Interface): readonly string[] =>
   hasFormMethods(own.methods) || hasVotes(own) ? Object.keys(delegate.methods) : intercepts
@@ -215,8 +215,8 @@ class Check {
   }
 
   /**
-   * Whether to run histories in which time passes. Without declared durations, this happens only if the effort allows it and
-   * the code has read the clock.
+   * Whether to run histories in which time passes. If the specification declares no durations, these histories run only if the
+   * effort settings allow them and the code has read the clock.
    */
   get #isTimed(): boolean {
     const { durationsMs } = this.#spec
@@ -327,7 +327,7 @@ class Check {
     const { processes } = this.#stages
     // Each of these histories takes about a second, so skip them if a violation is already known.
     if (processes === undefined || killed === 0 || this.#isViolated) return
-    // Real processes use the real clock, so data could expire that the model still has.
+    // Real processes use the real clock, so data could expire in the code but not in the model.
     if (this.#spec.durationsMs !== undefined) return
     const few = { seed, histories: killed, calls: 8, restarts: 10 }
     await this.#pass('random histories in processes that are killed', 0.9, async () => ({
@@ -347,7 +347,7 @@ class Check {
     }))
   }
 
-  /** Computes hints about the design, with a smaller budget than the check itself. If the budget runs out, that is added to the notes. */
+  /** Computes hints about the design, with a smaller budget than the check itself. Adds a note if the budget runs out. */
   #hints(notes: string[]): Pick<CheckReport, 'undecided' | 'droppable' | 'droppableByInterception'> {
     const sight = interceptionsOf(this.#code)
     const everything: Interceptions = { before: mutatorsOf(this.#spec.old), after: mutatorsOf(this.#spec.new) }
@@ -411,8 +411,8 @@ const hasAlike = (spec: Specification): boolean =>
   )
 
 /**
- * Estimates the factor by which the number of calls grows when histories get one more mutator, and so one more position for the
- * upgrade.
+ * Estimates the factor by which the number of calls grows with each additional mutator in a history. An additional mutator also
+ * adds a position for the upgrade.
  */
 function estimateGrowth(spec: Specification, alike?: number): number {
   const mutators = smallCalls(spec, 'old', 'mutator', alike).length + smallCalls(spec, 'new', 'mutator', alike).length

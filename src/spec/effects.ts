@@ -28,7 +28,10 @@ type StageOf = (codes: readonly CheckedCode[]) => Stage
 /** The maximum number of mutators in a history. */
 const LENGTH = 2
 
-/** Whether the simulation object of a phase has an `effects` method. That is the future one for 'before', and the past one for 'after'. */
+/**
+ * Whether the simulation object of a phase has an `effects` method. The phase 'before' has the future simulation object, and
+ * 'after' has the past simulation object.
+ */
 export function emits({ future, past }: CheckedCode, phase: Phase): boolean {
   const so = phase === 'before' ? future : past
   return so !== null && so !== 'subtype' && so.effects === true

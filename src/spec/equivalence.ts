@@ -66,7 +66,8 @@ const callsOf = (spec: Specification, sides: readonly Side[]): Call[] =>
 
 /** Whether calls of either type can distinguish two pairs of states. */
 export function differInCalls(spec: Specification, one: NumberedPair, other: NumberedPair, work: Work): boolean {
-  // Whether generated values are equal can be seen only over a whole history, so assume that distinct pairs differ.
+  // Only a whole history can show whether two generated values are equal, so assume that callers can tell any two distinct
+  // pairs apart.
   if (makesUp(spec)) return one.number !== other.number
   const pairs = pairsOf(spec)
   const calls = callsOf(spec, ['old', 'new'])

@@ -1,6 +1,6 @@
 /**
- * Generates histories of calls for a class that has no specification, and chooses the moments at which peers upgrade during
- * them (SPEC Q40). A *level* is the index of a version in the chain.
+ * Generates histories of calls for a class that has no specification, and chooses the moments in each history at which peers
+ * upgrade (SPEC Q40). A *level* is the index of a version in the chain.
  */
 import type { Generator } from '../prng.ts'
 import { GeneratedArguments } from './generated-arguments.ts'
@@ -194,8 +194,8 @@ export class HistoryGenerator {
     this.#isOver = isFinal(step, response)
     if (response.kind === 'value') this.#arguments.learn(response.value)
     const isConversion = response.kind === 'none' && /conversion$/i.test(response.obstacle)
-    // Omit a call that got no response. It had no effect on this peer, so it would cut short the comparison with any peer that
-    // executes it.
+    // Omit a call that got no response. The call had no effect on this peer, so the comparison would have to stop early if
+    // another peer executed it.
     if (step.do === 'call' && response.kind === 'none' && !isConversion) return this.#options.leftOut(step, response)
     this.#steps.push(step)
     this.#responses.push(response)

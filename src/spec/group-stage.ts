@@ -1,6 +1,7 @@
 /**
  * An in-memory group of nodes for checking a replicated class (SPEC Q7). Each member has its own store and chain, and upgrades
- * independently. Its calls to its own class go to the other members, unless either side is disconnected.
+ * independently. When a member calls the replicated class, the call is delivered to the other members, unless the sender or the
+ * receiver is disconnected.
  */
 import { CallError } from '../errors.ts'
 import type { Interface } from '../upgrade/manifest.ts'
@@ -21,18 +22,24 @@ export interface CodeProcess {
 
 export interface GroupClock extends CodeClock {
   spawn(): CodeProcess
-  /** Fires all timers of up to `mostMs` without advancing the clock. Resolves when the code has nothing left to do but wait. */
+  /** Fires all timers whose delay is at most `mostMs`, without advancing the clock. Resolves when the code is idle. */
   hurry(mostMs: number): Promise<void>
 }
 
 type GroupSurroundings = MemorySurroundings & { clock: GroupClock }
 
 const GROUP = 'the-group-under-check'
-/** An upper bound on the retry delays of members. Such timers fire without advancing the clock, which keeps it in step with the model. */
+/**
+ * An upper bound on the retry delays of members. Retry timers fire without advancing the clock, so that the clock stays
+ * synchronized with the model.
+ */
 const PAUSE_MS = 500
-/** The number of attempts that members need to found their group, or to resume voting after a start. */
+/** The number of attempts that members need to create their group, or to resume voting after a start. */
 const JOIN_ATTEMPTS = 4
-/** The number of free retries for one call. After that, the clock advances until the call times out. */
+/**
+ * The number of times that one call is retried without advancing the clock. After these retries, the clock advances until the
+ * call times out.
+ */
 const CALL_ATTEMPTS = 20
 const CALL_TIMEOUT_MS = 10_000
 
@@ -178,8 +185,8 @@ class GroupNode implements Member {
 
   async #receive({ version: named, method, args, callId, held }: OutwardCall): Promise<Value> {
     const { from, to } = this.#code
-    // Map votes for even older versions to `from`. Their past simulation objects are not part of this upgrade, and only forward
-    // votes unchanged.
+    // Map votes for versions older than `from` to `from`. The past simulation objects of those versions are not part of this
+    // upgrade, and they would only forward the votes unchanged.
     const version = named < to ? from : to
     if (version > this.#node.highest) await this.#node.simulate()
     return await this.#node.answer({ version, method, args, callId, held })

@@ -35,15 +35,16 @@ export function* upgradeAnywhere(calls: readonly CallStep[], setup: CheckSetup):
 }
 
 /**
- * Returns the positions for the upgrade, starting with the end. Observers run after every step, so that case also covers the
- * history without an upgrade, and violations that do not need one are reported without it.
+ * Returns the positions for the upgrade, starting with the end of the history. Observers run after every step, so an upgrade at
+ * the end also covers the history without an upgrade. A violation that does not need an upgrade is therefore reported without
+ * one.
  */
 const placesIn = (calls: readonly Step[]): number[] => [calls.length, ...calls.keys()]
 const upgradedAt = (at: number, steps: readonly Step[]): Step[] => steps.toSpliced(at, 0, UPGRADE)
 
 /**
- * Starts the future simulation object at every position before the upgrade, or not at all. Calls for the new version come only
- * after it or the upgrade.
+ * Starts the future simulation object at every position before the upgrade, or not at all. The new version is called only after
+ * the simulation object has started or the node has upgraded.
  */
 export function* simulateAnywhere(calls: readonly CallStep[], { future }: CheckSetup): Generator<Step[]> {
   if (!future) return

@@ -35,7 +35,7 @@ export interface InvisibilityInit extends Suspicion {
 export interface MethodEvidence {
   method: string
   version: number
-  /** How many of its responses were compared between two peers. */
+  /** The number of this method's responses that were compared between two peers. */
   compared: number
   /** The reason why the method does not count as tested, or null if it does. */
   gap: string | null
@@ -61,13 +61,16 @@ const MAX_FINDINGS = 6
 /** The maximum number of differences per method to shrink and diagnose, which takes much longer than finding them. */
 const MAX_EXAMINED = 3
 /**
- * The fraction of histories, at the start, that use only ordinary arguments. A fault is then reported with ordinary arguments
- * if possible.
+ * The fraction of histories that use only ordinary arguments. These histories run first, so that a fault is reported with
+ * ordinary arguments if possible.
  */
 const ORDINARY_SHARE = 0.6
-/** The fraction of histories, at the start, that have no rollback. A fault is then reported without a rollback if possible. */
+/**
+ * The fraction of histories that have no rollback. These histories run first, so that a fault is reported without a rollback if
+ * possible.
+ */
 const FORWARD_SHARE = 0.2
-/** The number of histories that run one version alone, to see whether its class respects its own result types. */
+/** The number of histories that run one version alone, to see whether the class's responses match its declared result types. */
 const OWN_HISTORIES = 25
 const LARGE_FROM_HISTORIES = 500
 
@@ -160,7 +163,8 @@ class Search {
   }
 
   #generate(options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual'>): Promise<GeneratedHistory> {
-    // Differences that follow an intentionally changed mutator prove nothing, so half of the histories avoid such mutators.
+    // A difference proves nothing if it follows a call to an intentionally changed mutator, so half of the histories avoid
+    // those mutators.
     const avoided = this.#draws.chance(0.5) ? this.#suspicion.changes : new Set<string>()
     return new HistoryGenerator(this.#init.setup, this.#draws, {
       ...options,
@@ -208,8 +212,8 @@ class Search {
   }
 
   /**
-   * Records the type mismatches that a class has without any upgrade. Declared types are often imprecise, and the upgrade is
-   * not to blame for that.
+   * Records the type mismatches that a class has without any upgrade. Declared types are often imprecise, and these mismatches
+   * must not be attributed to the upgrade.
    */
   async #runAlone(level: number): Promise<void> {
     if (this.#tried.has(level)) return

@@ -57,7 +57,7 @@ export interface JudgeOptions {
   /** Whether to call the observers again at the end, in reverse order. This exposes an observer that changes the state. */
   twice?: boolean
   coverage?: Coverage
-  /** Called with whether a call that was to be interrupted reached its interruption point. */
+  /** A callback for calls that the history interrupts. Its argument says whether the call reached its interruption point. */
   held?: (isHeld: boolean) => void
   /** Skips the expensive classification of a violation, for callers that only need the failing history. */
   draft?: boolean
@@ -151,12 +151,13 @@ interface PreparedCall {
   names: Names
 }
 
-/** The limit on the number of worlds multiplied by the number of mutators in a history. */
+/** The upper limit for the product of two numbers: the number of worlds, and the number of mutators in a history. */
 const MAX_UNCERTAINTY = 300
 
 /**
- * Returns the maximum number of worlds for a history. Each paused or killed call can double the number of worlds, permanently
- * if no observer reveals its outcome. Longer histories have larger states, so they get fewer worlds.
+ * Returns the maximum number of worlds for a history. Each paused or killed call can double the number of worlds, and the
+ * increase is permanent if no observer reveals the call's outcome. Longer histories have larger states, so they get fewer
+ * worlds.
  */
 function mostWorldsOf(spec: Specification, steps: readonly Step[]): number {
   const mutators = steps.filter((step) => step.do !== 'call' || methodOf(spec, step).kind === 'mutator')
@@ -174,7 +175,8 @@ type Event = Exclude<Step, { do: 'call' | 'unanswered' | 'together' | 'cut' }>
 
 /**
  * Applies the steps of one history to both the real node and the model. After concurrent or killed calls the model's state is
- * ambiguous, so it tracks every state that is still possible. A result is a violation if none of those states explains it.
+ * ambiguous, so this class tracks every state that is still possible. A result is a violation if none of those states explains
+ * it.
  */
 class Run {
   readonly lines: Line[] = []

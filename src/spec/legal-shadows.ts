@@ -1,4 +1,4 @@
-/** Checks that a shadow's effect on a state could also be produced by the mutators of that state's own type (SPEC Q3). */
+/** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type (SPEC Q3). */
 import { differInType } from './equivalence.ts'
 import { type Call, effectOf, MAX_COMBINATIONS, methodOf, modelled, type Side, smallCalls, stateKey } from './model.ts'
 import { type Domain, mutatorsOf, type Specification, type TypeModel } from './specification.ts'
@@ -30,7 +30,7 @@ export function callsBetween(spec: Specification, side: Side, from: unknown, to:
   while (!around.seen.has(wanted) && around.seen.size < MAX_STATES && around.edge.length > 0)
     widen(spec, side, around, work)
   if (around.seen.has(wanted)) return 'some'
-  // A state that callers cannot distinguish from the target is just as good.
+  // Also accept a state that callers cannot distinguish from the target.
   for (const state of around.seen.values()) if (!differInType(spec, side, state, to, work)) return 'some'
   return around.edge.length > 0 || hasOtherCalls(spec, side) ? 'unknown' : 'none'
 }

@@ -78,8 +78,8 @@ const modelError = (what: string, does: string, given: readonly unknown[], fix?:
   new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`, { fix })
 
 /**
- * Returns an error if a function threw because it tried to modify its frozen arguments. It finds out by running the function
- * again on mutable copies.
+ * Returns an error if a function threw because it tried to modify its frozen arguments. This is detected by running the
+ * function again on mutable copies.
  */
 function detectMutation(
   what: string,
@@ -137,10 +137,10 @@ export function isDisallowed(spec: Specification, pair: Pair, phase: Phase, call
   return modelled(`disallows.${phase}.${call.method}`, predicate, all)
 }
 
-/** A call's result and the next state of its own type, or the error that it throws. */
+/** A call's result and the next state of the type that was called, or the error that the call throws. */
 type Performed = { readonly value: Result; readonly state: unknown } | { readonly throws: string }
 
-/** Runs a method's model on a state of its own type. @param args the arguments, already resolved */
+/** Runs a method's model on a state of the type that declares the method. @param args the arguments, already resolved */
 export function perform(method: string, model: MethodModel<any>, state: unknown, args: readonly Value[]): Performed {
   try {
     const value = resultOf(model, state, args)
@@ -209,7 +209,10 @@ export function begun(spec: Specification, { old, next }: Pair): Pair {
 const mapped = (spec: Specification, old: unknown): unknown =>
   frozen(modelled('mapping', (state) => spec.mapping(state), [old]))
 
-/** Returns the states after a call that is not refused, applying its effect to its own state and its shadow to the other state. */
+/**
+ * Returns the states after a call that is not refused. The call's effect is applied to the state of the called type, and its
+ * shadow is applied to the state of the other type.
+ */
 export function after(spec: Specification, pair: Pair, call: Call, made?: string): Pair {
   const { side, method, args } = resolveArgs(spec, pair, call)
   const model = spec[side].methods[method]!
@@ -267,7 +270,10 @@ export function shadowed(
   return checkedState(what, next, state, args)
 }
 
-/** The advice for a shadow that throws. It also covers default shadows, which use the effect of the other type's own method. */
+/**
+ * The advice for a shadow that throws. The advice also covers default shadows, which use the effect of the matching method in
+ * the other type.
+ */
 const SHADOW_THROWS =
   "the call succeeds at its own version, so write a shadow that does not throw (with witness: 'none' if only old data may break a new rule), or refuse the call (disallows)"
 
@@ -275,7 +281,7 @@ export function resultOf(model: MethodModel<any>, state: unknown, args: readonly
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)
 }
 
-/** Returns the state of a call's own type after the call. */
+/** Returns the state of the called type after a call. */
 export function effectOf(model: MethodModel<any>, state: unknown, args: readonly Value[], method = 'a mutator'): any {
   if (model.kind === 'observer') return state
   const done = perform(method, model, state, givenArgs(method, model, state, args))
@@ -314,9 +320,15 @@ const smallCallsOf = (type: TypeModel<any>, side: Side, kind: 'observer' | 'muta
       ).map((args) => ({ side, method, args: frozen(args) }))
     )
 
-/** The maximum number of argument combinations per method. Beyond it only a sample is tried, and random histories cover others. */
+/**
+ * The maximum number of argument combinations per method. If there are more, only a sample is tried, and random histories cover
+ * other combinations.
+ */
 export const MAX_COMBINATIONS = 64
-/** The step for sampling combinations. It is prime, so it is coprime to their number, because a domain has at most eight values. */
+/**
+ * The step for sampling combinations. The step is a large prime and a domain has at most eight values, so the step is coprime
+ * to the number of combinations.
+ */
 const STRIDE = 10_007
 
 export function combinations(lists: readonly (readonly Value[])[]): Value[][] {

@@ -1,9 +1,9 @@
 /**
- * Works out which refusals a design really needs (SPEC Q4).
+ * Determines which refusals a design really needs (SPEC Q4).
  *
- * Regardless of its code, a simulation object can know only its own calls, the calls that it intercepts, and its delegate's
- * state whenever it runs. A refusal is needed if, without it, that knowledge would not determine some result or the state that
- * the transform function must produce. All other refusals can be dropped.
+ * Regardless of its code, a simulation object can know only three things: the calls made to it, the calls that it intercepts,
+ * and its delegate's state whenever it runs. Sometimes this knowledge is not enough to determine a result, or the state that
+ * the transform function must produce. A refusal is needed if it prevents such a case. All other refusals can be dropped.
  */
 
 import { isAlike } from './accepted-answers.ts'
@@ -64,8 +64,9 @@ const sideOf = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 const delegateOf = (phase: Phase): Side => (phase === 'before' ? 'old' : 'new')
 
 /**
- * Explores what one phase's simulation object can know. For each reachable pair of states, it tracks the set of pairs that the
- * simulation object cannot tell apart. If those pairs require different results, it records that in `undecided`.
+ * Explores what one phase's simulation object can know. For each reachable pair of states, the explorer tracks the set of pairs
+ * that the simulation object cannot tell apart. If those pairs require different results, the conflict is recorded in
+ * `undecided`.
  */
 class Explorer {
   readonly undecided = new Map<string, Undecided>()
@@ -230,7 +231,7 @@ class Explorer {
     if (this.undecided.has(`${this.#phase} transform`)) return
     const places = new Map(known.map((pair) => [this.#pairs.at(pair).next, this.#pairs.at(pair)]))
     const [one, ...others] = places.values()
-    // The transform function does not need to distinguish states that callers cannot distinguish.
+    // If callers cannot distinguish two states, the transform function does not need to distinguish them either.
     const other = others.find((place) => differInType(this.#spec, 'new', one!.pair.next, place.pair.next, this.#work))
     if (other === undefined) return
     this.#note('transform', `the migration cannot know the new state: ${one!.next} or ${other.next}`)
@@ -268,7 +269,7 @@ export function findUndecided(spec: Specification, sight: Interceptions, work = 
 
 /**
  * Finds refusals that the simulation objects do not need, either for a whole method or for specific arguments.
- * @param work the budget, after which the search returns what it has found so far
+ * @param work the budget. When it runs out, the search returns what it has found so far.
  */
 export function findDroppable(spec: Specification, sight: Interceptions, work = new Work()): Droppable[] {
   const found: Droppable[] = []

@@ -35,8 +35,8 @@ export function rename(value: unknown, by: (name: string) => string): unknown {
 
 /**
  * Replaces each `fresh()` placeholder with a permanent name.
- * @param before the state before the call. Parts that it shares with `value` are already named and are skipped, which covers
- * most of a large state.
+ * @param before the state before the call. Parts that it shares with `value` are already named and are skipped. In a large
+ * state, most parts are shared.
  */
 export function nameFresh<Value>(value: Value, name: string, before?: unknown): Value
 export function nameFresh(value: any, name: string, before?: any): unknown {
@@ -64,7 +64,7 @@ export function unusedIn(...states: readonly unknown[]): string {
   return String(highest + 1)
 }
 
-/** Renumbers the placeholders in a key, so that states that differ only in their placeholder names get the same key. */
+/** Renumbers the placeholders in a key. States then get the same key if they differ only in their placeholder names. */
 export function canonical(key: string): string {
   if (!key.includes(MARK)) return key
   const names = new Map<string, string>()

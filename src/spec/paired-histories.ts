@@ -29,7 +29,10 @@ export interface ChainCall {
   readonly level: number
   readonly method: ChainMethod
   readonly args: readonly Value[]
-  /** The seed for random numbers during the call. Each call has its own, so that generated ids stay the same when a history is shrunk. */
+  /**
+   * The seed for random numbers during the call. Each call has its own seed, so that generated ids stay the same when a history
+   * is shrunk.
+   */
   readonly seed: number
   /** Whether the call has an unusual argument, such as an empty string or Infinity. */
   readonly isUnusual?: boolean
@@ -62,7 +65,7 @@ export type Response =
   | { readonly kind: 'error'; readonly label: string; readonly text: string; readonly route: string }
   | { readonly kind: 'none'; readonly obstacle: Obstacle; readonly text: string; readonly mayHaveEffect?: boolean }
 
-/** A peer that runs the packed code. Its methods return failures of that code as responses instead of throwing. */
+/** A peer that runs the packed code. If that code fails, the peer's methods return the failure as a response instead of throwing. */
 export interface ChainPeer {
   /** On the first call, installs this level on an empty state. On later calls, stops the object and moves to this level. */
   move(level: number, seed: number): Promise<Response>

@@ -138,8 +138,9 @@ export interface PairShadow<State, O, N, Args extends readonly unknown[]> {
   /** Computes the next state from both states before the call. */
   effect(old: O, next: N, ...args: Args): State
   /**
-   * Returns calls of the affected type's own mutators that have the same effect. Use `'none'` if no such calls exist. Callers
-   * of that type must then expect states that their own calls could not produce, such as old data that breaks a new rule.
+   * Returns a list of calls that have the same effect and use only the affected type's mutators. Use `'none'` if no such calls
+   * exist. In that case, callers of the affected type must expect states that they could not produce themselves, such as old
+   * data that breaks a new rule.
    * @default the check searches for such calls
    */
   readonly witness?: 'none' | ((old: O, next: N, ...args: Args) => readonly Words[])
@@ -236,7 +237,8 @@ export interface SpecificationInit<O, N, OM extends Methods<O>, NM extends Metho
   /**
    * How the code's errors are compared with the model's. `'name'` compares only the word before the first colon, which is the
    * error's class or the start of its message. `'message'` compares the whole message. `'any'` accepts every error.
-   * @default the names are compared if the model's error has one and the class of the caller's version throws that name
+   * @default the names are compared, provided that the model's error has a name and that the class of the caller's version
+   * throws an error with that name
    */
   readonly errors?: 'name' | 'message' | 'any'
   /** Whether a replicated class is also checked as a group, in which every member must behave like the model. @default true */
@@ -285,7 +287,7 @@ export interface Specification {
   readonly fromNowOn?: boolean
 }
 
-/** Factories for the method models of a type. They are typed with the state, so that authors do not have to repeat its type. */
+/** Factories for the method models of a type. They carry the TypeScript type of the state, so that authors do not have to repeat it. */
 export interface Kinds<State> {
   observer<const D extends Domains>(
     args: D,

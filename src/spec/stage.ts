@@ -1,6 +1,6 @@
 /**
- * The interfaces for the node under test, which has the code of two versions (SPEC Q5). A *stage* is a factory for such nodes.
- * They can run in memory (`memory-stage.ts`), on disk or in separate processes (`node/authoring/check/`).
+ * The interfaces for the node under test, which has the code of two versions (SPEC Q5). A *stage* is a factory for nodes under
+ * test. The nodes can run in memory (`memory-stage.ts`), on disk or in separate processes (`node/authoring/check/`).
  */
 import type { Interface, Simulation } from '../upgrade/manifest.ts'
 import type { HostedObject, TransformFunction, Value } from '../versions/author-api.ts'
@@ -71,7 +71,7 @@ export interface Stage {
   open(hooks?: Hooks): Promise<Subject>
   /** Resolves once an unfinished call can be assumed to be blocked by another call. @default after 100 microtasks */
   patience?(): Promise<void>
-  /** Whether code on any of its nodes has read the clock. */
+  /** Whether code on any node of this stage has read the clock. */
   hasAskedForTime?(): boolean
 }
 

@@ -47,7 +47,7 @@ export class Pairs {
     this.#spec = { ...spec, disallows: { before: {}, after: {} } }
   }
 
-  /** Whether this graph also applies to another specification, because that differs only in its refusals. */
+  /** Whether this graph also applies to another specification. It does if the two specifications differ only in their refusals. */
   isOf({ old, new: next, invariant, mapping, shadows, opaque, madeUp }: Specification): boolean {
     const own = this.#spec
     const isSameType = own.old === old && own.new === next && own.opaque === opaque && own.madeUp === madeUp

@@ -88,8 +88,8 @@ export async function answerOf(subject: Pick<Subject, 'call'>, setup: CheckSetup
     const { name, message, cause } = error as Error
     if (name === 'NeedsDirectory') throw error
     if (name === 'Disallowed') return { refused: true }
-    // Report the underlying error if a link forwarded the call to a type without that method, or if the current object refused
-    // it. In both cases the call is not served.
+    // Report the underlying error if a link forwarded the call to a type that lacks the method, or if the current object
+    // refused the call. In both cases the call is not served.
     const hidden = (cause as Error | undefined)?.name ?? ''
     return { failed: HIDDEN.has(hidden) ? hidden : name, text: message }
   }

@@ -26,7 +26,7 @@ export type Verdict = { call: ChainCall } & ({ finding: Finding } | { gap: strin
 export interface Suspicion {
   setup: ChainSetup
   changes: ReadonlySet<string>
-  /** Whether the new class has its own `start` method, which only an upgraded peer has run. */
+  /** Whether the new class has its own `start` method. Only an upgraded peer has run that method. */
   hasNewStart: boolean
 }
 
@@ -89,7 +89,10 @@ export async function judgeDifference(
   return { call, finding }
 }
 
-/** Whether the last response changes when starts and migrations get different random numbers, or is otherwise nondeterministic. */
+/**
+ * Whether the last response is nondeterministic, for example because it changes when starts and migrations get different random
+ * numbers.
+ */
 async function dependsOnChance(setup: ChainSetup, { first, steps }: PairedHistory, runs: readonly Response[][]) {
   const reseeded = steps.map((step) => (step.do === 'move' ? { ...step, seed: step.seed + 1 } : step))
   const again = await playBoth(setup, { first, steps: reseeded }, FRESH)
@@ -121,8 +124,8 @@ function alone(history: PairedHistory): PairedHistory {
 }
 
 /**
- * Whether the last response depends on `context.version`. A rollback runs the old class under a new version number, which the
- * class may return.
+ * Whether the last response depends on `context.version`. A rollback runs the old class under a new version number, and the
+ * class may include that number in a response.
  */
 async function dependsOnVersionNumber(setup: ChainSetup, history: PairedHistory): Promise<boolean> {
   const one = await play(setup, alone(history), 0)
@@ -180,7 +183,11 @@ export async function judgeMisfit(
 /** The marker for a hand-written simulation object in a response's `route`. */
 export const WRITTEN_ADAPTER = 'adapter:'
 
-/** Diagnoses a failure. @param history a single peer's history, in whose last step a conversion threw or an object failed to start */
+/**
+ * Diagnoses a failure.
+ * @param history a single peer's history that ends with the failure. In its last step, a conversion threw or an object failed
+ * to start.
+ */
 export async function judgeFailure(
   { setup }: Suspicion,
   history: PairedHistory,

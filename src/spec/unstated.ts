@@ -1,7 +1,7 @@
 /**
  * Checks two things that callers rely on even if the specification does not mention them: how long data is kept, and the names
  * of errors (SPEC Q6, Q37). The reference is a node that runs only the caller's version. A deviation from the model counts as a
- * violation only if that node does not deviate too.
+ * violation only if the reference node agrees with the model.
  */
 import { errorName, isExpectedError } from './accepted-answers.ts'
 import { type Call, methodOf, type Outcome, type Pair, THROWN } from './model.ts'
@@ -31,8 +31,8 @@ type Play = (setup: CheckSetup, steps: readonly Step[], options: PlayOptions) =>
 export const AN_EXCEPTION = 'an exception: '
 
 /**
- * The methods for which even the class of their own version throws a different error name from the model. The author evidently
- * did not intend these names to be compared.
+ * The methods whose error names differ from the model's even when they run on the class of their own version. The author
+ * evidently did not intend these names to be compared.
  */
 const unnamed = new WeakMap<Specification, Set<string>>()
 const titleOf = ({ side, method }: Call): string => `${side} ${method}`

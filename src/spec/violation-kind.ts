@@ -1,6 +1,6 @@
 /**
- * Classifies a violation (SPEC Q6). It is a *type* violation if the results that one version's callers got are impossible for
- * that type, whatever other callers did in between. Otherwise it is a *sequence* violation.
+ * Classifies a violation (SPEC Q6). In a *type* violation, the callers of one version got results that are impossible for that
+ * version's type, whatever other callers did in between. Any other violation is a *sequence* violation.
  */
 
 import { isAccepted } from './accepted-answers.ts'
@@ -79,7 +79,7 @@ function statesOf(spec: Specification, side: Side): States {
 
 /**
  * Whether the results of one version's calls could be explained by other callers making calls in between. If so, the violation
- * is a *sequence* violation. Otherwise the link does not implement its own type.
+ * is a *sequence* violation. Otherwise the link does not implement the type of its version.
  */
 export function isExplained(
   spec: Specification,
@@ -104,7 +104,7 @@ export function isExplained(
       const state = states.at(key)
       const { args } = resolveArgs(spec, { old: state, next: state } as Pair, step)
       const done = perform(step.method, model, state, args)
-      // Generated values are ignored here, because which of them was returned says nothing about the type.
+      // Generated values are ignored here, because the particular value that was returned says nothing about the type.
       const isRight =
         eraseNames(outcomeKey(done)) === eraseNames(got) ||
         (answer !== undefined &&
