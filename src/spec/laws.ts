@@ -52,7 +52,10 @@ export interface Reached {
   calls: Breach['calls']
 }
 
-/** Which simulation objects exist. A phase is null if it has none, and the other version is then not called in that phase. */
+/**
+ * Which simulation objects exist. A phase is null if it has no simulation object. In that phase, only the current object's
+ * version is called.
+ */
 export interface Simulated {
   before: unknown
   after: unknown
@@ -197,7 +200,7 @@ const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair)
     work.spend()
     const { old, next } = after(spec, { old: pair.old, next: mapped.next }, call)
     const again = mappedBy(spec, old)
-    // If the mapping fails for this state, that is reported when the state itself is examined.
+    // If the mapping fails for this state, the failure is reported when the state itself is examined.
     if ('lacks' in again) continue
     const [one, other] = [pairs.placeOf({ old, next: again.next }), pairs.placeOf({ old, next })]
     if (one === other || !differInCalls(spec, one, other, work)) continue
@@ -284,5 +287,5 @@ const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): st
   return faults
 })
 
-/** Whether a state has an undetermined part. Such a state does not have to be reachable by its own type's calls. */
+/** Whether a state has an undetermined part. Such a state does not have to be reachable through calls of the type that it belongs to. */
 const isUndetermined = (key: string): boolean => key.includes(String(undetermined))

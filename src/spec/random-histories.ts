@@ -1,7 +1,7 @@
 /**
  * Generates random histories in which every call is for a version that is served at that point (SPEC Q7). Each history favours
- * different methods before and after the upgrade. That makes states grow large and drain again, which rarely happens if all
- * methods are equally likely.
+ * different methods before and after the upgrade. As a result, states grow large and then shrink again, which rarely happens if
+ * all methods are equally likely.
  */
 import fc from 'fast-check'
 import { Generator as Draws } from '../prng.ts'
@@ -43,14 +43,14 @@ const SHARE_OF_UPGRADES = 0.85
 /** The fraction of upgrades whose transform function is interrupted and run again. */
 const SHARE_OF_RERUNS = 0.15
 /**
- * The fraction of paused calls whose process is killed. For the rest, `SHARE_OF_TWINS` is the fraction that race against an
- * identical call.
+ * The fraction of paused calls whose process is killed. Of the remaining paused calls, the fraction `SHARE_OF_TWINS` runs
+ * concurrently with an identical call.
  */
 const SHARE_OF_KILLS = 0.25
 const SHARE_OF_TWINS = 0.4
 /** The fraction of histories in which the future simulation object starts before any call. */
 const SHARE_OF_EARLY_STARTS = 0.8
-/** The fraction of the parts of long histories that repeat a single mutator. */
+/** The probability that a part of a long history repeats a single mutator. */
 const SHARE_OF_REPEATS = 0.7
 const SIMULATE: Step = { do: 'simulate' }
 /** The fraction of steps in which time passes. */
@@ -112,7 +112,7 @@ export class RandomHistory {
   readonly #pools: Pools
   /** The observer calls that this history uses. */
   readonly observers: Observers
-  /** The values that this history uses from each domain. Using only a few makes calls hit the same data. */
+  /** The values that this history uses from each domain. There are only a few, so that different calls access the same data. */
   readonly #chosen = new Map<Domain<any>, readonly Value[]>()
 
   constructor(setup: CheckSetup, options: RandomOptions, number: number, pools: Pools) {
@@ -129,7 +129,7 @@ export class RandomHistory {
     const draws = this.#draws
     const length = this.#isLong ? longest : draws.between(observe ? Math.ceil(calls / 2) : 1, calls)
     if (!this.#isLong && !draws.chance(SHARE_OF_UPGRADES)) return this.#before(length)
-    // Put the upgrade in the middle third of a long history, so that state can build up before it and drain after it.
+    // Put the upgrade in the middle third of a long history, so that the state can grow before the upgrade and shrink after it.
     const third = this.#isLong ? Math.floor(length / 3) : 0
     const at = draws.between(third, length - third)
     const isRerun = draws.chance(SHARE_OF_RERUNS)

@@ -5,7 +5,7 @@ import { type Call, methodOf } from './model.ts'
 import type { Domain } from './specification.ts'
 import { type CallStep, type CheckSetup, callStep, isPossible, placesOf, type Step, type Violation } from './steps.ts'
 
-/** Histories up to this length are shrunk one step at a time. Longer histories first have whole chunks removed. */
+/** Histories up to this length are shrunk one step at a time. For longer histories, whole chunks of steps are removed first. */
 const MAX_SINGLY = 16
 /** The maximum number of candidate histories that are run while shrinking one violation. */
 const MAX_ATTEMPTS = 2_000

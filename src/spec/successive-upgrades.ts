@@ -132,7 +132,7 @@ class TowerRun {
     return predicate?.(this.#states[below], this.#states[below + 1], ...args) ?? false
   }
 
-  /** Applies a mutator to the state of its own version, and then propagates the change to each newer and each older version. */
+  /** Applies a mutator to the state of the called version, and then propagates the change to each newer and each older version. */
   #change(call: TowerCall): void {
     const before = this.#states
     this.#states = [...before]

@@ -29,7 +29,11 @@ export interface SuggestBounds {
   alike?: number
   /** The approximate number of calls to spend on one candidate. @default 20,000 */
   calls?: number
-  /** The maximum number of candidates to try. Most fail immediately, on a history that an earlier candidate failed. @default 1,000 */
+  /**
+   * The maximum number of candidates to try. Most candidates fail immediately, on a history on which an earlier candidate also
+   * failed.
+   * @default 1,000
+   */
   tries?: number
   /** Called if the search stops before it has tried all candidates. */
   gaveUp?: () => void
@@ -145,7 +149,7 @@ function subsets(values: readonly Value[]): Value[][] {
 
 export interface Interceptors {
   phase: Phase
-  /** The additional mutators of its delegate that this phase's simulation object would have to intercept. */
+  /** The additional delegate mutators that this phase's simulation object would have to intercept. */
   methods: readonly string[]
 }
 
@@ -153,8 +157,8 @@ export interface Interceptors {
 const INTERCEPTOR_WORK = 400_000
 
 /**
- * Returns the fewest additional interceptions that would give the simulation objects all the information that they lack. The
- * list is empty if they lack nothing.
+ * Returns the smallest set of additional interceptions that would give the simulation objects all missing information. The list
+ * is empty if no information is missing.
  */
 export function suggestInterceptors(spec: Specification, sight: Interceptions): Interceptors[] {
   const found: Interceptors[] = []

@@ -22,7 +22,7 @@ export type MethodDeclarationInput = MethodDeclaration['kind'] | MethodDeclarati
 /** The static fields of a class. `pack` copies them into the manifest. */
 export interface ObjectStatics {
   methods: Record<string, MethodDeclarationInput>
-  /** Maps each class that this code calls to the version of that class that the code was written for. */
+  /** The classes that this code calls. Each class name maps to the version that this code was written against. */
   calls?: Record<string, number>
   /** Counters for `context.metrics`, by name. @default none */
   metrics?: Record<string, MetricDeclaration>
@@ -46,7 +46,7 @@ export interface ClassMetrics {
 }
 
 export interface SimulationStatics extends ObjectStatics {
-  /** The delegate's mutators for which `intercept` is called before they run. */
+  /** The delegate's mutators to intercept. `intercept` is called before each of these mutators runs. */
   intercepts?: readonly string[]
 }
 
@@ -200,9 +200,9 @@ export interface HostedSimulation extends HostedObject {
   /** Called before the delegate executes `method`. It may call observers, but it can neither reject nor modify the call. */
   intercept?(method: string, args: Value[]): Promise<StateWrite[]> | StateWrite[]
   /**
-   * Translates a call of a delegate's mutator that bypassed this adapter into equivalent calls in the adapter's own version. It
-   * is called before the mutator runs, and may call observers. It is required if an adapter on top of this one intercepts
-   * calls.
+   * Translates a mutator call that went directly to the delegate into equivalent calls in this adapter's version. `effects` is
+   * called before the mutator runs, and may call observers. It is required if another adapter that is stacked on this adapter
+   * intercepts calls.
    */
   effects?(method: string, args: Value[]): Promise<Effect[]> | Effect[]
 }
@@ -213,7 +213,10 @@ export interface LinkState {
   readonly state: KeyValueStore
 }
 
-/** A replaced version that this node skips, with the state of its future adapter and the state to fill for its past adapter. */
+/**
+ * A replaced version that this node skips. It holds the state of that version's future adapter, and the state to fill for that
+ * version's past adapter.
+ */
 export interface SkippedVersion {
   readonly version: number
   /** The state of the future adapter, or null if it was never started on this node. */
@@ -231,7 +234,7 @@ export interface TransformContext {
   /** The state of the future adapter, or null unless it was started on this node and keeps state. */
   readonly future: LinkState | null
   readonly new: LinkState
-  /** The state to fill for the past adapter. It should hold whatever the old state has that the new state cannot represent. */
+  /** The state to fill for the past adapter. It should hold any data from the old state that the new state cannot represent. */
   readonly past: LinkState
   /** The versions between `from` and `to`, in ascending order. It is empty unless `to` replaces other versions. */
   readonly skipped: readonly SkippedVersion[]

@@ -20,7 +20,7 @@ export interface DelegateCall {
 }
 
 export interface CallerSideCall {
-  /** The number that identifies this call to the host, which sends the delegate call. */
+  /** The number that identifies this call to the host. The host is responsible for sending the delegate call. */
   run: number
   method: string
   args: Value[]

@@ -55,7 +55,10 @@ export interface ChainCall {
   args: Value[]
   callId: string
   held: boolean
-  /** The version that the caller is simulating with this call. The call is rejected if the chain now serves a version closer to it. */
+  /**
+   * The version that the caller is simulating with this call. The call is rejected if the chain now serves a version that is
+   * closer to the simulated version than the called version is.
+   */
   simulates?: number
   /** Whether the call continues an operation that started before the object began draining. Such calls are accepted during the drain. */
   continues?: boolean

@@ -17,7 +17,7 @@ import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from './state-
 
 /** The suggested retry delay after `Unavailable`. It is roughly the time that a node needs to fetch a small bundle or to upgrade. */
 export const RETRY_AFTER_MS = 500
-/** The default timeout of an outgoing call. An outgoing call also never outlives the call that makes it. */
+/** The default timeout of an outgoing call. The timeout is also limited by the deadline of the incoming call that caused it. */
 export const OUTWARD_TIMEOUT_MS = 10_000
 
 /** An operation that is in progress. */
@@ -51,8 +51,8 @@ export class Chain {
   #phase: Phase = 'new'
   #failure: Error | null = null
   /**
-   * The operations in progress. This is an array because a Map's discarded internal tables would keep finished calls alive
-   * beyond young-generation garbage collection.
+   * The operations in progress. This is an array rather than a Map. A Map's discarded internal tables would still refer to
+   * finished calls, so the young-generation garbage collector could not free those calls.
    */
   readonly #operations: RunningOperation[] = []
   #idle: (() => void) | null = null
@@ -152,9 +152,9 @@ export class Chain {
   }
 
   /**
-   * Removes simulation objects and their state. The versions may be the oldest past links, the newest future links, or
-   * leftovers of links that were not started. A crash during the removal leaves behind only state that is quarantined or no
-   * longer loaded.
+   * Removes simulation objects and their state. The versions may be the oldest past links, the newest future links, or links
+   * that were not started but still have state. If the process crashes during the removal, any remaining state is quarantined
+   * or no longer loaded.
    * @param erase deletes the files of one version
    */
   async remove(versions: readonly number[], erase: (version: number) => void): Promise<void> {
@@ -167,7 +167,7 @@ export class Chain {
         throw new Error(`${orphan.title} depends on a version that is being removed; remove it as well`)
       for (const link of gone) await this.#stopLink(link, operation)
       this.#links = rest
-      // Calls that are waiting for the lock have already chosen their link, and must not run on it now that it is stopped.
+      // Calls that are waiting for the lock have already chosen their link. They must not run on a link that has been stopped.
       for (const link of gone) link.fault = 'it was removed'
       for (const link of rest) link.dependents = link.dependents.filter((one) => !gone.includes(one))
       const current = rest.find((link) => link.role === 'current')!.version
@@ -191,7 +191,7 @@ export class Chain {
     }
   }
 
-  /** Like `call`, but returns the result synchronously if the method does and there is no commit to wait for. */
+  /** Like `call`, but returns the result synchronously if the method is synchronous and there is no commit to wait for. */
   answer(call: ChainCall): Promise<Value> | Value {
     if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
     return this.#track(operationOf(call.callId, call.leftMs, call.method), (operation) =>
@@ -205,7 +205,7 @@ export class Chain {
     )
   }
 
-  /** Stops accepting calls, except for those that continue an operation in progress. Resolves when all calls have finished. */
+  /** Stops accepting calls, except for calls that continue an operation in progress. Resolves when all calls have finished. */
   drain(): Promise<void> {
     this.#phase = 'draining'
     if (this.#operations.length === 0) return Promise.resolve()
@@ -216,7 +216,7 @@ export class Chain {
 
   /**
    * Aborts the calls in progress and rolls back their writes. They fail with OutcomeUnknown, or with Unavailable if they had
-   * not started executing. Calls that had already finished are committed and get their response in `stop`.
+   * not started executing. For calls that had already finished, `stop` commits the writes and sends the responses.
    * @returns the operations that were executing
    */
   cut(): Operation[] {
@@ -322,8 +322,8 @@ export class Chain {
 
   /**
    * Records the quarantines in the store. They are written outside the operation's savepoint but inside its transaction, so
-   * they survive a failed call and are durable before its response. A simulation object that never started here has no state,
-   * so it is not marked and may be started again.
+   * they are kept if the call fails and are durable before the response is sent. A simulation object that never started on this
+   * node has no state, so it is not marked and may be started again.
    */
   #markQuarantined(): void {
     for (const link of this.#quarantined.splice(0)) {
@@ -421,15 +421,15 @@ export class Chain {
         if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled it before it was executed')
         ticket.begin?.()
       }
-      // Check the deadline here, because a busy process reads the call late and its cancellation even later.
+      // Check the deadline here, because a busy process reads the call late, and reads the call's cancellation even later.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
         throw notExecuted('DeadlineExceeded', 'the call timed out before it was executed')
       const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)
-      // An observer that ran without the lock is checked again, because the chain may have changed meanwhile. Rejecting it now
-      // is harmless.
+      // An observer that ran without the lock is checked again, because the chain may have changed meanwhile. Rejecting the
+      // call now is harmless.
       if (hold !== null || kind !== 'observer' || !(answer instanceof Promise)) return answer
       return answer.then((value) => {
         checked()
@@ -524,8 +524,8 @@ export class Chain {
       )
     }
     const frame = currentContext()
-    // Data that the code has read must be durable before it is sent to another node. Code that holds a lock cannot wait for
-    // that.
+    // Data that the code has read must be durable before it is sent to another node. However, code that holds a lock cannot
+    // wait for the commit.
     if (frame?.held !== true) await this.#commits.pending
     const { signal } = target
     if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled it before it was sent')

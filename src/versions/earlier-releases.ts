@@ -19,7 +19,7 @@ export function completed<Context extends ObjectContext>(context: Context): Cont
 
 /** Wraps a class so that its constructor receives a context with the missing members added. */
 export function withContext<Class extends new (...args: any[]) => object>(given: Class): Class {
-  // The author's module may have no default export. That is reported later, as it is for any other module.
+  // The author's module may have no default export. The missing export is reported later, as it is for any other module.
   if (typeof given !== 'function') return given
   const Whole = class extends given {
     constructor(...[context, ...others]: any[]) {

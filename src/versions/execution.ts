@@ -31,9 +31,9 @@ export interface ExecutionComponents {
 }
 
 /**
- * Runs methods, each mutator in its own savepoint. A mutator is first offered to the simulation objects that intercept it, and
- * their writes are applied atomically with the mutator's own. Interceptors further up the chain receive the call as effects,
- * translated into their delegate's version. An interceptor that fails is quarantined, and the call proceeds.
+ * Runs methods. Each mutator runs in its own savepoint. A mutator is first offered to the simulation objects that intercept it,
+ * and their writes are applied atomically with the mutator's writes. Interceptors further up the chain receive the call as
+ * effects, translated into their delegate's version. An interceptor that fails is quarantined, and the call proceeds.
  */
 export class Execution {
   #components: ExecutionComponents
@@ -98,8 +98,8 @@ export class Execution {
   }
 
   /**
-   * Offers a link one mutator of its delegate. The mutator is either an actual call or the translated effect of a call further
-   * down the chain.
+   * Offers one of the delegate's mutators to a link. The mutator is either an actual call or the translated effect of a call
+   * further down the chain.
    */
   async #offerTo(link: Link, event: Offer, operation: Operation, offered: Offered[]): Promise<void> {
     const { method, args } = event
@@ -195,8 +195,8 @@ function checkedEffects(link: Link, effects: Effect[]): Effect[] {
 const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'NotCommitted', 'OutcomeUnknown'])
 
 /**
- * Converts an exception from hosted code into the error for the caller. Most errors from nested calls become ApplicationError,
- * because another object being `Unavailable` or `Retired` does not mean that this object is.
+ * Converts an exception from hosted code into the error for the caller. Most errors from nested calls become ApplicationError.
+ * For example, an `Unavailable` or `Retired` error from another object does not apply to this object.
  */
 export function asCallError(error: unknown, link: Link, method: string): CallError {
   const name = nameOf(error)

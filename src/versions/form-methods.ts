@@ -31,6 +31,6 @@ export const SAME_AS = Symbol.for('upstart-peer/forms/same-as')
 export const versionsLike = (Class: object): readonly number[] =>
   (Class as { [SAME_AS]?: readonly number[] })[SAME_AS] ?? []
 
-// The author's module may have no default export. That is reported later, as it is for any other module.
+// The author's module may have no default export. The missing export is reported later, as it is for any other module.
 export const sameRelease = <Class extends object>(Class: Class, versions: readonly number[]): Class =>
   typeof Class === 'function' ? Object.assign(Class, { [SAME_AS]: versions }) : Class

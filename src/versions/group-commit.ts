@@ -1,6 +1,6 @@
 /**
- * Group commit (SPEC V8). The mutators that run in one turn of the event loop share a transaction, which is durable before any
- * of their responses is sent.
+ * Group commit (SPEC V8). The mutators that run in one turn of the event loop share a transaction. The transaction is durable
+ * before any of those mutators' responses is sent.
  */
 import { errorMessage } from '../error-codes.ts'
 import { CallError } from '../errors.ts'
@@ -27,9 +27,9 @@ interface Group {
 }
 
 /**
- * Manages the open transaction, of which there is at most one. The first mutator opens it. It is committed in the next turn of
- * the event loop, or as soon as the mutator running at that time has finished. A response therefore waits for at most one turn
- * and one mutator, and no timer is needed.
+ * Manages the open transaction. At most one transaction is open at a time, and the first mutator opens it. The transaction is
+ * committed in the next turn of the event loop. If a mutator is running at that time, the commit happens as soon as that
+ * mutator has finished. A response therefore waits for at most one turn and one mutator, and no timer is needed.
  */
 export class GroupCommit {
   #components: CommitComponents

@@ -46,7 +46,7 @@ export class Link {
   dependents: Link[] = []
   readonly #init: LinkInit
   instance: HostedSimulation | null = null
-  /** A link closer to the current object that runs the same code, and that serves this link's callers in its place. */
+  /** A link that runs the same code and is closer to the current object. If it is set, it serves the callers of this link's version. */
   #sameCodeLink: Link | undefined
   /** The reason why the link is not served, or null if it is served. */
   fault: string | null = null
@@ -77,11 +77,11 @@ export class Link {
   }
 
   /**
-   * Looks for a later link that restores this version's code, so that it can serve this version's callers directly. Otherwise
-   * their calls would be translated to an intermediate version and back, which can lose information.
+   * Looks for a later link that restores this version's code, so that the later link can serve this version's callers directly.
+   * Otherwise their calls would be translated to an intermediate version and back, which can lose information.
    *
-   * The shortcut is not used if this link has stored data that only it can read. It is also not used if this link or an older
-   * one intercepts calls, because interceptors recognize their own calls by the path that they take.
+   * The shortcut is not used if this link has stored data that no other link can read. It is also not used if this link or an
+   * older link intercepts calls, because an interceptor recognizes its own calls by their path through the chain.
    * @param links all links in ascending order. This method must already have run on the links closer to the current object.
    */
   findRelease(links: readonly Link[]): void {
@@ -125,7 +125,10 @@ export class Link {
     this.instance = instance
   }
 
-  /** Whether the link can translate calls further down the chain into its own version, for the interceptors above it. */
+  /**
+   * Whether this link can translate calls into its own version when they are made closer to the current object. The
+   * interceptors that are stacked on this link need these translations.
+   */
   get emits(): boolean {
     if (this.role === 'current') return true
     if (this.#init.construct !== null) return typeof this.instance?.effects === 'function'

@@ -32,7 +32,7 @@ export interface Operation {
   cut: boolean
 }
 
-/** The link that owns the running code. Links compare it with themselves by identity. */
+/** The link that owns the running code. A link uses an identity comparison to check whether it is the owner. */
 interface CodeOwner {
   readonly title: string
 }

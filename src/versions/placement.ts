@@ -1,7 +1,7 @@
 /**
  * Decides where the simulation objects for a call run (SPEC G1, G2, G5). If the callee serves the called version, they run on
- * the callee's node. Otherwise the caller's node runs those between the called version and the closest version that the callee
- * serves.
+ * the callee's node. Otherwise the caller's node runs the simulation objects between the called version and the closest version
+ * that the callee serves.
  */
 import { CallError, type CallErrorName, type ServedRange } from '../errors.ts'
 import type { Entry, Interface, Simulation } from '../upgrade/manifest.ts'
@@ -102,8 +102,8 @@ export function mayBePlaced(versions: readonly LineageVersion[], { version, meth
 }
 
 /**
- * Returns a version's simulation object. The future one is part of that version's own upgrade, and the past one is part of the
- * next upgrade.
+ * Returns a version's simulation object. The future simulation object is part of the upgrade to that version, and the past
+ * simulation object is part of the next upgrade.
  */
 function linkAt(versions: readonly LineageVersion[], at: number, role: 'past' | 'future'): PlacedLink | undefined {
   const { version, className, upgrade, entry } = versions[at]!

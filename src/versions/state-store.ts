@@ -46,8 +46,9 @@ export function checkUnreserved(key: string): void {
 export type LinkRole = 'past' | 'current' | 'future'
 
 /**
- * Returns the name of a link's part of the store, which is also the name of its directory. The version is enough to identify a
- * simulation object, because one upgrade attempt never has both a past and a future one for the same version.
+ * Returns the name of a link's part of the store, which is also the name of the link's directory. The version is enough to
+ * identify a simulation object, because one upgrade attempt never has both a past and a future simulation object for the same
+ * version.
  */
 export function spaceOf(role: LinkRole, version: number): string {
   return role === 'current' ? 'object' : simulationSpace(version)

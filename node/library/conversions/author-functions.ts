@@ -56,7 +56,7 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   const known = checked.get(convert)
   if (known !== undefined) return known
   let calls = 0
-  /** Once set, this flag fails every call. Most later calls are not run twice, so they would otherwise succeed. */
+  /** Once this flag is set, every call fails. Most later calls are not run twice, so they would otherwise succeed. */
   let isUnstable = false
   const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
   const converted: Convert = (value, last, name) => {

@@ -33,7 +33,7 @@ function describeStored(future: LinkState | null): string | undefined {
 
 class UnreadState extends Error {
   override name = 'UnreadState'
-  /** Null keeps the host from blaming the last entry that was read. */
+  /** Null prevents the host from attributing the error to the last entry that was read. */
   readonly entry = null
 }
 
@@ -80,9 +80,9 @@ const DISCARDING: KeyValueStore = {
 }
 
 /**
- * Builds the transform function for peers that skip a version that has both a form and a hand-written transform function. Only
- * the hand-written function understands the data of the future simulation object. If such data exists, the state is therefore
- * converted to the skipped version and back, as it was on the peers that ran that version.
+ * Builds the transform function for peers that skip a version, for the case where the skipped version has both a form and a
+ * hand-written transform function. Only the hand-written function understands the data of the future simulation object. If such
+ * data exists, the state is therefore converted to the skipped version and back, as it was on the peers that ran that version.
  * @param direct converts the state when the future simulation object has stored nothing
  */
 export function throughSkipped(

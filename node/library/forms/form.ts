@@ -180,8 +180,8 @@ export class Conversion {
 
   /**
    * Corrects a value that was saved under an earlier, possibly faulty, revision of this form. If the saved value agrees with
-   * the source, it is returned unchanged. Otherwise the source wins, and the saved value supplies only the data that the source
-   * cannot represent.
+   * the source, it is returned unchanged. Otherwise the source takes precedence, and the saved value supplies only the data
+   * that the source cannot represent.
    */
   reconciled(key: string, value: Value, kept: Value): Value {
     return this.convert(key, value, kept, this.revert(key, kept, value))

@@ -67,8 +67,8 @@ export interface LinkState extends KeyValueStore {
   /** Finds the state that callers of `version` see, searching the whole chain. @param asking a view that has already been searched */
   of(version: number, asking?: Dependent): LinkState | undefined
   /**
-   * Replaces the conversion of this view. A version that reintroduces a rolled-back version shares its view, but converts with
-   * its own form, which may contain a fix.
+   * Replaces the conversion of this view. A version that reintroduces a rolled-back version shares the view of the rolled-back
+   * version. However, it converts with its own form, which may contain a fix.
    * @param below the underlying state of the reintroducing version
    * @returns a function that restores the previous conversion, or undefined if this view is not built on `below`
    */
@@ -117,7 +117,10 @@ export class StoredState implements LinkState {
   readonly #store: KeyValueStore
   readonly #dependents = new Dependents()
 
-  /** True while the class's `start` or `stop` is running. No simulation objects run then, so they pick up the changes later. */
+  /**
+   * True while the class's `start` or `stop` is running. No simulation objects run during that time, so they learn of the
+   * changes later.
+   */
   isUnseen = false
 
   /** @param like the earlier versions that have the same class */
@@ -191,7 +194,10 @@ export interface StateViewInit {
   space: string
   /** Whether the view's version is older or newer than the current object's. */
   side: Side
-  /** The side-row space of an earlier version with the same form. Its rows apply to entries that have not changed since. */
+  /**
+   * The side-row space of an earlier version with the same form. Its rows apply to entries that have not changed since the rows
+   * were written.
+   */
   earlier: string | undefined
   /** Whether the side rows may have been written by an earlier revision of the form. @default false */
   isCorrected?: boolean

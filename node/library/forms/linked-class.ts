@@ -1,7 +1,7 @@
 /**
- * The wrapper that `pack` puts around every class (SPEC V15). It adds `formRead` and `formChange`, through which derived
- * simulation objects access the object's state and run their mutators in its transactions. Both methods take a function as
- * their argument, so only code in the same process can call them.
+ * The wrapper that `pack` puts around every class (SPEC V15). It adds the methods `formRead` and `formChange`. Derived
+ * simulation objects use these methods to access the object's state and to run their mutators in the object's transactions.
+ * Both methods take a function as their argument, so only code in the same process can call them.
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
 import { completed, withContext } from '../../../src/versions/earlier-releases.ts'
@@ -86,7 +86,8 @@ const canBeLinked = ({ methods }: AnyClass): boolean => {
 
 /**
  * Wraps a class so that derived simulation objects can access its state.
- * @param sameAs the earlier versions whose code this class restores or reintroduces. Their callers share its state.
+ * @param sameAs the earlier versions whose code this class restores or reintroduces. Callers of those versions share the state
+ * of this class.
  */
 export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
   if (typeof Class !== 'function' || !canBeLinked(Class)) return withContext(Class)

@@ -1,9 +1,9 @@
 /**
  * Lets simulation objects access the state of an object whose interface lacks `formRead` and `formChange` (SPEC V16).
  *
- * Earlier releases refuse to pack hand-written simulation objects for a class that has methods its author did not write. The
- * requests are therefore tunnelled through two of the class's own methods, called carriers. A request is a specially marked
- * function, so no caller outside the process can send one.
+ * Earlier releases refuse to pack hand-written simulation objects for a class if methods have been added to those that the
+ * author wrote. Requests for the state are therefore tunnelled through two of the class's existing methods, called carriers. A
+ * request is a specially marked function, so no caller outside the process can send a request.
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { MethodDeclarationInput } from '../../../src/versions/author-api.ts'

@@ -13,7 +13,7 @@ export { checkUnreserved, RESERVED }
 
 /**
  * Whether a scan of this prefix can return side rows. Only the first UTF-16 code unit is compared, because the reserved
- * character has two and a prefix may end between them.
+ * character consists of two code units and a prefix may end between them.
  */
 export const reachesRows = (prefix = ''): boolean => prefix === '' || String(prefix)[0] === RESERVED[0]
 /** A prefix followed by this suffix sorts after every key that has the prefix. */
@@ -55,8 +55,9 @@ interface Unused {
  * The side rows of one object. The rows of each version are grouped in a space named 'VERSION/MARK', where they are keyed by
  * the entry's key in the store.
  *
- * The view of a running version keeps its own space up to date. This class marks the rows of other versions as outdated, and
- * gradually deletes the rows that are no longer needed. Its caches may list an empty space as filled, but never the reverse.
+ * The view of a running version keeps that version's space up to date. This class marks the rows of other versions as outdated,
+ * and gradually deletes the rows that are no longer needed. Its caches may list an empty space as filled, but they never list a
+ * filled space as empty.
  */
 export class SideRows {
   readonly #state: KeyValueStore

@@ -31,8 +31,8 @@ import { baseOf, kindOf, requestOf } from './requests.ts'
  */
 export const PAST_MARK = 0
 /**
- * Returns the side-row space of a set of versions that have the same code. The space is named after the latest version, which
- * owned the state that the others shared.
+ * Returns the side-row space of a set of versions that have the same code. The space is named after the latest of these
+ * versions, because the other versions shared that version's state.
  */
 export const spaceOfLast = (versions: readonly number[]): string => `${Math.max(...versions)}/${PAST_MARK}`
 
@@ -75,11 +75,14 @@ interface Plan {
   role: 'past' | 'future'
   sameAs: number | undefined
   /**
-   * Returns the other versions that have exactly this class. It is a function because `pack` may record them on the class after
-   * the simulation object was defined.
+   * Returns the other versions that have exactly this class. It is a function because `pack` may record those versions on the
+   * class after the simulation object was defined.
    */
   like(): readonly number[]
-  /** Whether this is the future simulation object of a new form, which may be a corrected revision of the form of the `like` versions. */
+  /**
+   * Whether this is the future simulation object of a new form. The new form may be a corrected revision of the form that the
+   * `like` versions use.
+   */
   isNewForm: boolean
 }
 
@@ -252,7 +255,10 @@ class Simulation {
     }
   }
 
-  /** Runs `run`, and then checks the entries that it wrote with the newer version's `valid`, which also applies to older callers. */
+  /**
+   * Runs `run`, and then checks the entries that it wrote. The check uses the newer version's `valid` method, which also
+   * applies to older callers.
+   */
   async #validated(run: () => Promise<void>): Promise<void> {
     const [view, validate] = [this.#view, this.#below!.validate]
     if (this.#plan.role === 'future' || view === undefined || validate === undefined) return await run()

@@ -63,8 +63,8 @@ function buildViews(steps: readonly Step[], first: StoredState, { to, future, sk
 }
 
 /**
- * Converts entries from the old state to the new state, one at a time. For each entry it writes the new value, and a side row
- * for every earlier version whose value cannot be recomputed from it. It never modifies the old state.
+ * Converts entries from the old state to the new state, one at a time. For each entry it writes the new value. It also writes a
+ * side row for every earlier version whose value cannot be recomputed from the new value. It never modifies the old state.
  */
 export class StateConversion {
   readonly #from: number
@@ -75,7 +75,10 @@ export class StateConversion {
   readonly #reached: readonly Reached[]
   /** The versions whose side rows this conversion consumes. The rows of other versions are copied unchanged. */
   readonly #converted: ReadonlySet<string>
-  /** The state on which the views of versions older than the peer's current version are built after the upgrade. */
+  /**
+   * The base state for the views of older versions after the upgrade. Here "older" means older than the version that the peer
+   * currently runs.
+   */
   readonly #baseOfOlderViews: StoredState | StateView
 
   constructor(steps: readonly Step[], context: TransformContext) {
@@ -140,8 +143,8 @@ export class StateConversion {
   }
 
   /**
-   * Copies the side rows of more distant versions. They remain valid because the adjacent version, on which they depend, sees
-   * the same values as before.
+   * Copies the side rows of more distant versions. These rows depend on the adjacent version, and they remain valid because
+   * that version sees the same values as before.
    */
   *carryRows(): Iterable<void> {
     for (const space of this.#carriedSpaces)
@@ -208,7 +211,8 @@ class ConversionInParts implements GradualConversion {
   }
   *follow(): Iterable<void> {
     this.finish()
-    // Use a fresh conversion, because it caches which versions have side rows, and that may have changed.
+    // Use a fresh conversion, because a conversion caches the list of versions that have side rows, and that list may have
+    // changed.
     const conversion = new StateConversion(this.#steps, this.#context)
     for (const key of this.#changedKeys) {
       atEntry(key, () => conversion.convertAgain(key))
@@ -249,8 +253,8 @@ export function transformOf(Newer: AnyClass): TransformFunction {
 }
 
 /**
- * The key that exposes the raw store, including side rows. A derived transform function needs it when it is called by a
- * hand-written one.
+ * The key that exposes the raw store, including side rows. A derived transform function needs the raw store when a hand-written
+ * transform function calls it.
  */
 export const STORED = Symbol.for('upstart-peer/forms/stored')
 export const storedIn = (state: KeyValueStore): KeyValueStore =>

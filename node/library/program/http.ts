@@ -97,7 +97,7 @@ export abstract class HttpSimulation {
 
 /**
  * A body that is always read in the async context in which it was created. The reader belongs to another version, but the code
- * that produces the bytes may need the context of its own call.
+ * that produces the bytes may need the context of the call that created the body.
  */
 class BodyInContext implements Body {
   readonly over: Promise<void>

@@ -1,7 +1,7 @@
 /**
  * Waits until a program is idle (SPEC Y3). Many services respond first and write to disk afterwards, and they exit immediately
- * on SIGTERM. Sending the signal right after their last response could interrupt that write, or leave a file empty if it is
- * being rewritten in place.
+ * on SIGTERM. Sending the signal right after a service's last response could interrupt the write to disk, or leave a file empty
+ * if it is being rewritten in place.
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -25,8 +25,9 @@ function snapshotIdleThreads(pid: number): string | undefined {
 
 /**
  * Waits until all threads of a process are asleep at the same time, so that only a timer or a request can wake them. One
- * reading is not enough, because threads can hand work to each other while they are being read. Two identical readings prove
- * that no thread ran in between. This works only on Linux. On other systems the function returns immediately.
+ * snapshot of the threads is not enough, because they can pass work to each other while the snapshot is being taken. Two
+ * identical snapshots prove that no thread ran in between. This works only on Linux. On other systems the function returns
+ * immediately.
  * @returns false if the process is still busy after `boundMs`
  */
 export async function untilIdle(pid: number, boundMs: number): Promise<boolean> {

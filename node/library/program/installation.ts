@@ -1,7 +1,7 @@
 /**
- * Installs the files of a program that are included in the bundle as a single archive (SPEC Y20, Y21). These are the program's
- * packages, or the whole directory of an unmodified service. The archive is unpacked once per state directory. This code is
- * itself part of the bundle, so it also runs on peers of earlier releases.
+ * Installs program files that the bundle contains as a single archive (SPEC Y20, Y21). The archive holds the program's
+ * packages, or the whole directory of an unmodified service. It is unpacked once per state directory. This code is itself part
+ * of the bundle, so it also runs on peers of earlier releases.
  */
 import {
   constants,
@@ -32,7 +32,7 @@ export interface PackedFiles {
   sha256: string
   /** The package directories. They are symlinked into the program's working directory, because copying them would be slow. */
   trees: readonly string[]
-  /** Other archives in the bundle that hold the contents of some of this archive's files. */
+  /** Other archives in the bundle. Some files of this archive have their contents stored in those archives. */
   lenders?: readonly string[]
 }
 
@@ -54,8 +54,8 @@ export interface Installer {
 }
 
 /**
- * Creates the installer. Only the modules of programs with an archive import it, because the tar reader is larger than all
- * their other code.
+ * Creates the installer. This function is imported only by the modules of programs that have an archive, because the tar reader
+ * is larger than all other code in such a module.
  */
 export const installerOf = (packed: PackedFiles, bundle: string): Installer => ({
   copyTo: async (directory, place) => {
@@ -85,7 +85,8 @@ interface InstalledFiles {
 
 /**
  * Unpacks the archive into `place`, unless it is already there. The files are synced to disk in the background while the
- * program runs. The `complete` marker is written only after that, so a crash causes the next start to unpack them again.
+ * program runs. The `complete` marker is written only after the sync, so after an earlier crash the next start unpacks the
+ * files again.
  */
 async function unpackOnce(bundle: string, packed: PackedFiles, place: string): Promise<string> {
   const { directory, synced } = await beginUnpacking(bundle, packed, place)
@@ -232,7 +233,8 @@ export function planInstallation(unpacked: string, { sha256, trees }: PackedFile
 
 /**
  * Installs the unpacked files in the directory where the service runs and writes its data. Files that the service has modified
- * are kept, and obsolete files of earlier versions are removed. Running it again after a crash gives the same result.
+ * are kept, and obsolete files of earlier versions are removed. Running this function again after a crash gives the same
+ * result.
  * @throws Error if both the service and the new version have changed the same file
  */
 async function installService(unpacked: string, packed: PackedFiles, directory: string): Promise<void> {

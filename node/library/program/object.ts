@@ -27,13 +27,13 @@ import type { ReusedConnections } from './reused-connections.ts'
 const SOCKET = 'http.sock'
 const CALLS_SOCKET = 'calls.sock'
 const HEALTH = '/health'
-/** Tells a program that was started early that its state is now ready (SPEC Y22). */
+/** The request that tells an early-started program that its state is now ready (SPEC Y22). */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
 const HEALTH_REQUEST = { method: 'GET', path: HEALTH, headers: {} }
 /** The time that a program has to become healthy. It is slightly shorter than the host's own timeout. */
 const START_MS = 50_000
 const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
-/** The timeout of the health command. It is slightly shorter than the host's, so that the command's output can be reported. */
+/** The timeout of the health command. It is slightly shorter than the host's timeout, so that the command's output can be reported. */
 const HEALTH_MS = 4_500
 /**
  * Error codes that mean this process lacked the resources to send a health check. EAGAIN is not included, because it means that
@@ -133,8 +133,8 @@ class ProgramObject implements HostedObject {
   /** Starts the program and waits until it is healthy. A program that starts early does not have its state yet at this point. */
   async launch(): Promise<void> {
     const { command, files, listen, directory, early } = this.#program
-    // On a shared network, the service's usual port is normally taken by the peer's listener for its clients, so pick a free
-    // one.
+    // On a shared network, the peer normally listens on the service's usual port to accept the service's clients, so pick a
+    // free port.
     const port = listen === 'socket' ? null : await freePort(listen !== 'port' && hasOwnNetwork() ? listen : 0)
     const state = this.#context.directory
     const program = await ProgramProcess.start({
@@ -142,7 +142,8 @@ class ProgramObject implements HostedObject {
       files,
       bundle: this.#bundle,
       installer: this.#installer,
-      // Unpack next to the state directory, not inside it. Packages are not state, and the next version brings its own.
+      // Unpack next to the state directory, not inside it. Packages are not state, and the next version includes its own
+      // packages.
       ...(early ? {} : { unpackedIn: `${state}${PACKAGES}` }),
       service: directory === undefined ? undefined : state,
       environment: this.#environment(port),
@@ -239,7 +240,7 @@ class ProgramObject implements HostedObject {
     }
   }
 
-  /** Returns advice for a service that seems to listen on its fixed port although PORT names a different one. */
+  /** Returns advice for a service that seems to listen on its fixed port although PORT specifies a different port. */
   #portHint(): string {
     const { listen } = this.#program
     if (typeof listen !== 'number' || !('port' in this.#address) || this.#address.port === listen) return ''

@@ -17,7 +17,7 @@ import { isAtLimit, lacksSpace } from '../../os/system-errors.ts'
 import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
 
-/** The PATH of every program, independent of the daemon's own. The directory of the running Node binary comes first. */
+/** The PATH of every program, which is independent of the daemon's PATH. The directory of the running Node binary comes first. */
 export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/bin'].join(delimiter)
 /** How long to wait for remaining output after the process has exited. */
 const OUTPUT_MS = 1000
@@ -66,8 +66,8 @@ const KILLERS: Readonly<Record<string, NodeJS.Signals>> = {
 const killerOf = (code: unknown, signal: unknown): NodeJS.Signals | null => KILLERS[String(signal ?? code)] ?? null
 
 /**
- * Terminates this hosted process with the signal that killed its program. Daemons of all releases then know that the code is
- * not at fault (SPEC L20), and retry the step. The promise never resolves.
+ * Terminates this hosted process with the signal that killed its program. From that signal, daemons of all releases know that
+ * the code is not at fault (SPEC L20), and they retry the step. The promise never resolves.
  */
 export async function endBy(killer: NodeJS.Signals, reason: string): Promise<never> {
   process.stderr.write(`the program ended: ${reason}\n`)

@@ -77,8 +77,8 @@ export class ReusedConnections {
   }
 
   /**
-   * Returns the connection dedicated to a client. The program sees one connection per client connection, closed when the
-   * client's is, as if the client had connected directly.
+   * Returns the connection dedicated to a client. The program sees one connection per client connection, as if the client had
+   * connected directly. The dedicated connection is closed when the client's connection closes.
    */
   #acquireFor(client: AbortSignal): ServiceConnection {
     const kept = this.#idleByClient.get(client)

@@ -1,21 +1,18 @@
 /**
- * Converts a client's request to the `Request` that a simulation object receives, and converts the `Request` that it passes to
- * the adjacent version back again (SPEC Y10).
+ * Converts a client's request to the `Request` that a simulation object receives (SPEC Y10). It also does the reverse
+ * conversion when the simulation object passes a `Request` to the adjacent version.
  */
 import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../http1/message.ts'
 import { bodyOf, contentOf, received, wholeIfOneChunk } from './fetch-bodies.ts'
 
-/**
- * A `Request` that remembers the original message, so that the parts that user code never accessed are forwarded exactly as the
- * client sent them.
- */
+/** A `Request` that remembers the original message. Any part that user code never accessed is forwarded exactly as the client sent it. */
 export class ServedRequest extends Request {
   readonly #received: HttpRequest
   #hasReadHeaders = false
 
   constructor(request: HttpRequest) {
     const { method, target, headers, body } = request
-    // `Request` forbids a body for these methods, but the client may have sent an empty one with Content-Length 0.
+    // `Request` forbids a body for these methods, but the client may have sent an empty body with Content-Length 0.
     const content = method === 'GET' || method === 'HEAD' ? null : contentOf(body)
     const init = content === null ? { method } : ({ method, body: content, duplex: 'half' } as RequestInit)
     super(`http://object${target}`, method === 'GET' ? undefined : init)

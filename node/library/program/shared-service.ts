@@ -11,18 +11,18 @@ import type { Step } from '../../http1/tunnel.ts'
 
 /**
  * Asks whether a link, or any link closer to the current object, runs the same code as one of `versions`. Any response other
- * than true means no. That includes the response of links that do not understand the question.
+ * than true means no, including the response of a link that does not understand the question.
  */
 interface Question {
   step: 'shares'
   versions: readonly number[]
 }
-/** A step that may be on its way to another link. `of` lists the versions of the link that handed it over. */
+/** A step that one link may be forwarding to another link. `of` lists the versions of the link that forwarded it. */
 type Handed = Step & { of?: readonly number[] }
 
 type ServiceClass = new (context: any) => { http(step: Step): Promise<Value> }
 
-/** The steps that the host addresses to each link individually. They are never handed over. */
+/** The steps that the host addresses to each link individually. They are never forwarded to another link. */
 const OWN_STEPS: ReadonlySet<string> = new Set(['drain', 'cut', 'accepts'])
 
 /**
@@ -37,8 +37,8 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
     readonly #versions: readonly number[]
     readonly #delegate: SimulationContext['delegate'] | undefined
     /**
-     * Whether a link closer to the current object runs the same code. It can be cached because those links do not change while
-     * this one runs.
+     * Whether a link closer to the current object runs the same code. The result can be cached because those links do not
+     * change while this link runs.
      */
     #isShared: boolean | undefined
 

@@ -1,14 +1,14 @@
 /**
- * The Paxos acceptor of a group member (SPEC E3 to E6). Each key, called a cell, is an independent register on whose value a
- * majority of the group agrees. The acceptor is synchronous and does no I/O itself. Everything that must survive a restart is
- * stored through `Cells`.
+ * The Paxos acceptor of a group member (SPEC E3 to E6). Each key, called a cell, is an independent register. A majority of the
+ * group agrees on the value of each register. The acceptor is synchronous and does no I/O itself. Everything that must survive
+ * a restart is stored through `Cells`.
  */
 import { serialize } from 'node:v8'
 import { atTime, type Ballot, type Clock, higher, NO_BALLOT, timeOf } from './ballot.ts'
 
 /** The value that the group agrees on for one key. Members preserve any fields that their version does not know. */
 export interface Entry {
-  /** The ballot of the change that produced the value. Repairs give the row a new ballot, but leave this one unchanged. */
+  /** The ballot of the change that produced the value. Repairs give the row a new ballot, but leave the stamp unchanged. */
   stamp: Ballot
 }
 
@@ -63,8 +63,8 @@ const MAX_PAGE_BYTES = 512 * 1024
 const MAX_SCANNED = 2_000
 
 /**
- * Responds to prepare and accept requests. It never accepts a ballot lower than one that it has promised or accepted for the
- * same cell, even across restarts.
+ * Responds to prepare and accept requests. Once the acceptor has promised or accepted a ballot for a cell, it never accepts a
+ * lower ballot for that cell, even across restarts.
  */
 export class Acceptor<E extends Entry = Entry> {
   readonly #cells: Cells<E>
@@ -72,7 +72,10 @@ export class Acceptor<E extends Entry = Entry> {
   readonly #promised = new Map<string, Ballot>()
   #floor: Ballot
 
-  /** Promises are kept only in memory. After a restart, the member assumes that it has promised the highest possible ballot, `reserved`. */
+  /**
+   * Paxos promises are kept only in memory. After a restart, the member assumes that it has promised the highest possible
+   * ballot, `reserved`.
+   */
   constructor(cells: Cells<E>, clock: Clock) {
     this.#cells = cells
     this.#clock = clock
@@ -146,7 +149,10 @@ export class Acceptor<E extends Entry = Entry> {
     return higher(this.#promised.get(cell) ?? NO_BALLOT, this.#floor)
   }
 
-  /** Frees memory by replacing all promises with their maximum. Assuming a higher promise than the real one is always safe. */
+  /**
+   * Frees memory by replacing all Paxos promises with their maximum. It is always safe to assume a higher ballot than was
+   * really promised.
+   */
   #forgetPromises(): void {
     for (const ballot of this.#promised.values()) this.#floor = higher(this.#floor, ballot)
     this.#promised.clear()

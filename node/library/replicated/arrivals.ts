@@ -9,7 +9,7 @@ import { SLACK_MS } from './catch-up.ts'
 
 /** The maximum number of keys in the log. A reader whose position is older than the log has to list all keys again. */
 const MAX_KEYS = 50_000
-/** The log is compacted when its superseded arrivals outnumber its current arrivals by this amount. */
+/** The log is compacted when it holds this many more superseded arrivals than current arrivals. */
 const MAX_REPLACED = 1_000
 
 interface Arrival {

@@ -33,7 +33,7 @@ export async function* pagesOf<E extends Entry>(
 /** Runs catch-up rounds. It remembers how far it has caught up with each member, so that later rounds fetch only recent rows. */
 export class CatchUp<E extends Entry> {
   readonly #port: CatchUpPort<E>
-  /** For each other member, the ballot below which this member has already caught up with all of that member's rows. */
+  /** For each other member, a ballot. This member has already caught up with all of that member's rows below the ballot. */
   readonly #since = new Map<string, Ballot>()
 
   constructor(port: CatchUpPort<E>) {
@@ -42,9 +42,10 @@ export class CatchUp<E extends Entry> {
 
   /**
    * Makes the group agree on each key for which another member has a newer row. This updates every member that responds. A
-   * voting member cannot simply copy the rows, because it may have promised not to accept their ballots.
+   * voting member cannot simply copy the rows, because it may have promised not to accept the ballots of those rows.
    * @returns the number of keys that were agreed on
-   * @throws CallError Unavailable if catching up with any member failed. The remaining members are still tried first.
+   * @throws CallError Unavailable if catching up with any member failed. The remaining members are tried before the error is
+   * thrown.
    */
   async round(agree: (cell: string) => Promise<unknown>): Promise<number> {
     let count = 0

@@ -16,8 +16,8 @@ const ROWS_AT_ONCE = 100
 /** The maximum size of one response. It is returned as the result of a call, which is limited to 8 MiB. */
 const MAX_BYTES = 4 * 1024 * 1024
 /**
- * How long to wait for all members before settling for a majority. Keeping a current position for every running member lets the
- * reader continue when any one of them goes down.
+ * How long to wait for all members before continuing with only a majority. If the reader has a current position for every
+ * running member, it can continue when any one member goes down.
  */
 const PATIENCE_MS = 50
 /**
@@ -75,8 +75,8 @@ export async function changedCells<E extends Entry>(
       throw new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', {
         cause: failures[0]
       })
-    // The reader now lists all keys, and may miss a value that has reached only one member. So positions that are still valid
-    // are not advanced.
+    // The reader will now list all keys, and the listing may miss a value that has reached only one member. Positions that are
+    // still valid are therefore not advanced.
     return {
       cells: undefined,
       more: false,
@@ -91,7 +91,7 @@ export async function changedCells<E extends Entry>(
   if (limit > 1 && cells.length > 1 && serialize(cells).length > MAX_BYTES)
     return changedCells(query, port, Math.floor(limit / 2))
   const more = news.some((one) => one.more)
-  // Once the reader has seen every agreed change, it can also take positions in the logs that are new to it.
+  // Once the reader has seen every agreed change, it can also be given positions in the logs that it has not read before.
   const reached = more ? news : [...news, ...others]
   return { cells, more, after: encodePositions(prefix, { ...known, ...positionsOf(reached) }) }
 }
@@ -109,7 +109,7 @@ async function fetchAgreedEntries<E extends Entry>(
   for (const { changed } of news)
     for (const [cell, ballot] of changed) seen.set(cell, higher(seen.get(cell) ?? NO_BALLOT, ballot))
   const peers = new Set(news.map(({ peer }) => peer))
-  /** Whether the reader's position at this member is already past the row's arrival. */
+  /** Whether the reader's position in this member's arrival log is already past the row's arrival. */
   const isKnownFrom = ({ peer, log, position }: { peer: string; log: string; position: number }): boolean =>
     peers.has(peer) && log === known[peer]![0] && position <= known[peer]![1]
   const entries: [string, E | null][] = []

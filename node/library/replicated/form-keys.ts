@@ -48,7 +48,7 @@ export function replicatedFactsOf(Class: WithForm): ReplicatedFacts | undefined 
 /**
  * Assigns keys to the forms of a class.
  * @param Class a subclass created by `pack`
- * @param keys the keys, starting with that of the oldest form
+ * @param keys the keys, starting with the key of the oldest form
  */
 export function withFormKeys<Class extends WithForm>(Class: Class, keys: readonly string[]): Class {
   if (!(USES_FORM_KEYS in Object(Class))) return Class

@@ -49,7 +49,10 @@ function converted(form: Form, which: 'from' | 'to', value: Value, last?: Value)
   return result
 }
 
-/** Returns the values of the form `older` that the slot has not yet incorporated. @param history the result of `replayHistory` for that form */
+/**
+ * Returns the values of the form `older` that the slot has not yet incorporated.
+ * @param history the result of `replayHistory` for that form
+ */
 function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }: FormedEntry): Value[] {
   return [
     ...(slot.passed ?? []),
@@ -105,8 +108,8 @@ function buildSlots(value: Value, stamp: Ballot, form: Form): Slots {
 }
 
 /**
- * Like `buildSlots`, but records a conversion error instead of throwing it. The versions of much older forms may be retired, so a
- * value that they cannot represent must not make the change fail.
+ * Like `buildSlots`, but records a conversion error instead of throwing it. The versions that use much older forms may be
+ * retired, so a change must not fail because those forms cannot represent the value.
  */
 function buildEarlierSlots(value: Value, stamp: Ballot, form: Form): Slots {
   try {

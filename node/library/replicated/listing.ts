@@ -10,8 +10,8 @@ const MAX_LISTED = 500
  * Returns the cells after `after` that have a value, in key order.
  *
  * If a majority holds the same row and `plain` accepts its entry, that entry is used directly. Otherwise the key is read with
- * `read`. The members' pages may end at different keys, so only keys up to the earliest end are used, and the next pages start
- * from there.
+ * `read`. The members' pages may end at different keys. Only keys up to the lowest of those final keys are used, and the next
+ * pages start from there.
  */
 export async function collect<E extends Entry>(
   query: { prefix?: string; after?: string; limit?: number },

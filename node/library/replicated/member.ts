@@ -1,6 +1,6 @@
 /**
  * One member of a replicated group (SPEC E4 to E6). It responds to the other members, and decides when it is safe to vote again
- * after a start. It does no network or disk I/O itself, but goes through `MemberPort`.
+ * after a start. All of its network and disk I/O is done through `MemberPort`.
  */
 import { CallError } from '../../../src/errors.ts'
 import {
@@ -102,7 +102,10 @@ export type Write<E extends Entry> =
   | { ask: 'tidy'; cells: string[] }
   | { ask: 'enter'; stage: Stage; bounds: Bounds }
 
-/** Removes temporary data from entries. Members need not agree on when to remove it, because by then no member reads it any more. */
+/**
+ * Removes temporary data from entries. Members need not agree on when to remove the data, because no member reads it after it
+ * has expired.
+ */
 export interface Expiry<E extends Entry> {
   readonly afterMs: number
   /** Returns the entry without its expired data, or undefined if nothing has expired. */
@@ -121,8 +124,8 @@ export interface MemberPort<E extends Entry> {
 }
 
 /**
- * A member rejects ballots that are more than this far below its bound. A copy of its state that has the latest bound can
- * therefore lack only votes within this window.
+ * A member rejects ballots that are more than this far below its bound. If a copy of the member's state has the latest bound,
+ * any votes that are missing from the copy therefore lie within this window.
  */
 const HORIZON_MS = RESERVE_MS + 60_000
 
@@ -137,9 +140,10 @@ const DONE = { yes: true, row: null } as const
 const unavailable = (reason: string): CallError => new CallError('Unavailable', reason, { retryAfterMs: 200 })
 
 /**
- * A member's voting state. Before it votes for a ballot, a majority of the group has stored a bound for it that is at least as
- * high. After a start, it compares those bounds with its own to detect whether its disk was lost or restored from an old copy.
- * In that case it does not vote until it has recovered the rows from other members.
+ * A member's voting state. Before the member votes for a ballot, a majority of the group has stored a bound for the member that
+ * is at least as high as that ballot. After a start, the member compares those bounds with its local bound to detect whether
+ * its disk was lost or restored from an old copy. In either case, the member does not vote until it has recovered the rows from
+ * other members.
  */
 export class Member<E extends Entry> {
   readonly #cells: MemberCells<E>
@@ -300,11 +304,11 @@ export class Member<E extends Entry> {
     const { stage, reserved } = this.#cells
     const isNewest = stage === 'joined' && told <= reserved
     const withState = standings.filter((one) => one.stage === 'joined').map((one) => one.peer)
-    // If no other member has any state, this member's outdated copy is better than none.
+    // If no other member has any state, this member's outdated copy is the best state available.
     if (isNewest || (stage === 'joined' && withState.length === 0)) withState.push(peer)
     const helpers = standings.filter(({ votes }) => votes)
     const majority = majorityOf(members.length)
-    // This many members are enough to overlap with every majority that this member was part of (E6).
+    // Any set of this many members overlaps with every majority that this member was part of (E6).
     const needed = members.length - majority + 1
     if (others.length > 0 && helpers.length >= needed) {
       const since = isNewest ? horizonOf(reserved) : NO_BALLOT
@@ -370,7 +374,8 @@ export class Member<E extends Entry> {
 
   /**
    * Founds a new group once all of its members are new (E5). Each member first records the stage `founding`, and joins only
-   * when all have recorded it. An empty member that sees a joined member therefore knows that it has lost its state.
+   * when all members have recorded that stage. If an empty member sees a joined member, the empty member must therefore have
+   * lost its state.
    */
   async #foundGroup(others: readonly Standing[]): Promise<boolean> {
     const isBegun = others.some(({ stage }) => stage === 'joined')
@@ -391,8 +396,8 @@ export class Member<E extends Entry> {
   ): Promise<void> {
     const filled = await Promise.allSettled(
       helpers.map(async ({ peer }) => {
-        // First make the helper reject every ballot that this member may have voted for and forgotten. After that, the helper's
-        // pages are complete.
+        // First make the helper reject every ballot that this member may have voted for before it lost its state. The pages
+        // that the helper returns afterwards are complete.
         if (bound !== NO_BALLOT) await this.#port.send(peer, { ask: 'refuse', ballot: bound })
         for await (const { rows, joined } of pagesOf(this.#pages, peer, since)) {
           if (!joined) throw unavailable(`${peer} has stopped voting`)
@@ -438,9 +443,9 @@ export class Member<E extends Entry> {
   }
 
   /**
-   * Throws unless this member votes, so that the other members treat it as down. The error is NotCommitted because no release
-   * counts that error against the version (SPEC S24). That matters because a member refuses to vote after every upgrade until
-   * it has caught up.
+   * Throws unless this member votes, so that the other members treat a non-voting member as down. After every upgrade, a member
+   * refuses to vote until it has caught up. The error is therefore NotCommitted, which no release counts as a failure of the
+   * version (SPEC S24).
    */
   #mustVote(): void {
     if (!this.#votes)

@@ -1,9 +1,11 @@
 /**
- * Limits the number of intermediate values that an entry keeps for a newer form while older versions write to it (SPEC E10).
+ * Limits the number of intermediate values that an entry keeps for a newer form while older versions write to the entry (SPEC
+ * E10).
  *
  * The newer version converts these values in order, so that an element that was removed and added again does not regain its old
  * fields. The writer cannot run that conversion, because it has only the older code. However, an intermediate value affects the
- * result only if it lacks something that was present at the start and has reappeared since. All other values can be dropped.
+ * result only if it lacks a part that was present in the first value and that reappears in a later value. All other
+ * intermediate values can be dropped.
  */
 import { serialize } from 'node:v8'
 import type { Value } from '../../../src/versions/author-api.ts'
@@ -11,7 +13,10 @@ import type { Value } from '../../../src/versions/author-api.ts'
 /** The maximum number of intermediate values. It is limited because they are sent with every change of the key. */
 export const MAX_PASSED = 100
 const MAX_PASSED_BYTES = 256 * 1024
-/** Up to this many values may exceed `MAX_PASSED_BYTES`. The higher limit `MAX_FEW_BYTES` ensures that the entry still fits into a call. */
+/**
+ * If there are at most this many values, their size may exceed `MAX_PASSED_BYTES`. The higher limit `MAX_FEW_BYTES` ensures
+ * that the entry still fits into a call.
+ */
 const FEW_PASSED = 16
 const MAX_FEW_BYTES = 1024 * 1024
 
@@ -39,8 +44,8 @@ export function thinned(values: Value[], present: Value): Value[] {
   }
   lacksMore(present)
   let kept = later.toReversed().filter(lacksMore).reverse()
-  // If there are still too many, drop the oldest. Elements that were re-added long ago then regain their old fields, but no
-  // field is lost.
+  // If there are still too many values, drop the oldest. As a result, elements that were re-added long ago regain their old
+  // fields, but no field is lost.
   while (!fits([first, ...kept])) kept = kept.slice(Math.ceil(kept.length / 4))
   return [first, ...kept]
 }

@@ -8,8 +8,8 @@ import { type Ballot, type Clock, NO_BALLOT } from './ballot.ts'
 import { majorityOf, poll } from './quorum.ts'
 
 /**
- * Sends a message to every member of the group. Each method returns one promise per member, with the local member's first. That
- * promise is always awaited, so that no local work outlives the call.
+ * Sends a message to every member of the group. Each method returns one promise per member, and the local member's promise
+ * comes first. The local promise is always awaited, so that no local work continues after the call.
  */
 export interface Electorate<E extends Entry> {
   prepare(cell: string, ballot: Ballot): Promise<Vote<E>>[]
@@ -32,7 +32,10 @@ const MAX_BACKOFF_MS = 100
 const newest = <E extends Entry>(rows: (Row<E> | null)[]): Row<E> | null =>
   rows.reduce<Row<E> | null>((best, row) => (row && row.ballot > (best?.ballot ?? NO_BALLOT) ? row : best), null)
 
-/** Whether all members have accepted the same proposal, or all have accepted none. If they form a majority, that is the agreed value. */
+/**
+ * Whether all of the given members have accepted the same proposal, or none has accepted any proposal. If these members form a
+ * majority, their value is the agreed value.
+ */
 const isAgreed = <E extends Entry>(rows: (Row<E> | null)[]): boolean =>
   rows.every((row) => row?.heard !== true && row?.ballot === rows[0]?.ballot)
 
@@ -102,7 +105,7 @@ export class Register<E extends Entry> {
       const found = newest(promises.rows)
       const outcome = change(found?.entry ?? null, ballot)
       // A proposal from an earlier attempt may be stored on a member that did not respond this time. Only a newer proposal can
-      // supersede it.
+      // supersede that proposal.
       if (!outcome.entry && isAgreed(promises.rows) && !proposed) return outcome.result
       const entry = outcome.entry ?? found?.entry ?? this.#absent(ballot)
       if (entry !== found?.entry) proposed = true

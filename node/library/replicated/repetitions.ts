@@ -13,8 +13,8 @@ const MAX_CALLS = 1_000
 /** This many recent calls are kept regardless of their age, because another member's clock may be ahead. */
 const LAST_CALLS = 16
 /**
- * The size limits for the stored results. The higher limit applies when only `LAST_CALLS` or fewer remain. An entry is sent as
- * an argument of a call, which is limited to 8 MiB.
+ * The size limits for the stored results. The higher limit applies when at most `LAST_CALLS` calls remain. The limits exist
+ * because an entry is sent as an argument of a call, and a call is limited to 8 MiB.
  */
 const MAX_BYTES = 256 * 1024
 const MAX_LAST_BYTES = 4 * 1024 * 1024
@@ -24,7 +24,7 @@ const HASH_LENGTH = 43
 export interface RememberedCall {
   id: string
   result: Value
-  /** The time of the stamp that the call gave to the entry, in milliseconds. */
+  /** The time in the stamp that the call wrote to the entry, in milliseconds. */
   at: number
 }
 

@@ -52,11 +52,14 @@ export const amongMembers = (className: string): Access =>
 
 const MAX_KEY_BYTES = 512
 const MESSAGES: ReadonlySet<string> = new Set(['prepare', 'accept', 'refuse', 'bound'])
-/** The maximum delay between attempts to join. It is short because the group is one voter short until this member joins. */
+/** The maximum delay between attempts to join. It is short because the group has one voter fewer until this member joins. */
 const MAX_JOIN_RETRY_MS = 250
 const LOGGED_FAILURE = 20
 
-/** The replication methods of the local member. The current object implements them itself, and a simulation object uses its delegate's. */
+/**
+ * The replication methods of the local member. The current object implements them itself, and a simulation object uses the
+ * methods of its delegate.
+ */
 interface Keeper {
   replicaVote(message: Message<StoredEntry>): Promise<Vote<StoredEntry>>
   replicaLook(question: Question): Promise<unknown>

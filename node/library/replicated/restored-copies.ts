@@ -9,11 +9,12 @@ import type { Bounds, MemberCells } from './member.ts'
 import { groupsIn, StateCells } from './state-cells.ts'
 
 /**
- * Marks a member's state as outdated, so that it recovers from voting members before it votes again. Otherwise, two members
- * that are restored while the third is down would believe that they have the latest state.
+ * Marks a member's state as outdated, so that the member recovers from voting members before it votes again. Otherwise, if two
+ * members were restored while the third was down, they would assume that they had the latest state.
  */
 export function distrust(cells: Pick<MemberCells<Entry>, 'reserve'>): void {
-  // Any bound that another member has stored for this member is higher than this, which marks the state as outdated (E5).
+  // Other members have stored a higher bound than `NO_BALLOT` for this member, if they have stored any. A lower local bound
+  // marks the state as outdated (E5).
   cells.reserve(NO_BALLOT)
 }
 
@@ -46,7 +47,10 @@ export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly Mem
   return taken
 }
 
-/** Applies `distrust` to every group in an object's store. @returns the groups from whose members the object has to recover */
+/**
+ * Applies `distrust` to every group in an object's store.
+ * @returns the groups in which the object has to recover its state from other members
+ */
 export function distrustCopy(state: KeyValueStore): string[] {
   const groups = groupsIn(state).filter((group) => new StateCells(state, group).stage === 'joined')
   for (const group of groups) distrust(new StateCells(state, group))

@@ -1,6 +1,6 @@
 /**
- * Schedules catch-up rounds after the group's roster has changed (SPEC E1). They are needed because a write may be stored only
- * on members that the next roster removes.
+ * Schedules catch-up rounds after the group's roster has changed (SPEC E1). The rounds are needed because a write might exist
+ * only on members that the next roster removes.
  */
 
 /** Calls that started under the old roster have finished after this time. */
@@ -32,7 +32,10 @@ export class RosterWatch {
     return this.#due.length > 0 && this.#due[0]! <= now
   }
 
-  /** Runs a round. Returns true if it was the last round that the roster change required, so that the roster may safely change again. */
+  /**
+   * Runs a round. Returns true if it was the last round that the roster change required. After that round, the roster may
+   * safely change again.
+   */
   async during(round: () => Promise<unknown>): Promise<boolean> {
     this.isDue()
     const startedAt = this.#now()

@@ -4,8 +4,8 @@ import { Replicated } from './replicated.ts'
 type AnyReplicated = new (...args: any[]) => Replicated
 
 /**
- * Turns the replicated class of another version into an adapter. The adapter handles calls exactly as the class does, but
- * leaves background work to the current object. The class's own `start` and `stop` are not run.
+ * Turns the replicated class of another version into an adapter. The adapter handles calls exactly as the class does, but only
+ * the current object does background work. The class's own `start` and `stop` are not run.
  */
 export function simulationOf<Class extends AnyReplicated>(Answering: Class): Class {
   const Simulation = class extends Answering {

@@ -54,7 +54,7 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
   /**
    * @param group the group, or null if the node has none. Each group has separate rows, because values that were agreed on in
    * another group would overwrite the values of this group (E5).
-   * @param complete adds any data that readers need but the writer of a stored entry omitted
+   * @param complete adds data that readers need, if the writer of a stored entry omitted it
    */
   constructor(state: KeyValueStore, group: string | null, complete: (entry: E) => E = (entry) => entry) {
     this.#complete = complete

@@ -71,7 +71,7 @@ function checkedChange<Result>(changed: Changed<unknown, Result>): [next: Value,
 
 /**
  * Checks that the store can keep a value, and returns a copy. Without this check, every member would reject or alter the entry,
- * and the caller would be told to retry in vain.
+ * and the caller would be told to retry a call that cannot succeed.
  */
 function storable(value: unknown, what: string): Value {
   const found = findInexact(value)
