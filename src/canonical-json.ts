@@ -46,7 +46,7 @@ export function encode(value: unknown): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(sorted(value)))
 }
 
-/** The first bytes of an upgrade file. It is a tar archive, which starts with the name of its first file. */
+/** The first bytes of an upgrade file. An upgrade file is a tar archive, so it starts with the name of the first file in the archive. */
 const FIRST_OF_UPGRADE = 'entry.json\0'
 
 const ANOTHER_FILE = 'use a different file'

@@ -4,8 +4,9 @@
  */
 
 /**
- * The supported releases, oldest first, each with the newest overlay protocol version that it supports. Their peers, data
- * directories, bundles and programs must keep working. `test/fixtures/releases` contains a copy of each release.
+ * The supported releases, oldest first, each with the newest overlay protocol version that it supports. Peers, data
+ * directories, bundles and programs from these releases must keep working. `test/fixtures/releases` contains a copy of each
+ * release.
  */
 export const EARLIER_RELEASES = [
   { name: '0.1.0-779d497', overlay: '1.1.0' },
@@ -34,11 +35,12 @@ const PATTERNS = {
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
-  // These two phrases follow a member's name in the reason why an upgrade is waiting. Earlier releases word the second one
+  // In the reason why an upgrade is waiting, these two phrases follow a member's name. Earlier releases word the second phrase
   // differently.
   unreachable: new RegExp(`^${PHRASES.unreachable}`),
   noRecord: new RegExp(`^(?:${PHRASES.noRecord}|has not been heard of)`),
-  // When its program is killed, a bundle packed by release 779d497 prints this as its last line and exits with code 1.
+  // A bundle that release 779d497 packed prints this text as its last line when its program is killed, and then exits with code
+  // 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/
 }
 

@@ -435,7 +435,7 @@ export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_
 }
 
 /**
- * Appends the outcome to the message if the wording does not already convey it. The receiver can learn only from the message
+ * Appends the outcome to the message if the wording does not already convey it. The message is the receiver's only way to learn
  * whether the call was executed.
  */
 function withOutcome(error: Error, message: string, maxLength: number): string {

@@ -11,8 +11,8 @@ export const HTTP_METHOD = 'http'
 export const PROGRAM_ADDRESS = Symbol.for('upstart-peer.program-address')
 
 /**
- * The static method of a class that starts its program while the old version is still serving. It receives the object's
- * context, but the state is not ready until the object starts.
+ * The static method with which a class starts its program while the old version is still serving. The method receives the
+ * object's context, but the state is not ready until the object starts.
  */
 export const START_EARLY = Symbol.for('upstart-peer.start-early')
 
@@ -25,5 +25,5 @@ export const isFailureStatus = (status: number, failures?: readonly FailureStatu
     ? status >= 500 && status <= 599
     : failures.some((one) => one === status || one === (status >= 500 ? '5xx' : status >= 400 ? '4xx' : undefined))
 
-/** The property of an object that lists the statuses that its author counts as failures. */
+/** The name of the object property that lists the HTTP statuses that count as failures, as chosen by the author. */
 export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')

@@ -32,7 +32,10 @@ export class Generator {
     return sum >>> 0
   }
 
-  /** Returns a uniformly distributed number in [0, 1). Its 32 bits are enough for delays and probabilities, and cost half as much as 53. */
+  /**
+   * Returns a uniformly distributed number in [0, 1). The number has 32 random bits, which are enough for delays and
+   * probabilities, and cost half as much to generate as 53 bits.
+   */
   fraction(): number {
     return this.bits() / 0x1_0000_0000
   }

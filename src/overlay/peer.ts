@@ -1,7 +1,7 @@
 /**
  * One peer of a fleet, as a state machine without I/O (SPEC O1). `step` passes an event to the component that handles it, runs
- * the components that the resulting changes wake, and returns the effects in order. The daemon and the simulator both drive
- * this class, so simulations test the production code.
+ * every component that is woken by the resulting changes, and returns the effects in order. The daemon and the simulator both
+ * drive this class, so simulations test the production code.
  */
 import type { Refusal } from '../errors.ts'
 import type { Halt } from '../schedule/guard.ts'
@@ -150,7 +150,10 @@ export class Peer {
   timeAt(now: number): number {
     return this.#context.timeAt(now)
   }
-  /** Whether a peer no longer counts, because it has left, or an operator has declared it gone and it is not connected (O32). */
+  /**
+   * Whether a peer no longer counts as part of the fleet (O32). That is the case if it has left, or if it is not connected and
+   * an operator has declared it gone.
+   */
   isGone(record: PeerRecord): boolean {
     return hasLeft(record) || (isWrittenOff(record, this.statements) && !this.neighbours.isConnected(record.peer))
   }
@@ -402,8 +405,8 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    // The incarnation comes from the clock, so that it also exceeds those of earlier runs that this disk does not know of
-    // (P12).
+    // The incarnation is taken from the clock, so that it also exceeds the incarnations of earlier runs that are not recorded
+    // on this disk (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
     this.roots.persist()
     this.pieces.boot(bundles)
@@ -425,7 +428,7 @@ export class Peer {
     const isStrange = learned.what === 'forged' && learned.refusal.code === 'UnknownKey'
     if (isStrange && roots.toleratesUnknownKey(from)) return this.#askOnce(from)
     this.#isAcceptable(from, learned)
-    // The broadcast of this entry's parent was lost, so fetch it from the sender.
+    // The broadcast of this entry's parent was lost, so fetch the parent from the sender.
     if (learned.what === 'orphan') this.#askOnce(from)
     if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.now)
   }
@@ -466,7 +469,8 @@ export class Peer {
       case 'neighbour': {
         const added = this.membership.onNeighbour(from, message, this.now)
         const { changes } = this.view
-        // The sender of an `ask` has not seen this peer's record yet, so its record does not count as a report of grants (P12).
+        // The sender of an `ask` has not seen this peer's record yet, so the sender's record does not count as a report of
+        // grants (P12).
         const isReport = message.what === 'accept'
         if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.now, isReport)) return
         if (added !== undefined) this.#greet(added)
@@ -517,7 +521,7 @@ export class Peer {
       if (!this.#isAcceptable(from, learned)) return
       news ||= learned.what === 'new'
     }
-    // The broadcast missed this peer, so it may have missed its neighbours too. Send them a summary now.
+    // This peer did not receive the broadcast, so its neighbours may not have received it either. Send them a summary now.
     if (news) for (const peer of this.neighbours.all()) if (peer !== from) this.#gossip.antiEntropy.sendSummary(peer)
     if (!isMember) return
     for (const [at, bytes] of delta.records.entries()) {
@@ -525,7 +529,8 @@ export class Peer {
     }
     for (const bytes of delta.annexes ?? []) if (!this.#onAnnexBytes(from, bytes)) return
     if (delta.more) this.#gossip.antiEntropy.pull(from)
-    // The delta had entries without their parents, which an honest peer would have sent. Ask again, subject to the rate limit.
+    // The delta contained entries without their parents, although an honest peer would have included the parents. Ask again,
+    // subject to the rate limit.
     else if (orphans) this.#askOnce(from)
   }
 
@@ -552,8 +557,8 @@ export class Peer {
   /** Handles a current record that a peer has sent about itself, which counts as a report of its grants (P12). */
   #onReport(record: PeerRecord): void {
     const known = this.view.get(record.peer)
-    // If the sender's clock was behind at startup, a newer record is known here. The sender will supersede that record when it
-    // sees it.
+    // If the sender's clock was behind at startup, this peer may know a record of the sender that appears newer. The sender
+    // will supersede that record when it sees it.
     if (known?.incarnation !== record.incarnation || known.counter !== record.counter) return
     this.#host.permit.onReport(record)
   }

@@ -47,7 +47,10 @@ export interface Bundle {
   readonly version: number
   /** Bundles with lower values are fetched first. Infinity means that the bundle is not fetched. */
   priority: number
-  /** Whether this peer runs the bundle's code, and so unpacks it when it is complete. Otherwise it only stores it for other peers. */
+  /**
+   * Whether this peer runs the bundle's code, and so unpacks the bundle when it is complete. Otherwise the peer only stores the
+   * bundle for other peers.
+   */
   isNeeded: boolean
   held: PieceSet
 
@@ -72,7 +75,7 @@ export interface Bundle {
   failures: number
   /** Whether the disk was full at the last attempt. */
   isDiskFull: boolean
-  /** Whether another sixteenth has arrived since progress was last reported to the objects, and the time of that report. */
+  /** Whether another sixteenth of the bundle has arrived since progress was last reported to the objects, and the time of that report. */
   hasProgress: boolean
   shownAt: number
 
@@ -82,7 +85,7 @@ export interface Bundle {
   announcedAt: number
   /** Whether the bundle was removed or lost pieces since the last announcement. */
   isRemovalUnannounced: boolean
-  /** The pieces of a bundle from an operator that have not been sent to any neighbour yet. */
+  /** For a bundle that an operator uploaded, the pieces that have not been sent to any neighbour yet. */
   unsent: PieceSet
   /** The last time at which another peer requested a piece. */
   lastRequestedAt: number
@@ -171,8 +174,8 @@ export const countHoldersOf = (holders: PiecesByHolder, index: number): number =
   holders.count((pieces) => pieces.has(index))
 
 /**
- * Records that a neighbour sent a piece. If it had not announced the piece, an announcement was lost, so it is assumed to have
- * all pieces. Its `lack` messages correct that assumption.
+ * Records that a neighbour sent a piece. If the neighbour had not announced the piece, an announcement was lost, so the
+ * neighbour is assumed to have all pieces. Its `lack` messages correct that assumption.
  */
 export function noteSent(holders: PiecesByHolder, peer: string, index: number, count: number): void {
   if (!holds(holders, peer, index)) holders.set(peer, PieceSet.all(count))

@@ -1,7 +1,7 @@
 /**
- * Searches for a peer that has the missing pieces of a bundle (SPEC O7, B4). The search starts when nothing is in flight and no
- * neighbour is known to have them: an announcement was lost, every holder has timed out, or only keepers have the bundle. It
- * requests pieces from peers that did not announce them, with exponential back-off.
+ * Searches for a peer that has the missing pieces of a bundle (SPEC O7, B4). The search starts when no piece is in flight and
+ * no neighbour is known to have the missing pieces. That happens if an announcement was lost, every holder has timed out, or
+ * only keepers have the bundle. The search requests pieces from peers that did not announce them, with exponential back-off.
  */
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
@@ -24,7 +24,7 @@ export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): C
   const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
   bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
   const { search } = bundle
-  // Stay below `keepMs`, so that a holder that does not need the bundle does not delete it between two requests.
+  // Wait less than `keepMs`. Otherwise a holder that does not need the bundle could delete it between two requests.
   const mostMs = Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs, hours?.pauseMs(bundle.version) ?? 0)
   // The wait ends early if the version is hastened, a later version arrives, or the clock is set.
   search.at = Math.min(search.at ?? now + search.backoffMs, now + mostMs)
@@ -42,8 +42,8 @@ export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): C
 }
 
 /**
- * Sends every second request to one of the bundle's keepers. If that keeper must be dialled first, it gets the following
- * request, after `pieceTimeoutMs`.
+ * Directs every other request to one of the bundle's keepers. If the keeper must be dialled first, it receives the next request
+ * instead, after `pieceTimeoutMs`.
  */
 function nextKeeper(searcher: Searcher, search: HolderSearch, sha256: string, now: number): string | undefined {
   const { context, view, membership } = searcher

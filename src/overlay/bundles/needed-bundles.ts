@@ -1,6 +1,6 @@
 /**
- * Computes the bundles that a peer needs for itself (SPEC B1): those of the versions that it runs or will upgrade through, and
- * those with the simulation objects that it hosts or may need for its own calls.
+ * Computes the bundles that a peer needs for itself (SPEC B1). The peer needs the bundles of the versions that it runs or will
+ * upgrade through. It also needs the bundles with the simulation objects that it hosts or may need for its own calls.
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
@@ -55,9 +55,10 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
 }
 
 /**
- * Returns the upgrades whose code an object needs to reach `target`: one for each step, and those that contain the past
- * simulation objects that it will serve. A replaced upgrade is skipped unless it contains such an object. A node on another
- * branch of a fork steps directly to `target` (SPEC R3), so it needs all past simulation objects.
+ * Returns the upgrades whose code an object needs to reach `target`. They are the upgrade for each step, and the upgrades that
+ * contain the past simulation objects that the object will serve. A replaced upgrade is skipped unless it contains one of these
+ * simulation objects. A node on another branch of a fork steps directly to `target` (SPEC R3), so it needs all past simulation
+ * objects.
  */
 export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): LineageVersion[] {
   const { schema } = log
@@ -73,7 +74,10 @@ export function upgradePath(object: NeedingObject, target: LineageVersion, log: 
   return path
 }
 
-/** Returns the upgrades that contain the past simulation objects for these versions. Each is in the upgrade that follows its version. */
+/**
+ * Returns the upgrades that contain the past simulation objects for these versions. The simulation object for a version is in
+ * the upgrade that follows that version.
+ */
 function bringingPast(versions: readonly LineageVersion[], past: readonly number[]): readonly LineageVersion[] {
   if (past.length === 0) return NONE
   const bringing: LineageVersion[] = []

@@ -27,8 +27,8 @@ import { ResponseTimes } from './response-times.ts'
 
 /**
  * The maximum number of outstanding requests to one neighbour. The limit is lower for small bundles and when many neighbours
- * have the bundle, because a request that is queued at the origin is served by the origin even if another neighbour gets the
- * piece meanwhile.
+ * have the bundle. The reason is that the origin must serve every request in its queue, even if another neighbour gets the
+ * piece in the meantime.
  */
 const MAX_REQUESTS_PER_NEIGHBOUR = 4
 /** The longest wait that a neighbour's estimate can cause. */
@@ -113,7 +113,10 @@ export class PieceRequests {
     return true
   }
 
-  /** Finds the request that an unexpected piece responds to. It is either a timed-out request or, with super-seeding, the oldest one. */
+  /**
+   * Finds the request that an unexpected piece responds to. It is either a timed-out request or, with super-seeding, the oldest
+   * request.
+   */
   #answeredInstead(from: string, { late, requests }: Bundle, index: number): PieceRequest | undefined {
     const givenUp = late.get(index)
     if (givenUp?.from === from) {
@@ -131,7 +134,8 @@ export class PieceRequests {
 
   /** Handles the end of a piece's write to disk. @param isStored false if the write failed, so that the piece is missing again */
   onStoringEnded(bundle: Bundle, isStored: boolean): void {
-    // A stored piece allows no new request while the search waits for neighbours, unless it was the last piece in flight.
+    // While the search is waiting for neighbours, storing a piece does not make a new request possible, unless the piece was
+    // the last one in flight.
     const isAwaiting = this.#awaited === 'nothing' || (this.#awaited === 'holder' && countInFlight(bundle) > 0)
     if (isAwaiting && isStored) this.#context.report('transfer')
     else this.searchAgain()
@@ -344,7 +348,10 @@ const mayMove = (request: PieceRequest): boolean => isPromised(request) && reque
 const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boolean =>
   expectedAt !== undefined && now - requestedAt > 2 * (expectedAt - requestedAt)
 
-/** Estimates the remaining time of a promised piece. An overdue piece is assumed to take as long again as it has so far. */
+/**
+ * Estimates the remaining time of a promised piece. For an overdue piece, the estimate equals the time that the piece has
+ * already taken.
+ */
 const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
   expectedAt > now ? expectedAt - now : now - requestedAt
 

@@ -8,7 +8,7 @@
 type Words = readonly number[]
 
 export class PieceSet implements Iterable<number> {
-  /** The shared empty and full set for each number of pieces. Nearly all sets are one of the two. */
+  /** The shared empty set and full set for each number of pieces. Nearly all sets are either empty or full. */
   static readonly #ends = new Map<number, { none: PieceSet; all: PieceSet }>()
   /** The total number of pieces in the bundle. */
   readonly count: number

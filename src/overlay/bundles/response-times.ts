@@ -8,7 +8,10 @@ import { SmallMap } from '../../small-map.ts'
 const TOLERANCE = 3
 /** The maximum timeout of a request. */
 const MAX_PATIENCE_MS = 30 * 60_000
-/** After a missed deadline, a neighbour is asked last for twice this time. The period doubles with each further miss. */
+/**
+ * After a neighbour misses a deadline, other neighbours are preferred for a period of twice this value. The period doubles with
+ * each further miss.
+ */
 const DOUBT_MS = 10_000
 const MAX_DOUBLINGS = 8
 
@@ -22,7 +25,7 @@ interface Times {
 interface Doubt {
   /** The number of consecutive pieces that were late. */
   readonly broken: number
-  /** The neighbour is asked last until this time. */
+  /** Until this time, other neighbours are preferred to this neighbour. */
   readonly until: number
 }
 

@@ -1,6 +1,7 @@
 /**
  * Decides which bundles a peer fetches, keeps and deletes (SPEC B1 to B6). A peer stores the bundles that it needs itself. It
- * also stores those for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or come back.
+ * also stores the bundles for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or return after
+ * downtime.
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
@@ -11,9 +12,12 @@ import { isKeeper } from './keepers.ts'
 import { neededBundles, pendingVersion } from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
-/** The minimum time between two assignments of bundles to keep, if only the view has changed. */
+/**
+ * The minimum time before the peer decides again which bundles to keep, if only the view has changed. This decision is called
+ * the assignment.
+ */
 const REASSIGN_MS = 60_000
-/** Due work may be delayed this long to share a timer with another component, because no other peer waits for it. */
+/** Work that is due may be delayed this long to share a timer with another component, because no other peer waits for the work. */
 export const PATIENCE_MS = 10 * 60_000
 /** A bundle counts as being downloaded by another peer for this long after the last request for one of its pieces. */
 const FETCHING_MS = 10 * 60_000
@@ -99,8 +103,8 @@ export class BundleRetention {
 
   /**
    * Removes one bundle because the disk was too full for `sha256`, whose transfer is then retried (SPEC B8). The bundle that
-   * has been unneeded the longest is removed first. If there is none and `sha256` is needed, the oldest bundle that is kept for
-   * other peers goes.
+   * has been unneeded the longest is removed first. If there is no unneeded bundle and `sha256` is needed, the oldest bundle
+   * that is kept for other peers is removed.
    */
   freeSpace(sha256: string): void {
     const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).map(([one]) => one)
@@ -133,7 +137,7 @@ export class BundleRetention {
       const mayKeep = !statements.forgotten(entry.hash) && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
-    // This needs a second loop, because two entries may name the same bundle. It is kept if either entry requires that.
+    // This needs a second loop, because two entries may name the same bundle. The bundle is kept if either entry requires it.
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       const priority = needed.get(sha256) ?? (kept.has(sha256) ? KEEPER_PRIORITY + entry.version : undefined)

@@ -36,8 +36,8 @@ const MAX_UNPACK_RETRY_MS = 10 * 60_000
  */
 const PROGRESS_MS = 1_000
 /**
- * A peer that wakes more than this late was starved of CPU time, so responses may be waiting unread. Overdue requests are then
- * extended once by this time, so that their pieces are not sent twice.
+ * If a peer wakes up late by more than this time, it was starved of CPU time, so responses may be waiting unread. In that case,
+ * overdue requests are extended once by this time, so that their pieces are not sent twice.
  */
 const LATE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
@@ -211,7 +211,7 @@ export class PieceTransfer {
 
   /**
    * Announces this peer's bundles to a new neighbour. A bundle is skipped only if the records of both peers imply that they
-   * have it, because a peer may have lost the bundle of a version that it runs.
+   * have the bundle, because a peer may have lost the bundle of a version that it runs.
    */
   announceTo(peer: string): void {
     const { log, outbox, self, statements } = this.#context
@@ -249,7 +249,7 @@ export class PieceTransfer {
     }
     const theirs = PieceSet.of(message.pieces, bundle.held.count)
     bundle.holders.set(from, theirs)
-    // Drop its queued requests for the pieces that it has since received from other peers.
+    // Drop the neighbour's queued requests for the pieces that it has since received from other peers.
     this.#uploads?.drop((one) => one.to === from && one.bundle === message.bundle && theirs.has(one.index))
     this.#requests.onAnnounced(from, bundle)
   }
@@ -416,7 +416,10 @@ export class PieceTransfer {
     }
   }
 
-  /** Fetches damaged pieces again, a limited number of times. If every piece is intact but the whole is wrong, all are fetched again. */
+  /**
+   * Fetches damaged pieces again, a limited number of times. If every piece is intact but the bundle as a whole is invalid, all
+   * pieces are fetched again.
+   */
   #onDamaged(bundle: Bundle, intactBits: Uint8Array): void {
     bundle.failures += 1
     if (bundle.failures >= MAX_UNPACK_FAILURES) return

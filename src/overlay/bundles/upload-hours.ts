@@ -24,7 +24,7 @@ export class UploadHours {
   allows(peer: string, version: number): boolean {
     const { statements, self } = this.#context
     if (this.opensFor(version) === undefined) return true
-    // A peer that is leaving must hand over the bundles that only it has.
+    // A peer that is leaving must hand over the bundles that no other peer has.
     if (statements.leaveOrders(self).length > 0) return true
     if (!this.#servesEarlier(peer, version)) return true
     // Schedule a timer, so that the bundles are announced again when the hours begin.
@@ -33,7 +33,7 @@ export class UploadHours {
     return false
   }
 
-  /** Whether a peer's record shows that it serves only earlier versions. Only such a peer has to wait for the hours. */
+  /** Whether a peer's record shows that the peer serves only earlier versions. Only these peers have to wait for the upload hours. */
   #servesEarlier(peer: string, version: number): boolean {
     const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
     return running.some((one) => one > 0) && running.every((one) => one < version)
@@ -49,8 +49,9 @@ export class UploadHours {
   }
 
   /**
-   * Returns how long the search for a bundle may pause. Holders usually have the same hours, and announce the bundle when those
-   * begin. Only the search for the newest version pauses, because a holder may delete an older bundle that nobody requests.
+   * Returns how long the search for a bundle may pause. Holders usually have the same upload hours as this peer, and announce
+   * the bundle when the hours begin. Only the search for the newest version pauses, because a holder may delete an older bundle
+   * that nobody requests.
    */
   pauseMs(version: number): number {
     const { log, self } = this.#context

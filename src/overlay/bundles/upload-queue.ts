@@ -20,8 +20,8 @@ const MAX_SENDING = 8
 /** The number of concurrent pieces until the bandwidth has been measured. */
 const FIRST_SENDING = 2
 /**
- * A piece is stuck if it takes longer than this and `STUCK_FACTOR` times as long as expected, because the receiver is not
- * reading or the disk hangs. The next piece does not wait for a stuck piece.
+ * A piece is stuck if sending it takes longer than this time and also `STUCK_FACTOR` times as long as expected. That happens
+ * when the receiver is not reading or the disk hangs. The next piece does not wait for a stuck piece.
  */
 const STUCK_MS = 30_000
 const STUCK_FACTOR = 4
@@ -110,8 +110,8 @@ export class UploadQueue {
   }
 
   /**
-   * Handles a request for a piece that is already in transit as a substitute. That piece now counts as the response to this
-   * request, and the originally requested piece is queued instead.
+   * Handles a request for a piece that is already in transit as a substitute. The substitute now counts as the response to this
+   * request, and the piece that it replaced is queued instead.
    */
   #replace(request: Request, now: number): void {
     const isCrossed = (one: Substitute): boolean =>
@@ -264,9 +264,9 @@ export class UploadQueue {
   }
 
   /**
-   * Returns the index of the next request to serve, or −1 if there is none. The rarest piece goes first, because its receiver
-   * will pass it on. The most recently served quarter of the receivers is skipped, so that a receiver with many requests cannot
-   * starve the others. Receivers with a stuck piece are skipped too.
+   * Returns the index of the next request to serve, or −1 if there is none. The rarest piece is sent first, because its
+   * receiver will pass it on. The most recently served quarter of the receivers is skipped, so that a receiver with many
+   * requests cannot starve the others. Receivers with a stuck piece are skipped too.
    */
   #nextTurn(now: number): number {
     const receivers: string[] = []

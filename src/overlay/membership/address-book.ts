@@ -72,7 +72,7 @@ export class AddressBook {
     return false
   }
 
-  /** Whether a contact is worth storing. Neighbours and peers that have left the fleet are not. */
+  /** Whether a contact is worth storing. The result is false for neighbours and for peers that have left the fleet. */
   isUseful(peer: string): boolean {
     return !this.#context.isNeighbour(peer) && !hasLeft(this.#view.get(peer))
   }
@@ -102,8 +102,8 @@ export class AddressBook {
   }
 
   /**
-   * Persists neighbours and passive contacts for the next start. It writes only if too few are persisted and more are known, or
-   * if most of the persisted contacts are no longer known.
+   * Persists neighbours and passive contacts for the next start. It writes in only two cases: too few contacts are persisted
+   * and more are known, or most of the persisted contacts are no longer known.
    */
   persistContacts(neighbours: readonly string[]): void {
     const count = this.#persisted.length

@@ -1,7 +1,7 @@
 /**
- * Connection reversal, for reaching a peer that cannot be dialled (SPEC O30). A peer that is connected to both forwards a
- * `seek` message, and the unreachable peer dials back. If that fails too, it reserves a relay slot at the forwarding peer (SPEC
- * N24).
+ * Connection reversal, for reaching a peer that cannot be dialled (SPEC O30). A third peer that is connected to both peers
+ * forwards a `seek` message, and the unreachable peer dials back. If that dial fails too, the unreachable peer reserves a relay
+ * slot at the forwarding peer (SPEC N24).
  */
 import { SmallMap } from '../../small-map.ts'
 import type { MessageOf } from '../protocol/messages.ts'
@@ -13,8 +13,8 @@ const [FIRST_MS, MAX_MS] = [5_000, 10 * 60_000]
 /** The minimum time between two attempts to dial back the same peer. */
 const ANSWER_AGAIN_MS = 2_000
 /**
- * The maximum number of remembered back-offs. It exceeds the size of a small fleet, most of which may be down. If a back-off is
- * forgotten, it starts again with a message to every connected peer.
+ * The maximum number of remembered back-offs. It exceeds the size of a small fleet, in which most peers may be down. If a
+ * back-off is forgotten, the requests start again with a message to every connected peer.
  */
 const MAX_REQUESTED = 512
 const MAX_ANSWERED = 64

@@ -16,7 +16,7 @@ import type { Attestation, AttestationForm, Role } from '../protocol/attestation
 
 /** A response to an attestation of this process counts only if it arrives within this time. */
 export const FRESH_MS = 30_000
-/** Another process is presumed dead after this long without a new attestation. I3 requires it to exceed `2 * FRESH_MS`. */
+/** Another process is presumed dead after this long without a new attestation. This time must exceed `2 * FRESH_MS` (SPEC I3). */
 export const LEASE_MS = 90_000
 /** After this long without neighbours, the time in the fleet is reset to 0. */
 const ALONE_MS = 5 * 60_000
@@ -112,7 +112,7 @@ export class OwnProcess {
   status(now: number): DuplicateStatus {
     const others = this.#others.filter(({ seenAt }) => now - seenAt <= LEASE_MS)
     if (others.length < this.#others.length) this.#others = others
-    // Once no other process is left, forget the decision. The next process that appears may have replaced this one in the
+    // Once no other process is left, forget the decision. The next process that appears may have replaced this process in the
     // meantime.
     if (this.#role === 'staying' && others.length === 0 && now - this.#answeredAt > LEASE_MS) this.#role = 'undecided'
     return { role: this.#role, others: this.#others }
@@ -123,8 +123,8 @@ export class OwnProcess {
     const [before, last] = chain.length === 1 ? [undefined, chain[0]] : [chain.at(-2), chain.at(-1)]
     const mine = this.#open(before)
     const theirs = this.#open(last)
-    // A snapshot may include this process's memory, so both copies have the same number. A count from the future reveals that
-    // (I5).
+    // A snapshot may include this process's memory, in which case the original and the restored process have the same number.
+    // An attestation with a higher count than this process has reached reveals the copy (I5).
     if ([mine, theirs].some((one) => one?.process === this.#number && one.count > this.#count)) {
       this.#number = this.#init.draw()
       return

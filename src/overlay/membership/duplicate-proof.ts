@@ -1,12 +1,16 @@
 /**
- * Determines whether two paths to a peer lead to two different processes (SPEC I6). The paths are challenged alternately, each
- * with the other's last response. If the same process number appears before and after a different number, both processes were
- * alive at the same time. A restart, a change of address or a dead connection cannot produce such a chain.
+ * Determines whether two paths to a peer lead to two different processes (SPEC I6). The paths are challenged alternately, and
+ * each challenge contains the last response from the other path. If the same process number appears before and after a
+ * different number, both processes were alive at the same time. A restart, a change of address or a dead connection cannot
+ * produce this sequence of responses.
  */
 import { Refusal } from '../../errors.ts'
 import type { Attestation, AttestationForm } from '../protocol/attestation.ts'
 
-/** This many responses let both processes learn of each other, agree which of them stays, and learn that the other agrees. */
+/**
+ * This many responses are enough for both processes to learn of each other, to agree on which process stays, and to learn that
+ * the other process agrees.
+ */
 const MAX_ANSWERS = 8
 /** This many responses show that both paths lead to the same process. */
 const ANSWERS_OF_ONE = 3

@@ -1,7 +1,7 @@
 /**
- * Membership as in HyParView (SPEC O2, O10 to O12): an active view of neighbours, and a passive view of contacts that shuffles
- * keep fresh. Beyond that paper, this class searches for the members of the peer's group, and probes peers that have been
- * silent for a long time.
+ * Membership as in HyParView (SPEC O2, O10 to O12). A peer has an active view of neighbours and a passive view of contacts,
+ * which is refreshed by shuffles. In addition to what the HyParView paper describes, this class searches for the members of the
+ * peer's group, and probes peers that have been silent for a long time.
  */
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { View } from '../gossip/view.ts'
@@ -24,8 +24,8 @@ const MAX_PROBE_MS = 2 * 60 * 60_000
 /** A check may run early by this fraction of `MAX_PROBE_MS` if that saves a timer. */
 const EARLY = 1 / 4
 /**
- * A group member with a known address is searched for after this many unanswered dials. That takes minutes, since it is usually
- * just down.
+ * The search for a group member with a known address starts after this many unanswered dials. The dials take minutes. The delay
+ * is deliberate, because the member is usually just down.
  */
 const DIALS_TO_SEARCH = 15
 
@@ -204,7 +204,8 @@ export class Membership {
   #isMissing(peer: string): boolean {
     if (this.neighbours.has(peer)) return false
     if (this.#book.addresses(peer).length === 0) return true
-    // The member may have moved. An address without a record dates from an earlier run, so it is given up sooner.
+    // The member may have moved. If an address has no record, it dates from an earlier run, so this peer stops relying on it
+    // sooner.
     return this.neighbours.isUnreachable(peer, this.#view.get(peer) === undefined ? undefined : DIALS_TO_SEARCH)
   }
 

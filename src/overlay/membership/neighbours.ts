@@ -16,23 +16,32 @@ import { ConnectionReversal } from './connection-reversal.ts'
 
 const FIRST_RETRY_MS = 500
 const MAX_RETRY_MS = 30_000
-/** After this many unanswered dials, or about ten minutes, a stranger is dialled less often. It is down, and will dial when it is back. */
+/**
+ * After this many unanswered dials, or about ten minutes, a stranger is dialled less often. The stranger is assumed to be down,
+ * and will dial by itself when it restarts.
+ */
 const DIALS_TO_ABSENT = 25
 const MAX_ABSENT_MS = 8 * 60_000
-/** The interval for dialling an absent bootstrap peer while no neighbour is missing. Many peers dial it, so one will find it soon. */
+/**
+ * The interval for dialling an absent bootstrap peer while no neighbour is missing. Many peers dial the bootstrap peer, so one
+ * of them will reach it soon after it starts.
+ */
 const MAX_LATE_SEED_MS = 60 * 60_000
 /** The maximum back-off after a refusal. */
 const MAX_REFUSAL_MS = 15 * 60_000
 /** The maximum number of concurrent dials, so that a fleet that starts on one host does not overload it. */
 const MAX_DIALS = 4
-/** A peer counts as unreachable after this many unanswered dials. They take a few seconds, which is longer than a restart. */
+/** A peer counts as unreachable after this many unanswered dials. The dials take a few seconds, which is longer than a restart. */
 const DIALS_TO_UNREACHABLE = 3
 /** After this many unanswered dials, the peer is asked through other peers to dial back. */
 const DIALS_TO_REVERSAL = 2
 const ASK_TIMEOUT_MS = 5_000
 /** If a dial takes longer than this, another peer is dialled concurrently. */
 const SLOW_DIAL_MS = 5_000
-/** Lost strangers are replaced only when fewer than this fraction of `degree` remain, because most of them come back by themselves. */
+/**
+ * Lost strangers are replaced only when fewer than this fraction of `degree` remain, because most lost strangers reconnect by
+ * themselves.
+ */
 const ENOUGH = 3 / 4
 
 /** The fraction of explorations that go to a bootstrap peer or a persisted contact. */
@@ -101,7 +110,10 @@ export class Neighbours {
     this.#reversal ??= new ConnectionReversal(this.#context, this.#book)
     return this.#reversal
   }
-  /** Returns the time at which to retry. In a large fleet an unreachable stranger is skipped, because any other stranger will do. */
+  /**
+   * Returns the time at which to retry. In a large fleet an unreachable stranger is skipped, because any other stranger can
+   * take its place.
+   */
   #requestReversal(peer: string, now: number): number {
     if (this.#context.fleet.replacesStrangers && !this.#isGroup(peer)) return Number.POSITIVE_INFINITY
     return this.reversal.request(peer, now)
@@ -151,7 +163,7 @@ export class Neighbours {
       this.#dials.set(peer, { failures: 0, notBefore: now + this.#jitter(FIRST_RETRY_MS), underWay: false })
   }
 
-  /** Whether the recent dials to a peer went unanswered. It is false for a peer that this peer has no reason to dial. */
+  /** Whether the recent dials to a peer went unanswered. The result is false if this peer has no reason to dial the other peer. */
   isUnreachable(peer: string, dials = DIALS_TO_UNREACHABLE): boolean {
     return !this.isConnected(peer) && (this.#dials.get(peer)?.unanswered ?? 0) >= dials && this.#wants(peer)
   }
@@ -188,7 +200,8 @@ export class Neighbours {
           this.#send(from, 'refuse', this.#contactsOf(others))
           return undefined
         }
-        // Tell the sender which neighbour was evicted. The sender asks that peer next, so it gets a neighbour back.
+        // Tell the sender which neighbour was evicted. The sender asks the evicted peer next, so the evicted peer gets a
+        // replacement neighbour.
         const evicted = hasRoom ? undefined : this.#evictStranger()
         const record = this.#ownRecord.bytes
         const own = record === undefined ? {} : { record }
@@ -278,8 +291,8 @@ export class Neighbours {
   }
 
   /**
-   * Keeps dialling bootstrap peers that were down, even if no neighbour is missing. Such a peer may know no other peer, and
-   * would stay alone until it is dialled. After about ten minutes, the dials become rare.
+   * Keeps dialling bootstrap peers that were down, even if no neighbour is missing. A bootstrap peer may know no other peer,
+   * and would stay alone until it is dialled. After about ten minutes, the dials become rare.
    */
   #pursueLateSeeds(now: number): number {
     let next = Number.POSITIVE_INFINITY
@@ -397,8 +410,9 @@ export class Neighbours {
   }
 
   /**
-   * Whether a request must not be refused, like a high-priority request in HyParView. That is the case with no neighbour, or
-   * with fewer than `degree / 2` strangers, because a few peers that only know each other would be cut off from the fleet.
+   * Whether a request must not be refused, like a high-priority request in HyParView. That is the case if this peer has no
+   * neighbour or has fewer than `degree / 2` strangers. Otherwise a few peers that only know each other would be cut off from
+   * the fleet.
    */
   #isUrgent(): boolean {
     return this.size === 0 || this.#countStrangers() < this.#context.limits.degree / 2

@@ -57,9 +57,9 @@ export class PassiveView {
   }
 
   /**
-   * Adds a contact, or updates it if the new information is fresher. As in Cyclon, a full view first evicts the contacts in
-   * `sent`, which were just given to the other peer, so that a shuffle swaps contacts instead of duplicating them. After that
-   * it evicts at random.
+   * Adds a contact, or updates it if the new information is fresher. As in Cyclon, if the view is at capacity, the contacts in
+   * `sent` are evicted first. They were just given to the other peer, so a shuffle swaps contacts instead of duplicating them.
+   * Any further contacts are evicted at random.
    */
   add({ peer, addresses, lastSeenAt }: PassiveContact, sent: string[] = []): void {
     if (this.has(peer)) {
@@ -69,7 +69,7 @@ export class PassiveView {
     this.#addresses.set(peer, addresses, lastSeenAt)
   }
 
-  /** Chooses the contact to evict from a full view. */
+  /** Chooses the contact to evict when the view is at capacity. */
   #victim(sent: string[]): string {
     for (let peer = sent.pop(); peer !== undefined; peer = sent.pop()) if (this.has(peer)) return peer
     return this.#generator.pick(this.peers())

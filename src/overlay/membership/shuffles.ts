@@ -15,7 +15,7 @@ import type { AddressBook } from './address-book.ts'
 const FIRST_SHUFFLE_MS = 5_000
 /** The interval after ten minutes without a change. */
 const RESTING_MS = FIRST_SHUFFLE_MS * 4 ** 4
-/** The maximum interval after a neighbour was lost, if there are enough contacts. Peers stay for hours, so contacts remain valid. */
+/** The maximum interval after a neighbour was lost, if there are enough contacts. Peers stay online for hours, so contacts remain valid. */
 const CHANGED_MS = 60 * 60_000
 /** A shuffle may start early by this fraction of its interval if that saves a timer. */
 const EARLY = 1 / 4
@@ -110,7 +110,7 @@ export class Shuffles {
     if (this.#acceptedAt.size === 0) this.#acceptedAt = undefined
   }
 
-  /** Sends a shuffle. Returns the contacts that were taken from the passive view, which the received contacts may replace. */
+  /** Sends a shuffle. Returns the contacts that were taken from the passive view. The received contacts may replace them. */
   #send(to: string, answer: boolean, now: number): string[] {
     const { self, addresses, neighbours, generator, outbox, limits } = this.#context
     const { passive } = this.#book

@@ -21,7 +21,7 @@ const CHECK_MS = 60_000
 
 /** The messages that may be sent to a peer that has not presented a ticket yet. */
 const TO_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'neighbour', 'want'])
-/** The messages that are accepted from such a peer. The records and annexes in its deltas are ignored. */
+/** The messages that are accepted from a peer that has not presented a ticket yet. The records and annexes in its deltas are ignored. */
 const FROM_STRANGERS: ReadonlySet<Message['kind']> = new Set(['ticket', 'delta'])
 
 export class TicketAdmission implements Admission {
@@ -63,7 +63,8 @@ export class TicketAdmission implements Admission {
   }
 
   covers({ record: { peer, labels, objects, ticket } }: SignedRecord): boolean {
-    // This peer's own records are accepted even without a valid ticket, because it must start a higher incarnation than theirs.
+    // This peer's own records are accepted even without a valid ticket, because the peer must choose an incarnation that is
+    // higher than the incarnations in those records.
     if (peer === this.#context.self) return true
     if (ticket === undefined) return false
     const opened = this.#open(ticket, { peer, labels, objects: Object.keys(objects) })

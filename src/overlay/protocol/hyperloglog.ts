@@ -45,7 +45,7 @@ export function withElement(sketch: Sketch, { register, rank }: Element): Sketch
   return next
 }
 
-/** Returns the union of two sketches. If one already contains the other, it is returned itself. */
+/** Returns the union of two sketches. If one sketch already contains the other, the containing sketch is returned without being copied. */
 export function union(a: Sketch, b: Sketch): Sketch {
   if (a === b || b === EMPTY) return a
   if (a === EMPTY) return b

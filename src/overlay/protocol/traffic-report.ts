@@ -51,7 +51,10 @@ export const trafficSchema = z.record(nameSchema, reportSchema).refine((all) => 
 
 export interface TrafficFields {
   readonly traffic?: Readonly<Record<string, TrafficReport>> | undefined
-  /** The peer raises this number when schedules of other peers wait for a change in `traffic`. Peers pass such an annex on at once. */
+  /**
+   * The peer raises this number when schedules of other peers wait for a change in `traffic`. Peers forward an annex with a
+   * raised number immediately.
+   */
   readonly trafficRevision?: number | undefined
   /** Whether an object that is missing in `traffic` has had no calls. Earlier releases lack this field. */
   readonly countsTraffic?: boolean | undefined
@@ -70,7 +73,7 @@ export function trafficAt(
   return isIdle ? { version, served: 0, perSecond: 0, recent: { calls: 0, failed: 0 } } : undefined
 }
 
-/** Omits the reports that do not fit. Those of the oldest versions go first, because no rollout waits for them. */
+/** Omits the reports that do not fit. The reports of the oldest versions are omitted first, because no rollout waits for them. */
 export function fitTraffic<Fields extends TrafficFields>(fields: Fields, maxBytes: number): Fields {
   const fits = (one: Fields): boolean => new TextEncoder().encode(JSON.stringify(one)).byteLength <= maxBytes
   if (fields.traffic === undefined || fits(fields)) return fields
