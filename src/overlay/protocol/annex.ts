@@ -42,12 +42,15 @@ const objectHealthSchema = z.object({
 
 /**
  * A problem of the peer or its host. It contains no fix, because operators run the commands that they read, and another peer
- * must not dictate them. The reader's release derives the fix from `kind` and `fields`.
+ * must not be able to choose these commands. The release that displays the problem derives the fix from `kind` and `fields`.
  */
 const faultSchema = z.object({
   /** For example `disk` or `port`. If the reader does not know the kind, it shows only `text`. */
   kind: z.string().max(32),
-  /** `bad` means that something does not work. `poor` means that it will soon stop working, or that the peer can do without it. */
+  /**
+   * `bad` means that something does not work. `poor` means that something will soon stop working, or that the peer can operate
+   * without the broken part.
+   */
   grade: z.enum(['poor', 'bad']),
   text: z.string().max(MAX_FAULT_TEXT),
   /** The facts that the fix needs, such as a path. Their names and types depend on the kind. */
@@ -79,8 +82,8 @@ const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hou
 const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 
 /**
- * A server's progress with `upstart finish` (SPEC X9). `agreed` means that it has durably given up the option to roll back.
- * `done` means that its hook has succeeded.
+ * A server's progress with `upstart finish` (SPEC X9). `agreed` means that the server has durably given up the option to roll
+ * back. `done` means that its hook has succeeded.
  */
 const finishStepSchema = z.object({ version: versionSchema, step: z.enum(['agreed', 'done']) })
 
@@ -104,7 +107,10 @@ const fields = {
   /** The peer's name for operators, and its previous name. */
   name: peerNameSchema.optional().catch(undefined),
   formerName: peerNameSchema.optional().catch(undefined),
-  /** The versions whose complete bundles the peer stores without needing them. Its neighbours omit these from backups (SPEC D34). */
+  /**
+   * The versions whose complete bundles the peer stores without needing them. Its neighbours omit these bundles from backups
+   * (SPEC D34).
+   */
   keeps: z.array(versionSchema).max(MAX_KEPT_BUNDLES).optional().catch(undefined),
   /** The release of upstart-peer that the peer runs, with its commit. Release 0.1.0 does not publish this field. */
   release: z
@@ -120,7 +126,7 @@ const fields = {
   faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
   listeners: z.array(listenerSchema).max(MAX_LISTENERS).optional().catch(undefined),
   lost: z.array(lostPeerSchema).max(MAX_LOST).optional().catch(undefined),
-  /** When another peer lists this peer as lost, it raises this number to show that it is still running. */
+  /** When another peer lists this peer as lost, this peer raises the number to show that it is still running. */
   alive: count.optional().catch(undefined),
   /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
   reportsAll: z.boolean().optional().catch(undefined),
@@ -195,7 +201,7 @@ export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFie
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
 }
 
-/** Whether two annexes of a peer differ in anything but `traffic`. No other peer waits for a change in those figures alone. */
+/** Whether two annexes of a peer differ in anything other than `traffic`. No other peer waits for a change that affects only `traffic`. */
 export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
   a !== b && JSON.stringify({ ...a, traffic: undefined }) !== JSON.stringify({ ...b, traffic: undefined })
 

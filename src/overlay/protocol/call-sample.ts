@@ -50,7 +50,10 @@ export const scaleSample = ({ calls, failed, durations }: CallSample, factor: nu
   durations: durations.map((one) => one * factor)
 })
 
-/** Counts the timed calls, and treats those in `bucket` or above as failed. Two latency tails can then be compared like failure rates. */
+/**
+ * Counts the timed calls, and treats the calls in `bucket` or above as failed. This allows two latency tails to be compared
+ * like failure rates.
+ */
 export function countTail({ durations }: CallSample, bucket: number): CallCounts {
   let [calls, failed] = [0, 0]
   for (const [at, count] of durations.entries()) {
@@ -60,7 +63,10 @@ export function countTail({ durations }: CallSample, bucket: number): CallCounts
   return { calls, failed }
 }
 
-/** Returns the duration that the given number of calls exceed, or undefined if the sample has no more calls than that. */
+/**
+ * Returns the duration that is exceeded by the given number of calls, or undefined if the sample does not have more than that
+ * number of calls.
+ */
 function exceededBy({ durations }: CallSample, calls: number): number | undefined {
   let slower = 0
   for (let at = durations.length - 1; at >= 0; at--) {
@@ -80,7 +86,8 @@ export function figuresOf(sample: CallSample, comparedCalls = 0): Figures {
   if (timed === 0) return counts
   const figures = { ...counts, p50Ms: exceededBy(sample, timed / 2), p99Ms: exceededBy(sample, timed / 100) }
   if (comparedCalls === 0) return figures
-  // The measured p99 of a small baseline may be the true p95, so up to this share of equally fast calls can exceed it.
+  // The measured p99 of a small baseline may really be the p95. Up to this share of the calls can therefore exceed the measured
+  // p99 even if latency is unchanged.
   const share = atMost(comparedCalls / 100) / comparedCalls
   const p99FloorMs = exceededBy(sample, atMost(timed * share))
   return p99FloorMs === undefined ? figures : { ...figures, p99FloorMs }

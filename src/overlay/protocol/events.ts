@@ -30,9 +30,9 @@ export interface TrustedRoot extends Readonly<Head> {
 }
 
 /**
- * Verifies signed data against the known roots (SPEC T13 to T16). It is immutable, so peers in one process that know the same
- * roots can share it. The methods are synchronous, cache their results by the identity of the bytes, and throw a Refusal for
- * bad input.
+ * Verifies signed data against the known roots (SPEC T13 to T16). An instance is immutable, so peers in one process can share
+ * it if they know the same roots. The methods are synchronous, cache their results by the identity of the bytes, and throw a
+ * Refusal for bad input.
  */
 export interface Trusted {
   /** The newest root. */
@@ -81,7 +81,10 @@ export interface Authority {
   hash53(text: string): number
 }
 
-/** A server without a migration keeps the state directory of the earlier attempt `inPlace`, so nothing is copied (SPEC X3). */
+/**
+ * `inPlace` identifies an earlier attempt. A server without a migration keeps the state directory of that attempt, so nothing
+ * is copied (SPEC X3).
+ */
 interface InPlace {
   inPlace?: number
 }
@@ -101,8 +104,8 @@ export type HostCommand =
   | ({ command: 'copy'; object: string; attempt: number; version: number; future: number[] } & InPlace)
   /**
    * Starts the processes of the new version and of the TF, and imports their code, while the old object keeps serving. It also
-   * copies the state if no `copy` came before. `past` lists the past SOs of the new object. `future` lists the future SOs of
-   * the old object; those above `version` carry over to the new object.
+   * copies the state if no `copy` command preceded it. `past` lists the past SOs of the new object. `future` lists the future
+   * SOs of the old object. The future SOs above `version` carry over to the new object.
    */
   | ({
       command: 'warm'
@@ -132,7 +135,7 @@ export type HostCommand =
     } & InPlace)
   /**
    * Starts the new object and its past and future SOs on `attempt`, and checks their health without serving calls. A server is
-   * not started. Only its `check` runs, unless that has already run in this attempt.
+   * not started. Only its `check` hook runs, unless the hook has already run in this attempt.
    */
   | ({
       command: 'prove'
@@ -206,7 +209,10 @@ export type Event =
       full?: boolean
       reason: string
     }
-  /** The pieces that this bundle shares with other local bundles have been reused. `pieces` is a bit field of all that it now has. */
+  /**
+   * The pieces that this bundle shares with other local bundles have been reused. `pieces` is a bit field of all the pieces
+   * that are now stored for the bundle.
+   */
   | { type: 'pieces-reused'; bundle: string; pieces: Uint8Array }
   /** A stored piece was corrupted on disk and has been removed. */
   | { type: 'piece-lost'; bundle: string; index: number }
@@ -218,7 +224,7 @@ export type Event =
       attempt: number
       version: number
       ok: boolean
-      /** The failure is not the version's fault, as with a full disk, so the command may be retried automatically. */
+      /** The version did not cause the failure, so the command may be retried automatically. A full disk is an example. */
       again?: boolean
       /** The command failed because another program killed a process (L20). */
       interrupted?: boolean
@@ -234,9 +240,15 @@ export type Event =
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */
   | { type: 'died'; object: string; attempt: number; interrupted?: boolean; again?: boolean; reason: string }
-  /** The result of a server's `ready` hook has changed. `overdue`: it has failed for longer than expected, which is a fault. */
+  /**
+   * The result of a server's `ready` hook has changed. `overdue` means that the hook has been failing for longer than expected,
+   * which is a fault.
+   */
   | { type: 'readiness'; object: string; version: number; ready: boolean; overdue: boolean; reason: string }
-  /** The copy in `attempt` no longer follows the object, because one of their processes exited or the copy could not keep up. */
+  /**
+   * The copy in `attempt` no longer follows the object, because the process of the copy or of the object exited, or because the
+   * copy could not keep up.
+   */
   | { type: 'copy-lost'; object: string; attempt: number }
   /**
    * The calls that an attempt's process has served since the last such event, as a `CallSample` (SPEC S24). `fault` describes
@@ -312,8 +324,9 @@ export type Effect =
   | { type: 'answer'; request: number; ok: boolean; refusal?: RefusalName; text: string }
   | { type: 'alarm'; name: AlarmName; text: string }
   /**
-   * Measures this node's load in calls per second. A `load` event reports the initial side of each threshold, and every
-   * crossing. The list replaces the previous list, and an empty list stops the measurement.
+   * Measures this node's load in calls per second. For each threshold, a `load` event reports whether the load is initially
+   * above or below it, and further events report every crossing. The list replaces the previous list, and an empty list stops
+   * the measurement.
    */
   | { type: 'watch-load'; thresholds: number[] }
   /** Another process signs records with this peer's key, and lists these addresses in them (SPEC I7). */

@@ -10,9 +10,12 @@ export interface FleetSize {
   readonly keepsEveryRecord: boolean
   /** Whether the number of peers on a version is estimated by the census, instead of being counted in the view. */
   readonly estimatesByCensus: boolean
-  /** Whether every change of a record brings the next round forward. Otherwise only the records that schedules depend on do. */
+  /**
+   * Whether every change of a record brings the next round forward. Otherwise the round is brought forward only for records
+   * that schedules depend on.
+   */
   readonly awaitsEveryChange: boolean
-  /** Whether neighbours exchange only the important updates. They then rarely compare whole views, because no two views are equal. */
+  /** Whether neighbours exchange only the important updates. If so, they rarely compare whole views, because no two views are equal. */
   readonly comparesSamples: boolean
   /** Whether an unreachable peer is simply replaced by another peer, instead of being searched for. */
   readonly replacesStrangers: boolean
@@ -20,8 +23,8 @@ export interface FleetSize {
   readonly searchesForGroup: boolean
   /**
    * The interval at which a peer connects to a random contact. One connection across a partition heals it, so fifty peers need
-   * about a minute. A large fleet can use a longer interval: more peers try, and each new neighbour changes the content of full
-   * views.
+   * about a minute. A large fleet can use a longer interval, because more peers try, and because each new neighbour changes the
+   * content of views that are at capacity.
    */
   readonly exploreMs: number
   /** The longest interval between the shuffles that a peer starts while its neighbours stay the same. */

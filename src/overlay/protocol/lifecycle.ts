@@ -52,7 +52,10 @@ export interface Failure {
 /** The durable state of one object on one node. */
 export interface ObjectState {
   object: string
-  /** The committed version, its entry's hash, and the attempt whose directory holds its state. It is null before the first install. */
+  /**
+   * The committed version, its entry's hash, and the attempt whose directory holds its state. The field is null before the
+   * first install.
+   */
   current: { version: number; entry: string; attempt: number } | null
   phase: Phase
   /** The highest attempt number that has been used. */
@@ -64,8 +67,8 @@ export interface ObjectState {
   /** The progress of each entry's `simulate` condition, by entry hash (L21). */
   simulations?: Record<string, Progress>
   /**
-   * The versions in `futures` that are not started, because the object crashed with them (L14). The transform function still
-   * receives these versions.
+   * The versions in `futures` that are not started, because the object crashed while their simulation objects were running
+   * (L14). The transform function still receives these versions.
    */
   withheld: number[]
   /** The number of `retry --discard-future` statements at the time of withholding. One more statement ends the withholding (L15). */
@@ -83,7 +86,7 @@ export interface ObjectState {
   awaitsReady?: true
   /** Set together with `awaitsReady` after the commit. It means that the new version has never been ready on this peer. */
   isUnproven?: true
-  /** The hashes of the entries that have run on the data and restrict downgrades, oldest first (X8). */
+  /** The hashes of the entries whose versions have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */
   rolledBack?: number

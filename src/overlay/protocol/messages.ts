@@ -62,8 +62,8 @@ const censusLines = z
   )
   .max(MAX_CENSUS_LINES)
 /**
- * `lines` are the sender's counts in this epoch, and `before` those of the previous epoch. `whole` means that they include the
- * counts of all its neighbours.
+ * `lines` are the sender's counts in this epoch, and `before` are its counts in the previous epoch. `whole` means that the
+ * counts include the counts of all the sender's neighbours.
  */
 const counts = { epoch: count, lines: censusLines, before: censusLines, whole: z.boolean() }
 
@@ -79,7 +79,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     census: digest,
     /** In a large fleet, the counts behind the `census` digest, if they have changed (SPEC O21). */
     counts: z.strictObject(counts).optional(),
-    /** The sender wants all new records soon, because it knows few peers yet or its schedule waits for other peers. */
+    /** The sender wants all new records soon, because it knows only a few peers so far or its schedule waits for other peers. */
     news: z.literal(true).optional(),
     /** The urgent records that the sender has not announced to the receiver yet. */
     fresh: stamps.optional(),
@@ -99,7 +99,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     records: stamps,
     /** How many records of unlisted peers the sender would accept. */
     room: z.int().min(0).max(1024),
-    /** The annexes of those records, each as an index into `records` and a counter. Releases without annexes omit this field. */
+    /** The annexes of the listed records, each as an index into `records` and a counter. Releases without annexes omit this field. */
     annexes: z
       .array(z.tuple([count, count]))
       .max(MAX_STAMPS)
@@ -115,7 +115,10 @@ export const messageSchema = z.discriminatedUnion('kind', [
     entries: z.array(bytesSchema(MAX_ENTRY_BYTES * 2)).max(64),
     statements: z.array(bytesSchema(MAX_STATEMENT_BYTES)).max(256),
     records: z.array(bytesSchema(MAX_RECORD_BYTES)).max(1024),
-    /** For each record, the time since the sender last had a sign of life from its peer. It is omitted if all ages are 0. */
+    /**
+     * For each record, the time since the sender last had a sign of life from the record's peer. The field is omitted if all
+     * ages are 0.
+     */
     agesMs: z.array(count).max(1024).optional(),
     /** The annexes for these records, or for records that were sent earlier (SPEC O29). */
     annexes: z.array(bytesSchema(MAX_ANNEX_BYTES)).max(1024).optional(),
@@ -133,7 +136,10 @@ export const messageSchema = z.discriminatedUnion('kind', [
   }),
   /** The response to a `want` for a piece that the sender does not have or cannot send now. */
   z.strictObject({ kind: z.literal('lack'), bundle: hashSchema, index: pieceIndex }),
-  /** The requested piece is queued, and should have been sent in `waitMs`. It is sent again if the estimate changes (protocol 1.2.0). */
+  /**
+   * The requested piece is queued, and is expected to be sent within `waitMs`. This message is sent again if the estimate
+   * changes (protocol 1.2.0).
+   */
   z.strictObject({ kind: z.literal('queued'), bundle: hashSchema, index: pieceIndex, waitMs: count }),
   /** Cancels a `want`. The response is `lack`, or `queued` if the piece is already being sent (protocol 1.2.0). */
   z.strictObject({ kind: z.literal('withdraw'), bundle: hashSchema, index: pieceIndex }),
@@ -153,7 +159,10 @@ export const messageSchema = z.discriminatedUnion('kind', [
       .max(MAX_INTRODUCED)
       .optional()
   }),
-  /** Tells `peer` that `by` cannot dial it, and gives the addresses of `by`. A peer that is connected to both forwards it (SPEC O30). */
+  /**
+   * Tells `peer` that the peer `by` cannot dial it, and gives the addresses of `by`. A third peer that is connected to both
+   * forwards the message (SPEC O30).
+   */
   z.strictObject({ kind: z.literal('seek'), peer: peerIdSchema, by: peerIdSchema, addresses: sharedAddresses }),
   /** Two neighbours exchange their counts if the digests differ. `answer` requests the receiver's counts in return. */
   z.strictObject({ kind: z.literal('census'), digest, ...counts, answer: z.boolean() }),
@@ -164,7 +173,10 @@ export const messageSchema = z.discriminatedUnion('kind', [
     /** The newest root that the sender trusts, as in a summary. */
     root: headSchema.optional()
   }),
-  /** Offers contacts: the sender, its neighbours and part of its passive view (SPEC O10). `answer` requests as many in return. */
+  /**
+   * Offers contacts: the sender, its neighbours and part of its passive view (SPEC O10). `answer` requests the same number of
+   * contacts in return.
+   */
   z.strictObject({
     kind: z.literal('shuffle'),
     contacts: z

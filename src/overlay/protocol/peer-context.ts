@@ -1,6 +1,7 @@
 /**
  * The state that all components of a peer share: configuration, upgrade log, statements, clock, random generator and outbox. It
- * also holds the values that a higher layer sets and lower layers read, so that lower layers need not import higher ones.
+ * also holds values that are set by a higher layer and read by lower layers, so that lower layers need not import higher
+ * layers.
  */
 import { Generator } from '../../prng.ts'
 import { listOf, SmallSet } from '../../small-map.ts'

@@ -59,7 +59,11 @@ export interface PeerLimits {
   epochMs: number
   /** Changed census counts are sent within this time, and counts of failures within a fifth of it. @default 60000 */
   censusMs: number
-  /** With 2000 or more peers, the minimum interval at which each sends changed counts, unless a schedule reads them. @default 1200000 */
+  /**
+   * In a fleet of 2000 or more peers, the minimum interval at which each peer sends changed counts, unless a schedule reads the
+   * counts.
+   * @default 1200000
+   */
   censusLargeMs: number
   /** How long an upgrade waits for running calls to finish. @default 10000 */
   drainMs: number

@@ -14,7 +14,7 @@ const MAX_REASON_LENGTH = 300
 const MAX_FAILED = 8
 /** The maximum number of `leave` commands that are counted for one peer. Further commands are ignored. */
 export const MAX_OBEYED = 64
-/** The maximum number of peers that a record lists as those that an object waits for. */
+/** The maximum number of peers that a record lists when it says which peers an object is waiting for. */
 const MAX_AWAITED = 4
 /** The maximum size of all reasons in one record, as JSON. Long reasons must never make a record exceed its size limit. */
 const MAX_REASONS_BYTES = 4 * 1024
@@ -71,14 +71,17 @@ export const objectRecordSchema = z.strictObject({
   since: count.optional(),
   /** The number of consecutive crashes, if there were at least two. It is cleared once the object has served long enough (SPEC L16). */
   crashes: z.int().min(2).max(1_000_000).optional(),
-  /** The number of calls and of failures that the object caused, for this version and for this node before the upgrade (SPEC S24). */
+  /**
+   * The number of calls and the number of failures that the object caused. Both are given for this version, and for this node
+   * before the upgrade (SPEC S24).
+   */
   calls: z.strictObject({ now: callsSchema, before: callsSchema }).optional(),
   failed: z.array(z.strictObject({ version: versionSchema, reason: z.string().max(MAX_REASON_LENGTH) })).max(MAX_FAILED)
 })
 
 /**
- * `own` is true if this member gave the grant. Otherwise it was inherited from the previous roster, and does not count as a
- * vote (SPEC P6).
+ * `own` is true if this member gave the grant. Otherwise the grant was inherited from the previous roster, and does not count
+ * as a vote (SPEC P6).
  */
 export const grantSchema = z.strictObject({
   holder: peerIdSchema,
@@ -145,8 +148,8 @@ interface Departures {
 }
 
 /**
- * Whether a peer has left the fleet or has been told to leave. The command counts too, because such a peer starts no upgrade,
- * and its last record may reach only a few peers (O12).
+ * Whether a peer has left the fleet or has been told to leave. A `leave` command is enough, because a peer that has been told
+ * to leave starts no upgrade, and its last record may reach only a few peers (O12).
  */
 export const isLeaving = (record: PeerRecord, statements: Pick<Departures, 'leaveOrders'>): boolean =>
   hasLeft(record) || Math.min(MAX_OBEYED, statements.leaveOrders(record.peer).length) > (record.obeyed ?? 0)
@@ -185,7 +188,7 @@ export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (tex
 }
 
 /**
- * Truncates reasons so that the record stays within its limits, starting with those of the oldest failures (O3). Returns
+ * Truncates reasons so that the record stays within its limits, starting with the reasons of the oldest failures (O3). Returns
  * `objects` itself if everything clearly fits.
  */
 export function boundedObjects(

@@ -11,7 +11,7 @@ export const statementKey = (hash: string): string => `statement/${hash}`
 export const SIGNED_KEYS = ['root/', 'entry/', 'statement/']
 export const isReplaceable = (key: string): boolean => SIGNED_KEYS.some((kind) => key.startsWith(kind))
 export const TRAFFIC_KEYS = 'traffic/'
-/** Whether no effect depends on the value of a key being durable, so that a peer with a full disk may skip the write. */
+/** Whether a peer with a full disk may skip writing a key. That is the case if no effect depends on the key's value being durable. */
 export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS)
 const padded = (version: number): string => String(version).padStart(7, '0')
 

@@ -1,7 +1,7 @@
 /**
  * Manages the future simulation objects (SOs) of one object (SPEC L8, L14, L15, L21). They start in ascending order of version,
- * because each calls the one below it. After repeated crashes they are *withheld*: the object starts without them, until an
- * operator's retry discards their state.
+ * because each SO calls the version below it. After repeated crashes they are *withheld*: the object starts without them, until
+ * an operator's retry discards their state.
  */
 import { evaluate } from '../../schedule/conditions.ts'
 import { earlier, type Progress } from '../../schedule/verdict.ts'
@@ -37,7 +37,7 @@ export class FutureSos {
   readonly #schedule: FutureSoSchedule
   /** The reason why the next scheduled simulation object has not started yet. */
   reason = ''
-  /** The highest version that a call or a schedule has requested, and that is not served yet. */
+  /** The highest version that has been requested by a call or a schedule, and is not served yet. */
   #wanted = 0
   /** The version whose simulation object is starting, or 0 if there is none. */
   #simulating = 0
@@ -78,7 +78,10 @@ export class FutureSos {
     return Math.max(current, ...this.loaded().filter((version) => version !== this.#simulating))
   }
 
-  /** Returns the version of a simulation object that missed calls and that an upgrade to `target` would need, or 0 (L14). */
+  /**
+   * Returns the version of a simulation object that has missed calls but is needed for an upgrade to `target`, or 0 if there is
+   * none (L14).
+   */
   stale(target: number): number {
     return this.#owner.state.withheld.find((version) => version <= target) ?? 0
   }
@@ -103,7 +106,7 @@ export class FutureSos {
     return next
   }
 
-  /** Requests the simulation objects that their upgrade's schedule starts before any call needs them (L21). */
+  /** Requests each simulation object that should start before any call needs it, according to the schedule of its upgrade (L21). */
   #considerSchedules(current: { version: number; entry: string }, now: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const one of this.#ahead(current)) {
@@ -213,7 +216,10 @@ export class FutureSos {
     if (futures.includes(version)) this.#keepWithheld([...withheld, ...futures.filter((one) => one >= version)])
   }
 
-  /** Handles a start of the object. Withheld simulation objects that have no state are simply dropped; `stale` lists those with state. */
+  /**
+   * Handles a start of the object. Withheld simulation objects that have no state are simply dropped. `stale` lists the
+   * withheld simulation objects that have state.
+   */
   onStarted(stale: readonly number[]): void {
     const { withheld } = this.#owner.state
     const dropped = withheld.filter((version) => !stale.includes(version))
@@ -290,7 +296,8 @@ class FutureSoSchedule {
     const { host, state } = this.#owner
     const { simulate } = one.upgrade
     if (simulate === undefined) return { go: false, reason: '', inMs: undefined }
-    // If the upgrade was aborted or replaced, its simulation object starts only for a call, which nothing else could serve.
+    // If the upgrade was aborted or replaced, its simulation object starts only when a call needs it, because nothing else
+    // could serve the call.
     const forbids = forbidden(host, one.entry.hash)
     if (forbids !== undefined) return { go: false, reason: forbids, inMs: undefined }
     const timer = this.#timer(one)

@@ -32,7 +32,10 @@ export class GrantReports {
     return this.#reported.has(peer)
   }
 
-  /** Forgets all reports after a duplicate of this peer has exited, because it may have given grants that this process does not know of. */
+  /**
+   * Forgets all reports after a duplicate of this peer has exited, because the duplicate may have given grants that this
+   * process does not know of.
+   */
   reset(): void {
     this.#reported.clear()
     this.#askedAt.clear()

@@ -1,6 +1,6 @@
 /**
- * Collects the evidence for guards: how an upgrade is doing on other peers (SPEC S22). Failures are counted in the view. In a
- * fleet larger than the view, the census estimates them too (O24).
+ * Collects the evidence for guards, which is the health of an upgrade on other peers (SPEC S22). Failures are counted in the
+ * view. In a fleet larger than the view, the census estimates them too (O24).
  */
 
 import {
@@ -50,7 +50,10 @@ export class Guards {
     return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
   }
 
-  /** Returns the halt that the known peers would see, and how many of them it holds back. Returns undefined if it holds back none. */
+  /**
+   * Returns the halt that the known peers would see, and the number of peers that the halt holds back. Returns undefined if it
+   * holds back no peer.
+   */
   halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
     const guards = constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
@@ -107,7 +110,7 @@ export class Guards {
     return evidence
   }
 
-  /** Adds the census estimate for the whole fleet. The census has no names, so it uses the known failed peers as examples. */
+  /** Adds the census estimate for the whole fleet. The census does not identify peers, so the known failed peers are used as examples. */
   #withCensus(known: Evidence, entry: Entry, object: string): readonly Evidence[] {
     const { fleet, time } = this.#context
     const reading = fleet.estimatesByCensus ? this.#census.read(entry, object, time) : undefined
@@ -142,11 +145,13 @@ export class Guards {
       if (culprits.filter((one) => one.what === what).length < MAX_CULPRITS) culprits.push({ peer, what, reason })
     }
     const { self, statements, fleet } = this.#context
-    // In a large fleet, a failure arrives within minutes, but a success can take hours unless the peer's record is pinned.
+    // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
+    // is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
     const beside = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
-      // Skip the asking peer. If it has rolled back, it only asks after a retry, which its record may not show yet.
+      // Skip the peer that the evidence is for. If that peer has rolled back, it needs evidence only after a retry, and its
+      // record may not show the retry yet.
       if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
       const { state, reason } = statusIn(record, object, entry)
       const runs = state === 'runs' || state === 'sick'
@@ -186,7 +191,7 @@ function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficR
   return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
 }
 
-/** Adds one peer's calls to `all`. Returns a description if they have got worse, and false otherwise (S23). */
+/** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise (S23). */
 function compare(
   { calls, reason }: ObjectRecord,
   all: { calls: number; failed: number; expected: number; before: number }

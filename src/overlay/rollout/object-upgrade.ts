@@ -46,7 +46,10 @@ const AWAIT_OTHERS: ReadonlySet<string> = new Set([
 ])
 const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not', 'notWhile'])
 
-/** How long a call that needs a future simulation object waits for `warming` to end, before the attempt is abandoned for it. */
+/**
+ * How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to
+ * serve the call.
+ */
 const SHORT_WARMING_MS = 2_000
 
 type Done = Extract<Event, { type: 'done' }>
@@ -101,7 +104,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** The past versions in the process that was warmed last, even if they are now retired. */
   #warmPast = NO_VERSIONS
   #permitWish: number | null = null
-  /** The highest version for whose future simulation object an attempt was abandoned. */
+  /** The highest version whose future simulation object has caused an attempt to be abandoned. */
   #yieldedTo = 0
 
   constructor(state: ObjectState, host: ObjectHost) {
@@ -325,7 +328,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return record
   }
 
-  /** An unready server matters more than what its next upgrade is waiting for, unless only an operator can end that wait. */
+  /** Report an unready server rather than what its next upgrade is waiting for, unless only an operator can end that wait. */
   get #publishedReason(): string | Reason {
     const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
     if (ofServer === undefined) return this.#reason
@@ -474,9 +477,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /**
-   * Abandons the attempt if a call needs a future simulation object, because none can start during `warming`, which can take
-   * minutes. This happens only once per version, since the simulation object may fail to start. Returns the time of the next
-   * run.
+   * Abandons the attempt if a call needs a future simulation object, which cannot start during the minutes that `warming` may
+   * take. This happens only once per version, since the simulation object may fail to start. Returns the time of the next run.
    */
   #considerYield(since: number, now: number): number {
     const never = Number.POSITIVE_INFINITY
@@ -494,7 +496,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return never
   }
 
-  /** Returns why the object must not stop now regardless of the schedule, or undefined if it may. */
+  /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
     if (this.#futures.obstacle !== undefined) return this.#futures.obstacle

@@ -48,9 +48,9 @@ export const noPermits: PermitState = {
 }
 
 /**
- * Merges a record from an earlier run of this peer that may be newer than the disk. Attempt numbers continue from that record,
- * in case the clock was behind at startup, because members never grant a released attempt (P4). A permit that it released is
- * dropped (P1).
+ * Merges a record from an earlier run of this peer, because the record may be newer than the disk. Attempt numbers continue
+ * from that record, in case the clock was behind at startup, because members never grant a released attempt (P4). If the record
+ * shows a permit as released, the permit is dropped (P1).
  */
 export function recallPermits(state: PermitState, said: PermitRecord, self: string): PermitState {
   const attempt = Math.max(said.released, said.asking)
@@ -73,9 +73,9 @@ export function startPermits(state: PermitState, self: string, begun: boolean, n
 }
 
 /**
- * Records an attempt that another member reports as requested or held (P12). It may rely on a grant from this member that the
- * disk does not know of. It is therefore a *burden* until it is released: it occupies a grant slot, but does not count as a
- * vote. The same applies to the grants that the other member inherited from earlier rosters.
+ * Records an attempt that another member reports as requested or held (P12). The attempt may rely on a grant that this member
+ * gave but that is missing from its disk. The attempt is therefore a *burden* until it is released: it occupies a grant slot,
+ * but does not count as a vote. The same applies to the grants that the other member inherited from earlier rosters.
  * @param isFirst whether this is the member's first report since startup. Later requests cannot rely on a grant of an earlier
  * run.
  */
@@ -108,7 +108,10 @@ export interface PermitView {
   /** Returns why a member counts as down, or undefined if it is serving. */
   down(peer: string): string | undefined
   hash53(text: string): number
-  /** The roster under which this peer gave grants at startup. Its disk knows all the grants that it gave under older rosters. */
+  /**
+   * The roster under which this peer gave grants at startup. All the grants that the peer gave under older rosters are recorded
+   * on its disk.
+   */
   readonly startedUnder: number
   /** Whether a member has sent its own record since this peer started (P12). */
   reported(peer: string): boolean
@@ -159,8 +162,9 @@ function noteReleases(state: PermitState, view: PermitView): PermitState {
 const releasedBy = (state: PermitState): number => (state.asking > 0 ? state.asking - 1 : state.attempt)
 
 /**
- * Returns the members of the rosters up to `newest` that may hold a grant which this peer has forgotten (P12). A roster is
- * skipped if a member already gives grants under a later roster, because that member has inherited its outstanding grants.
+ * Returns the members that may hold a grant which this peer has forgotten, from all rosters up to `newest` (P12). A roster is
+ * skipped if a member already gives grants under a later roster, because that member has inherited the skipped roster's
+ * outstanding grants.
  */
 export function unreported(view: PermitView, newest = view.newestRoster()): readonly string[] {
   let missing = NO_PEERS
@@ -187,7 +191,7 @@ const newestKnown = (view: PermitView): number => Math.max(view.newestRoster(), 
 /** Adopts the newest roster, and starts to give grants under it once that is safe (P5, P6). */
 function adopt(state: PermitState, view: PermitView): PermitState {
   const newest = view.newestRoster()
-  // Other members inherit this member's grants from its record when it adopts a roster, so the record must be complete first
+  // When this member adopts a roster, other members inherit its grants from its record, so the record must be complete first
   // (P12).
   const isWhole = state.adopted < newest && unreported(view, newest - 1).length === 0
   let next = isWhole ? { ...state, adopted: newest } : state
@@ -226,8 +230,8 @@ function activate(state: PermitState, number: number, view: PermitView): PermitS
   const before = view.roster(number - 1)
   if (before === undefined) return undefined
   const adopters = adoptersOf(state, number, before, view)
-  // A majority intersects every holder's quorum for any k, because quorum(n, k) ≥ quorum(n, 1). That is not true of a disputed
-  // roster.
+  // A majority intersects every holder's quorum for any k, because quorum(n, k) ≥ quorum(n, 1). A majority is not enough for a
+  // disputed roster.
   const isEnough = before.disputed
     ? missingAdopters(state, number, before, view).length === 0
     : adopters.length >= quorum(before.members.length, 1)
@@ -279,7 +283,7 @@ function grant(state: PermitState, view: PermitView): PermitState {
   const roster = view.roster(state.active)
   if (roster === undefined || roster.disputed || state.active !== state.adopted || !roster.members.includes(view.self))
     return state
-  // An earlier run of this peer may also have adopted a roster that other members have adopted (P5, P12).
+  // If other members have adopted a roster, an earlier run of this peer may have adopted it too (P5, P12).
   if (view.suspended !== undefined || state.adopted < newestKnown(view)) return state
   let { grants } = state
   for (const holder of inOrder(roster, view)) {
@@ -331,7 +335,7 @@ function mayHold(state: PermitState, view: PermitView): boolean {
   )
 }
 
-/** Returns those of the given members that have granted this peer's current attempt. */
+/** Returns the given members that have granted this peer's current attempt. */
 function grantsFor(state: PermitState, view: PermitView, members: readonly string[]): string[] {
   return members.filter((peer) => {
     const grants = peer === view.self ? state.grants : (view.record(peer)?.grants ?? [])
@@ -398,7 +402,10 @@ export function explainPermit(state: PermitState, view: PermitView, unavailable:
   return `has ${grantsFor(state, view, roster.members).length} of the ${quorum(roster.members.length, state.unavailable)} grants that a permit of group ${view.group} needs`
 }
 
-/** Returns the members that block this peer's permit: those that are down or silent, the next in line, or the holders of grants. */
+/**
+ * Returns the members that block this peer's permit. They are the members that are down or silent, the member that is next in
+ * line, or the holders of grants.
+ */
 export function permitBlockers(state: PermitState, view: PermitView, unavailable: number): string[] {
   const candidate = state.asking > 0 ? state : { ...state, askedUnder: state.active, unavailable }
   const roster = view.roster(candidate.askedUnder)

@@ -1,11 +1,12 @@
 /**
- * Until when a member of a cluster may be downgraded (SPEC X8).
+ * Decides whether a member of a cluster may still be downgraded (SPEC X8).
  *
- * The rules of every version that has run on the member's data apply, not only those of the current one: a rollback may reach back over
- * several versions, or follow a repair. `restricted` in the object's state lists those versions.
+ * The rules of the current version are not the only rules that apply. Every version that has run on the member's data counts,
+ * because a rollback may span several versions, or follow a repair. `restricted` in the object's state lists those versions.
  *
- * Some downgrades need a *witness*: a member that knows the rollback and has not kept the version. A witness never starts that version, so
- * it proves that the cluster is still mixed and that `finish` has run nowhere.
+ * Some downgrades need a *witness*, which is a member that knows of the rollback and has not kept the version that is being
+ * rolled back. A witness never starts that version, so the witness proves that the cluster is still mixed and that `finish` has
+ * not run on any member.
  */
 import { findDowngrade, findServer, finishTarget } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -13,7 +14,7 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
 
-/** The maximum length of the stored list. A rollback reaches back over a few versions at most. */
+/** The maximum length of the stored list. A rollback spans a few versions at most. */
 const MAX_RESTRICTED = 32
 
 type Owner = Pick<FutureSosOwner, 'state' | 'host'>
@@ -27,7 +28,10 @@ export function listRestricted({ state, host }: Owner, committed: LineageVersion
   return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
 }
 
-/** Returns a clause that says why this member must not install `target`, or undefined if it may or `target` is not a rollback. */
+/**
+ * Returns a clause that says why this member must not install `target`. Returns undefined if the member may install it, or if
+ * `target` is not a rollback.
+ */
 export function forbidDowngrade(owner: Owner, target: LineageVersion): string | undefined {
   const older = findDowngrade(target.upgrade)
   if (older === undefined) return undefined
@@ -52,6 +56,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
 function isWitness({ state }: Owner, { record, annex }: FellowMember, undone: number, rollback: number): boolean {
   const runs = record?.objects[state.object]?.version ?? 0
   if (runs === 0 || record!.head.version < rollback) return false
-  // A member that joined after the rollback was signed also runs it, but says nothing about what the cluster has run before.
+  // A member that joined after the rollback was signed also runs the rollback, but that proves nothing about what the cluster
+  // has run before.
   return runs < undone || annex.rolledBack?.[state.object] === rollback
 }

@@ -1,9 +1,9 @@
 /**
- * The rules that an object follows when it is a server, or is about to become one (SPEC X). `HostedObject` creates this part only then, and
- * asks it at each step of an upgrade.
+ * The rules that an object follows when it is a server, or is about to become a server (SPEC X). `HostedObject` creates this
+ * component only for these objects, and consults it at each step of an upgrade.
  *
- * The invariant is that a member keeps its permit from its stop until it is ready again. `awaitsReady` in the object's state records that
- * durably, so the phases of the upgrade can end while the server is still catching up.
+ * The invariant is that a member keeps its permit from the time it stops until it is ready again. `awaitsReady` in the object's
+ * state records this durably, so the phases of the upgrade can finish while the server is still catching up.
  */
 import { peersInReason } from '../../format.ts'
 import type { Reason, Wait } from '../../schedule/verdict.ts'
@@ -50,7 +50,7 @@ export class ServerMember {
           }
   }
 
-  /** Adds the fields that servers need to the state that a commit is about to store. */
+  /** Adds the server-specific fields to the state that a commit is about to store. */
   withCommit(state: ObjectState): ObjectState {
     const { version, entry } = state.current!
     const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
@@ -94,15 +94,18 @@ export class ServerMember {
   }
 
   /**
-   * Whether the member installs this version without a new permit, the leader rule and `beforeStop` (X5). A version that has
-   * cost the cluster its quorum leaves no member ready, so it could otherwise never be replaced.
+   * Whether the member installs this version without a new permit, and skips the leader rule and `beforeStop` (X5). If a
+   * version has cost the cluster its quorum, no member is ready, so that version could otherwise never be replaced.
    */
   isStranded(target: LineageVersion, now: number): boolean {
     if (this.#running === undefined || this.isReady || target.entry.manifest.replaces === undefined) return false
     return this.#owner.state.awaitsReady === true || this.#running.readiness.strandedAt <= now
   }
 
-  /** Returns why the member must not stop for this version regardless of the schedule, or undefined if it may. */
+  /**
+   * Returns the reason why the member must not stop for this version even if the schedule allows it, or undefined if the member
+   * may stop.
+   */
   obstacle(target: LineageVersion, now: number): Reason | undefined {
     const { host, state } = this.#owner
     if (state.current === null) return undefined
@@ -125,8 +128,9 @@ export class ServerMember {
   }
 
   /**
-   * The members that have yet to reach the version that runs here. Vendors support a mix of two consecutive versions only, so no member
-   * goes further ahead. A version that is replaced is left at once, because the others will never run it.
+   * The members that have not yet reached the version that this member runs. Vendors support a mix of only two consecutive
+   * versions, so no member upgrades further ahead. The exception is a version that has been replaced: a member upgrades from it
+   * immediately, because the other members will never run it.
    */
   #findMembersBehind(): string[] {
     const { host, state } = this.#owner
@@ -145,7 +149,7 @@ export class ServerMember {
     return this.#turnFor(target, now)?.consider(attempt, now)
   }
 
-  /** Called when the member is about to stop. Returns whether hooks have to agree first; `onHook` then reports their result. */
+  /** Called when the member is about to stop. Returns whether hooks have to agree first. If so, `onHook` reports their result. */
   askHooks(target: LineageVersion, attempt: number, now: number): boolean {
     return this.#turnFor(target, now)?.begin(attempt, now) ?? false
   }

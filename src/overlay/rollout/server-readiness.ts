@@ -34,7 +34,10 @@ export class ServerReadiness {
     return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + STRANDED_MS
   }
 
-  /** Why the server is not ready: a string if that is a fault, and a reason of the kind `ready` while it is expected. */
+  /**
+   * Why the server is not ready. The value is a string if the cause is a fault, and a reason of the kind `ready` while the
+   * delay is expected.
+   */
   get reason(): string | Reason {
     if (this.#fault !== '') return this.#fault
     const sentence = `waits until its server is ready${this.#output === '' ? '' : `: ${this.#output}`}`

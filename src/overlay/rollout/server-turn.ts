@@ -1,8 +1,10 @@
 /**
- * When a member of a cluster may stop for a new version of its server (SPEC X6, X7): the leader goes last, and `beforeStop` has to agree.
+ * Decides when a member of a cluster may stop for a new version of its server (SPEC X6, X7). The leader upgrades last, and the
+ * `beforeStop` hook has to agree.
  *
- * Both hooks come with the new version and may fail or hang, so nothing here holds a permit while it waits. The leader waits only for
- * members that can go before it. Of two members that both believe they lead, the one with the lower id goes first.
+ * The `leader` and `beforeStop` hooks come with the new version and may fail or hang, so nothing here holds a permit while it
+ * waits. The leader waits only for members that can upgrade before it. If two members both believe that they are the leader,
+ * the member with the lower id upgrades first.
  */
 import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
@@ -19,7 +21,10 @@ const PATIENCE_MS = 60_000
 
 /** The kinds of reason that keep a member from upgrading until an operator acts. */
 const HELD: ReadonlySet<string> = new Set(['pause', 'where', 'never', 'adoption', 'downgrade'])
-/** The kinds of reason that may mean that a member is waiting for the leader, for example as a canary, or for a broken hook. */
+/**
+ * The kinds of reason that may mean that a member is waiting for a broken hook, or for the leader (for example, because the
+ * leader is a canary).
+ */
 const UNCERTAIN: ReadonlySet<string> = new Set([
   ...['canary', 'waves', 'domains', 'afterClass', 'signalled', 'label'],
   ...['any', 'not', 'custom', 'hook']
@@ -46,7 +51,7 @@ export class ServerTurn {
   #leads: { is: boolean; at: number; failure: string } | undefined
   /** The attempt in which the `leader` hook is running. */
   #asking: number | undefined
-  /** Whether the stop waits for that run of the hook. */
+  /** Whether the stop is waiting for the result of the running `leader` hook. */
   #isAnswerNeeded = false
   #deferringSince: number | undefined
   #preparedSince: number | undefined
@@ -148,7 +153,7 @@ export class ServerTurn {
   /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
     const { host, object, server, isReady } = this.#init
-    // The others get no permit while this member is down, so it must not wait for them.
+    // The other members get no permit while this member is down, so it must not wait for them.
     if (server.leader !== true || !isReady()) return []
     const isPatient = now < (this.#deferringSince ?? now) + PATIENCE_MS
     return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))

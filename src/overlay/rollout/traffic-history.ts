@@ -22,7 +22,10 @@ import type { Baseline } from '../protocol/traffic-report.ts'
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
 const CHUNK_CALLS = 128
-/** Two rates differ only if they exceed both of these thresholds. The second is strict, because the test is repeated for every window. */
+/**
+ * Two rates count as different only if the difference exceeds both of these thresholds. The second threshold is strict, because
+ * the test is repeated for every window.
+ */
 const CHANGE_DIFFERENCE = 0.01
 const CHANGE_DEVIATIONS = 5
 /** Older calls lose weight beyond these times, provided that MOST_WEIGHT calls remain. */
