@@ -1,8 +1,8 @@
 /**
  * Group commit for the steps of a peer (SPEC D20). Events that arrive during a disk write are processed one at a time, and
  * their effects are combined into a batch with a single write. The daemon and the simulator both use batches, so a crash leaves
- * the same states in both: either all writes of a batch are durable or none is, and only then can a prefix of its other effects
- * have happened.
+ * the same states in both. Either all writes of a batch are durable or none is. If they are durable, a prefix of the batch's
+ * other effects may have happened. If they are not, no other effect has happened.
  */
 import type { Effect, Persist } from './protocol/events.ts'
 

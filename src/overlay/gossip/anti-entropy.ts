@@ -29,12 +29,12 @@ type Digest = MessageOf<'digest'>
 
 /**
  * The state of the exchange with a neighbour. It is `greeted` until the first summary or digest is handled, and `met`
- * afterwards. After a summary that differed, it holds a hash of both peers' states, and the number of consecutive earlier
- * rounds that found the same difference.
+ * afterwards. After a summary that differed, it holds two values: a hash of both peers' states, and the number of consecutive
+ * earlier rounds that found the same difference.
  */
 type Exchange = 'greeted' | 'met' | { readonly states: number; readonly repeated: number }
 
-/** What a digest covers. With `known` records, its sender does not want the records of peers that it does not know. */
+/** The scope of a digest. If `records` is `known`, the sender wants only the records of peers that it already knows. */
 interface Scope {
   readonly statements: 'all' | 'none'
   readonly records: 'all' | 'known'
@@ -54,7 +54,7 @@ const SLICE = 3000
 const NO_SLICE: readonly [number, number] = [1, 1]
 const NONE: never[] = []
 
-/** The slice, out of `of`, that a statement belongs to. */
+/** Returns the slice that a statement belongs to. `of` is the number of slices. */
 export const sliceOf = (hash: string, of: number): number => Number.parseInt(hash.slice(0, 8), 16) % of
 const isInSlice = (hash: string, [index, of]: readonly [number, number]): boolean => sliceOf(hash, of) === index
 
@@ -174,14 +174,15 @@ export class AntiEntropy {
     this.#send(peer, summary)
   }
 
-  /** Responds with a digest, unless the peers agree, or their difference does not call for a full exchange. */
+  /** Responds with a digest, unless the peers agree or their difference does not require a full exchange. */
   onSummary(from: string, summary: Summary, now: number): void {
     const { log, statements, fleet } = this.#context
     const isFirst = this.#exchanges.get(from) === 'greeted'
     const agreesOnStatements = summary.statements === statements.digest
     const agreesOnLog =
       agreesOnStatements && summary.head.hash === log.head.hash && this.#roots.compare(summary.root) === 'same'
-    // Samples of a large fleet always differ. They are compared for a pull, and otherwise rarely and not between new neighbours.
+    // In a large fleet, the samples of two peers always differ. They are compared for a pull. Otherwise they are compared only
+    // rarely, and never between new neighbours.
     const onlySamplesDiffer = agreesOnLog && fleet.comparesSamples
     const isTooEarly = onlySamplesDiffer && !this.#schedule.isFullExchangeDue(now)
     if (onlySamplesDiffer && summary.news !== true && (isFirst || isTooEarly))
@@ -198,7 +199,10 @@ export class AntiEntropy {
     this.#sendDigest(from, scope, { answer: true })
   }
 
-  /** Ignores annexes if the summary has none. Its sender either does not support them, or will fetch them in a round of its own. */
+  /**
+   * Ignores annexes if the summary has none. The sender either does not support annexes, or will fetch them in a round that it
+   * starts itself.
+   */
   #agreesOnView({ records, annexes }: Summary): boolean {
     return (annexes === undefined || annexes === this.#view.annexes.digest) && records === this.#view.digest
   }
@@ -280,7 +284,8 @@ export class AntiEntropy {
       annexes: this.#annexesMissingIn(digest, records)
     })
     if (!digest.answer) return
-    // A sender that wants only known records has a full view. If this peer still has room, it asks for all records in return.
+    // If the sender wants only known records, its view is at capacity. If this peer still has room, it asks for all records in
+    // return.
     const wantsMore = theirs.records === 'known' && this.#context.fleet.keepsEveryRecord
     if (!knowsTheirRoot || wantsMore || this.#lacksPartOf(digest))
       this.#sendDigest(from, wantsMore ? { ...theirs, records: 'all' } : theirs, { answer: false })
@@ -326,7 +331,10 @@ export class AntiEntropy {
       .filter((bytes) => this.#roots.trust.covers('statement', bytes))
   }
 
-  /** The annexes that the neighbour lacks for the records that it has, and the annexes of the records that it is sent. */
+  /**
+   * Returns the annexes that the neighbour lacks for records that it already has, and the annexes of the records that are being
+   * sent to it.
+   */
   #annexesMissingIn({ records, annexes }: Digest, sent: readonly SignedRecord[]): Uint8Array[] {
     if (annexes === undefined || this.#view.annexes.digest === undefined) return NONE
     const missing = this.#view.annexes.newerThan(records, annexes).map(({ bytes }) => bytes)
@@ -338,7 +346,10 @@ export class AntiEntropy {
     return records.flatMap(({ record }) => this.#view.annexes.get(record.peer)?.bytes ?? [])
   }
 
-  /** A record is sent with the age of its peer's last sign of life, in whole minutes, so that forwarding does not renew it (O11). */
+  /**
+   * Each record is sent with the time since its peer's last sign of life, in whole minutes, so that forwarding a record does
+   * not count as a new sign of life (O11).
+   */
   #withAges(records: readonly SignedRecord[], now: number): { records: Uint8Array[]; agesMs: number[] } {
     const agesMs = records.map(({ record: { peer } }) => {
       const seenAt = peer === this.#context.self ? now : this.#view.lastSeenAt(peer)
@@ -349,7 +360,10 @@ export class AntiEntropy {
 
   // ---- between full exchanges: urgent records only
 
-  /** Requests the urgent records from a summary that this peer lacks, and announces the urgent records that the summary did not list. */
+  /**
+   * Requests the urgent records that a summary lists and this peer lacks. Also announces the urgent records that the summary
+   * did not list.
+   */
   #exchangeUpdates(from: string, summary: Summary, isFirst: boolean): void {
     const theirs = summary.fresh ?? NONE
     // Most rounds of a large fleet stop here, before the comparison of the views, which is the most expensive part.
@@ -377,7 +391,10 @@ export class AntiEntropy {
     return this.#view.urgentStamps(changed)
   }
 
-  /** By now some neighbours spread the updates. This peer tells the remaining neighbours only while its schedule waits for other peers. */
+  /**
+   * By now, some neighbours are spreading the updates. This peer tells the remaining neighbours only while its schedule waits
+   * for other peers.
+   */
   #stopSpreading(): void {
     if (!this.#context.awaitsOthers()) this.#updates = undefined
     else if (this.#updates !== undefined) this.#updates.areNew = false

@@ -106,7 +106,10 @@ export function countsOf(
   return listOf(counts)
 }
 
-/** Returns the union of two lines. If either line already is the union, it is returned itself, so that peers can share it. */
+/**
+ * Returns the union of two lines. If either line already equals the union, that line is returned without being copied, so that
+ * peers can share it.
+ */
 export function mergeLines(line: Line, other: MessageOf<'census'>['lines'][number], time: number): Line {
   const isAhead = other.called > time / HOUR_MS + MAX_SKEW_HOURS
   const called = isAhead ? line.called : Math.max(line.called, other.called)

@@ -43,7 +43,7 @@ export class CensusPace {
 
   /**
    * Records that the due counts were sent.
-   * @param countPeers estimates the fleet's size. It is skipped once the fleet is known to be large.
+   * @param countPeers estimates the fleet's size. It is not called once the fleet is known to be large.
    */
   onSpread(now: number, countPeers: () => number): void {
     this.#sentAt = now

@@ -34,7 +34,7 @@ const NONE: readonly Count[] = []
 const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
 
 export interface CensusReading extends PeerCounts {
-  /** The counts may include states that peers left up to this long ago. */
+  /** The counts may be outdated by up to this time, so they may include states that peers are no longer in. */
   ageMs: number
   /** Changes more recent than this may not have arrived from all peers yet. */
   newsMs: number
@@ -85,7 +85,7 @@ export class Census {
     this.#reads += 1
     return this.#changes
   }
-  /** The number of calls to `read` and `readChanges`. A decision during which it increased depends on the census. */
+  /** The number of calls to `read` and `readChanges`. If the number increases during a decision, the decision depends on the census. */
   get reads(): number {
     return this.#reads
   }
@@ -102,7 +102,10 @@ export class Census {
     return this.#digest
   }
 
-  /** Sets the sketches that this peer belongs in. It stays in its old sketches until the next epoch. See `onMessage` for the result. */
+  /**
+   * Sets the sketches that this peer belongs in. The peer also stays in its old sketches until the next epoch. See `onMessage`
+   * for the result.
+   */
   setOwn(counts: readonly Count[], now: number): number | undefined {
     const isStill = (count: Count) => counts.some((one) => same(one, count))
     const hasAll = this.#own.every(isStill)
@@ -190,7 +193,7 @@ export class Census {
       soonMs = this.#merge(this.#lines, message.lines, isNews, now)
       if (message.before.length > 0) {
         this.#merge(this.#previous, message.before, isNews, now)
-        // `tick` drops them once this epoch has settled.
+        // `tick` drops the lines of the previous epoch once this epoch has settled.
         this.#context.report('epoch')
       }
       if (message.whole) this.#markComplete()
@@ -253,7 +256,10 @@ export class Census {
     this.#noteCall(object, version, Math.floor(this.#context.unixTime() / HOUR_MS))
   }
 
-  /** A call to a version without a line is credited to the oldest line, because retiring that line's version retires older ones too. */
+  /**
+   * A call to a version without a line is credited to the oldest line, because retiring that line's version also retires older
+   * versions.
+   */
   #noteCall(object: string, version: number, hour: number): void {
     const versions = this.#counted.byObject.get(object) ?? []
     const counted = versions.findLast(({ entry }) => entry.version <= version) ?? versions[0]
@@ -283,7 +289,10 @@ export class Census {
     return (this.#epochMs * 2) / 3
   }
 
-  /** Limits how fast epochs advance, so that a faulty peer can neither keep the census unsettled nor exhaust the numbers (SPEC O22). */
+  /**
+   * Limits how fast epochs advance, so that a faulty peer can neither keep the census unsettled nor exhaust the epoch numbers
+   * (SPEC O22).
+   */
   #mayEnter(epoch: number, now: number): boolean {
     const leastMs = this.#context.limits.epochMs / 4
     if (epoch > Math.max(this.#epoch + 1, this.#context.unixTime() / leastMs)) return false

@@ -1,7 +1,7 @@
 /**
  * Decides which wall-clock time a peer uses (SPEC D21, S27). `now` is monotonic, but the host's clock may be wrong, and may be
- * set while the peer runs. The peer adopts such a change only if it is consistent with the neighbours' clocks and with the
- * times of operators' signatures. All times are in milliseconds.
+ * changed while the peer runs. The peer adopts a change of the host's clock only if the new time is consistent with the
+ * neighbours' clocks and with the times of operators' signatures. All times are in milliseconds.
  */
 
 import { formatDuration } from '../../schedule/duration.ts'
@@ -14,7 +14,7 @@ const MAX_SKEW_MS = 300_000
 const QUORUM = 3
 /** A clock that shows an earlier time must be wrong, because this software did not exist yet. */
 const EARLIEST = Date.UTC(2026, 0)
-/** The tolerance for the clock of an operator who signs. That machine may mistake local time for UTC. */
+/** The tolerance for the clock of an operator who signs. The operator's machine may mistake local time for UTC. */
 const MAX_SIGNER_SKEW_MS = 24 * 3_600_000
 /** If the peer has any neighbour, it receives a neighbour's time within this long after startup. */
 const SETTLE_MS = 15_000
@@ -27,7 +27,7 @@ export class ClockSkew {
   readonly #peerClocks = new SmallMap<string, number>()
   /** The offset of the host's clock from `startTimeAt(now)`. */
   #hostMs = 0
-  /** The time since which a change of the host's clock has been rejected, or undefined if none is. */
+  /** The time since which a change of the host's clock has been rejected, or undefined if no change is being rejected. */
   #refusedAt: number | undefined
   #isReported = false
   #startedAt: number | undefined
@@ -89,9 +89,9 @@ export class ClockSkew {
   }
 
   /**
-   * Returns the time against which pauses expire. It is this peer's time, or the neighbours' time if that is far behind.
-   * Neighbours that lie can therefore prolong a pause, but cannot end it. No pause expires until a neighbour has sent its time
-   * or `SETTLE_MS` has passed.
+   * Returns the time against which pauses expire. It is this peer's time, or the neighbours' time if the neighbours are far
+   * behind. Neighbours that lie can therefore prolong a pause, but cannot end it. No pause expires until a neighbour has sent
+   * its time or `SETTLE_MS` has passed.
    */
   fleetTime(now: number): number {
     if (!this.#isSettled) return Number.NEGATIVE_INFINITY
@@ -139,8 +139,8 @@ export class ClockSkew {
   }
 
   /**
-   * Returns the offsets of the neighbours' clocks in ascending order. A clock that shows a time before a known signature is
-   * omitted, unless the clock with the offset `ownMs` does so too.
+   * Returns the offsets of the neighbours' clocks in ascending order. A clock is omitted if it shows a time before a known
+   * signature, unless the clock with the offset `ownMs` also shows such an early time.
    */
   #clocks(now: number, ownMs = this.#context.clockAheadMs): number[] {
     const clocks: number[] = []

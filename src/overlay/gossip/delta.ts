@@ -1,4 +1,4 @@
-/** Fits what a neighbour lacks into one message (SPEC O4, O27). */
+/** Builds one message from the data that a neighbour lacks, within the size limit (SPEC O4, O27). */
 import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type MessageOf } from '../protocol/messages.ts'
 
 /** The signed bytes that a neighbour lacks. */

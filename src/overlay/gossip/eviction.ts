@@ -1,7 +1,8 @@
 /**
- * Decides which record a full view evicts (SPEC O3). The first choice is the stranger with the highest pseudorandom rank; a
- * stranger is a peer with no other role. If no stranger is left, the view evicts a pinned peer, then a neighbour, and last a
- * member of its own group, whose record is needed to obtain a permit. It never evicts its own record.
+ * Decides which record a view evicts when it is at capacity (SPEC O3). The first choice is the stranger with the highest
+ * pseudorandom rank. A stranger is a peer with no other role. If no stranger is left, the view evicts a pinned peer, then a
+ * neighbour. Members of this peer's group are evicted last, because their records are needed to obtain a permit. This peer's
+ * own record is never evicted.
  */
 import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
 import { hashOf, type PeerTable } from './peer-table.ts'
@@ -10,7 +11,7 @@ import { hashOf, type PeerTable } from './peer-table.ts'
 export type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
 
 export interface Roles {
-  /** Half of a view may be pinned. With this set, the search for a stranger skips those peers without reading their records. */
+  /** Half of a view may be pinned. This set lets the search for a stranger skip the pinned peers without reading their records. */
   readonly pinned: ReadonlySet<string>
   of(record: PeerRecord): Role
 }

@@ -6,7 +6,10 @@
 import { listOf } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 
-/** The factor by which the interval between rounds grows: in a small fleet, and in a large one with and without new updates. */
+/**
+ * The factors by which the interval between rounds grows. They apply to a small fleet, a large fleet with new updates, and a
+ * large fleet without new updates.
+ */
 const [GROWTH, UPDATES_GROWTH, LARGE_GROWTH] = [2, 4, 16]
 /** The number of rounds after which a large fleet reaches its longest interval. */
 const ROUNDS_UNTIL_REST = 3

@@ -17,7 +17,7 @@ import type { View } from './view.ts'
 
 export type Ingested =
   | { what: 'new' | 'known' | 'orphan' }
-  /** The data is signed by keys that the newest root no longer covers (SPEC T14). The sender may not know that root yet. */
+  /** The data is signed by keys that the newest root no longer covers (SPEC T14). The sender may not know the newest root yet. */
   | { what: 'lapsed' }
   /** The record belongs to a peer that is not admitted, so it is not stored. */
   | { what: 'stranger' }
@@ -170,7 +170,7 @@ export class Ingest {
   injectStatement(bytes: Uint8Array): Statement | Refusal {
     const statement = attempt(() => this.#trust.openStatement(bytes))
     if (statement instanceof Refusal) return statement
-    // Refuse it even if this peer already has it, because other peers would not accept it.
+    // Refuse the statement even if this peer already has it, because other peers would not accept it.
     if (!this.#trust.covers('statement', bytes)) return this.#lapsed('the statement')
     const { body } = statement
     if (body.what === 'pause' && statement.expires <= this.#context.unixTime())

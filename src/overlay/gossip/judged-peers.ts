@@ -23,16 +23,18 @@ interface Reach {
 
 /** The maximum number of peers that are pinned because they run old versions (O25). */
 const MAX_BEHIND = 8
-/** The maximum number of cached unpinned panels. It exceeds the number that a peer's pending upgrades can have. */
+/** The maximum number of cached unpinned panels. It exceeds the number of panels that a peer's pending upgrades can have. */
 const MAX_UNPINNED = 256
 const NONE: never[] = []
 
 /**
- * Keeps one ranking for each panel of the newest schedules (O9), and one for the peers that are furthest behind (O25). A peer is pinned if
- * any ranking pins it. Every peer ranks in the same order, so all peers of a fleet of any size soon judge by the same records.
+ * Keeps one ranking for each panel of the newest schedules (O9), and one for the peers that are furthest behind (O25). A peer
+ * is pinned if any ranking pins it. Every peer ranks in the same order, so all peers soon base their decisions on the same
+ * records, whatever the size of the fleet.
  *
- * The view reports each record that it stores or drops. Changes to the upgrade log and to the statements are not reported, so every read
- * goes through `#current`, which detects them and refreshes the stale rankings. Panels pin at most half of the room that neighbours leave.
+ * The view reports each record that it stores or drops. Changes to the upgrade log and to the statements are not reported, so
+ * every read uses `#current`, which detects these changes and refreshes the stale rankings. Panels pin at most half of the
+ * view's capacity that is not reserved for neighbours.
  */
 export class JudgedPeers implements PanelListener {
   readonly named: NamedSets
@@ -73,7 +75,10 @@ export class JudgedPeers implements PanelListener {
     return this.#current().some((one) => one.wouldPin(record))
   }
 
-  /** Whether pinning this record would displace a peer that no other ranking pins, and for which `mayGo` returns true. */
+  /**
+   * Whether pinning this record would displace a peer that may be evicted. The displaced peer qualifies if no other ranking
+   * pins it and `mayGo` returns true for it.
+   */
   replaces(record: PeerRecord, mayGo: (peer: string) => boolean): boolean {
     const rankings = this.#current()
     return rankings.some((one) => {
@@ -96,7 +101,7 @@ export class JudgedPeers implements PanelListener {
     for (const one of this.#rankings) one.isStale = true
   }
 
-  /** Updates the set in place, because a large fleet pins hundreds of peers in turn until the lowest are known. */
+  /** Updates the set in place, because a peer in a large fleet pins hundreds of peers in turn until it knows the lowest-ranked peers. */
   onPinned(peer: string, displaced: string | undefined): void {
     this.#pinned?.add(peer)
     if (displaced !== undefined && !this.#rankings.some((one) => one.pins(displaced))) this.#pinned?.delete(displaced)
@@ -209,7 +214,10 @@ export class JudgedPeers implements PanelListener {
     return findPanel(this.#current(), own, filter) ?? this.#unpinnedPanel(own, filter)
   }
 
-  /** The panel of an upgrade that newer upgrades have crowded out. It is not kept up to date, so each read searches the view. */
+  /**
+   * Returns the panel of an upgrade that is no longer among the newest upgrades. This panel is not kept up to date, so each
+   * read searches the view.
+   */
   #unpinnedPanel(own: Judged, filter: Filter): PanelRanking {
     const name = `${own.object} ${own.entry.hash} ${filterKey(filter)}`
     this.#unpinned ??= new SmallMap()

@@ -2,16 +2,20 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { newestKeptEntry } from '../protocol/snapshot.ts'
 
 const KEY = 'named'
-/** This exceeds the number of sets in the newest schedules together, because one schedule names at most 16 sets. */
+/** This exceeds the total number of sets in the newest schedules, because one schedule names at most 16 sets. */
 const MAX_SETS = 256
 
 /**
- * Remembers which of the sets that a schedule names by a label have had a member since the upgrade arrived (SPEC S47). A schedule skips a
- * set that has lost its members, but waits for a set that never had any, because the label may be misspelt. The notes are durable, since
- * a restarted peer could not tell the two cases apart. A note is only dropped when `MAX_SETS` newer notes exist.
+ * A schedule can name sets of peers by a label. This class records which of these sets have had a member since the upgrade
+ * arrived (SPEC S47). A schedule skips a set that has lost its members, but waits for a set that never had any, because the
+ * label may be misspelt. The notes are durable, since a restarted peer could not otherwise tell the two cases apart. A note is
+ * dropped only when `MAX_SETS` newer notes exist.
  */
 export class NamedSets {
-  /** Upgrades up to this version arrived under a release that took no notes, so their sets count as known. `SelfRecord` persists it. */
+  /**
+   * Upgrades up to this version arrived under a release that did not store these notes, so their sets count as known.
+   * `SelfRecord` persists this number.
+   */
   readonly before: number
   readonly #context: PeerContext
   /** One hash of upgrade, object and set for each note, with the oldest first. */

@@ -9,7 +9,7 @@ import type { NamedSets } from './named-sets.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
 import type { Judged } from './watched-upgrades.ts'
 
-/** This many peers after the first wave are awaited like its members, because they replace members that leave. */
+/** This many peers after the first wave are awaited like the members of the wave, because they replace members that leave. */
 const NEXT_IN_LINE = 4
 const NO_PEERS: never[] = []
 
@@ -30,9 +30,10 @@ export function countsFor(object: string, record: PeerRecord, statements: Statem
 }
 
 /**
- * Ranks the peers that match one filter of one upgrade's schedule, and reports the *news* among their records (O9): a peer is pinned, a
- * pinned peer no longer matches, or an awaited peer changes its state. The *awaited* peers are those that a schedule judges, or soon may.
- * They are a prefix of the pinned peers, and differ from them only in a panel from which a first wave is taken.
+ * Ranks the peers that match one filter of one upgrade's schedule, and reports the *news* among their records (O9). A record is
+ * news if its peer becomes pinned, if a pinned peer no longer matches, or if an awaited peer changes its state. The *awaited*
+ * peers are the peers that a schedule judges or may soon judge. They are a prefix of the pinned peers. The two lists differ
+ * only in a panel from which a first wave is taken.
  *
  * A peer's place in a panel never changes, so a new record can only add the peer, remove it, or change its state.
  */
@@ -59,7 +60,7 @@ export class PanelRanking extends Ranking {
     return filter === this.#filter || filterKey(filter) === filterKey(this.#filter)
   }
 
-  /** Adapts the panel to the upgrade log. A later entry may leave it less room, or bring the version that its filter names. */
+  /** Adapts the panel to the upgrade log. A later entry may reduce the panel's room, or add the version that the panel's filter names. */
   configure(own: Judged, limit: number, firstWave?: FirstWave): this {
     const filter = this.#filter
     const subject =
@@ -106,7 +107,7 @@ export class PanelRanking extends Ranking {
       this.#reportChange(at, before)
     } else if (at >= 0) {
       this.removeAt(at)
-      // Other peers wait for this peer until they receive the record that shows that it no longer matches.
+      // Other peers wait for this peer until they receive a record in which it no longer matches.
       if (at < this.limit) this.#listener.onNews(record.peer)
     } else if (place !== undefined) {
       const isPinned = this.insert(record, place)
@@ -123,7 +124,7 @@ export class PanelRanking extends Ranking {
     if (at >= this.limit) return
     this.settledSince = undefined
     if (this.ranked.length >= this.limit) {
-      // Another peer moves up to be pinned. It is left out here, so that `refresh` finds it and reports it as news.
+      // Another peer moves up and becomes pinned. That peer is omitted here, so that `refresh` finds it and reports it as news.
       this.ranked.length = this.limit - 1
       this.isStale = true
     }

@@ -4,8 +4,9 @@ const MAX_PENDING = 256
 const NO_PEERS: never[] = []
 
 /**
- * The peers whose new records must spread soon (SPEC O4). Changes are numbered, and each neighbour has a cursor into them, so a neighbour
- * is told of each change at most once. Only the newest `MAX_PENDING` peers are kept; a pull finds the others.
+ * The peers whose new records must spread soon (SPEC O4). Changes are numbered, and each neighbour has a cursor into the
+ * changes, so a neighbour is told of each change at most once. Only the newest `MAX_PENDING` peers are kept. Changes to any
+ * other peers are found by a pull.
  */
 export class PendingUpdates {
   /** Whether a peer was added since the rounds became slow. */

@@ -1,4 +1,4 @@
-/** Orders of peers that are the same on every peer, so that all views pin the same records (SPEC O9, O25). */
+/** Rankings of peers. Every peer computes the same order, so that all views pin the same records (SPEC O9, O25). */
 import type { Candidate } from '../../schedule/peer-sample.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -50,7 +50,7 @@ export abstract class Ranking {
     return this.ranked.slice(0, this.limit).map(({ peer }) => peer)
   }
 
-  /** The pinned peer that a new one would displace. It is undefined while there is room. */
+  /** The pinned peer that a newly pinned peer would displace. It is undefined while there is room. */
   get lastPinned(): Candidate | undefined {
     return this.ranked[this.limit - 1]
   }
@@ -109,7 +109,10 @@ export abstract class Ranking {
     return placeOf(this.context.authority, this.salt, peer)
   }
 
-  /** Returns −1 if the peer is not ranked. A peer is ranked at its own place, or a whole number below it (see `FurthestBehind`). */
+  /**
+   * Returns −1 if the peer is not ranked. A peer is ranked at its own place, or at its place minus a whole number (see
+   * `FurthestBehind`).
+   */
   protected indexOf(peer: string): number {
     const { ranked } = this
     if (ranked.length === 0) return -1
@@ -152,7 +155,10 @@ function firstAbove(ranked: readonly Candidate[], place: number): number {
   return low
 }
 
-/** The most versions by which an object is behind the newest. An object without state needs only the newest version. */
+/**
+ * The largest number of versions by which any object is behind its newest version. An object without state needs only the
+ * newest version.
+ */
 function versionsBehind(record: PeerRecord, schema: Schema): number {
   let most = 0
   if (hasLeft(record)) return most

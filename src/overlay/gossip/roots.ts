@@ -33,7 +33,10 @@ export class Roots {
   #trust: Trusted
   /** The number of persisted roots. It includes the first root, which always comes from the configuration. */
   #persisted = 1
-  /** The version of the last root that raised an expiry warning. 0.5 is added once the alarm that it has expired was raised. */
+  /**
+   * The version of the last root that raised an expiry warning. 0.5 is added to the version once the root has expired and a
+   * second alarm has been raised.
+   */
   #warned = 0
   /** The descriptions of the known forks of the chain. */
   #forks: SmallSet<string> | undefined
@@ -105,7 +108,7 @@ export class Roots {
     this.#persisted = persisted.length + 1
   }
 
-  /** Persists the roots from the configuration too, because the next start may be given fewer. */
+  /** Persists the roots from the configuration too, because the configuration may contain fewer roots at the next start. */
   persist(): void {
     for (const root of this.#trust.roots.slice(this.#persisted)) this.#persist(root)
   }

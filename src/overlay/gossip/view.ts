@@ -20,7 +20,7 @@ import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
 
-/** The number of unknown peers that a full view accepts in an exchange, so that its sample keeps changing. */
+/** The number of unknown peers that a view accepts in an exchange when it is at capacity, so that its sample keeps changing. */
 const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
@@ -36,9 +36,12 @@ export class View {
   /** The peers whose records are pinned, which means that they are stored and sent before other records. */
   judged: JudgedPeers
   readonly #records = new PeerTable<SignedRecord>()
-  /** The peers that entered a full view with a failed version. Such records are offered far more often, so they bias the sample. */
+  /**
+   * The peers that were admitted with a failed version while the view was at capacity. Records with a failure are offered far
+   * more often than others, so they bias the sample.
+   */
   readonly #knownAsFailed = new SmallSet<string>()
-  /** The stamps of dropped records. They keep neighbours that still have those records from bringing them back. */
+  /** The stamps of dropped records. They prevent a dropped record from being stored again when a neighbour that still has it sends it. */
   readonly #tombstones = new SmallMap<string, Stamp>()
   #annexes = NO_ANNEXES
   readonly #digest = new SetDigest()
@@ -116,8 +119,8 @@ export class View {
   }
 
   /**
-   * Returns the peers that are stored only because a version failed on them, and that would therefore bias a sample. Either
-   * they were offered because of the failure, or the failure saved them from eviction.
+   * Returns the peers that are stored only because a version failed on them. These peers would bias a sample. Either they were
+   * offered because of the failure, or the failure saved them from eviction.
    */
   knownAsFailed(): ReadonlySet<string> {
     const found = new Set(this.#knownAsFailed)
@@ -269,7 +272,7 @@ export class View {
     return this.groupMembers.has(peer) || this.groupMembers.size < MAX_GROUP_MEMBERS - 1
   }
 
-  /** Whether a record takes priority over those of strangers and pinned peers. */
+  /** Whether a record takes priority over the records of strangers and pinned peers. */
   #isKept(record: PeerRecord): boolean {
     return this.#context.isNeighbour(record.peer) || this.#isMember(record)
   }
@@ -437,7 +440,10 @@ export class View {
     return this.#annexes.lacks(records, annexes, ([peer, incarnation]) => this.get(peer)?.incarnation === incarnation)
   }
 
-  /** Returns the records that a new neighbour in this group needs: this peer's, and those with which departed members release permits. */
+  /**
+   * Returns the records that a new neighbour in this group needs: this peer's record, and the records in which departed members
+   * release their permits.
+   */
   forGroup(): SignedRecord[] {
     const { self } = this.#context
     return this.all().filter(({ record }) => record.peer === self || (hasLeft(record) && this.#isKept(record)))

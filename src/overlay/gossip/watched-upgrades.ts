@@ -1,7 +1,7 @@
 /**
- * Derives from the newest schedules which information about other peers must spread quickly (SPEC O21, S22). It also lists
- * their panels, which are the sets of peers that a schedule depends on (O9, S43). `judged-peers.ts` pins the records of each
- * panel.
+ * Uses the newest schedules to decide which information about other peers must spread quickly (SPEC O21, S22). It also lists
+ * the schedules' panels, which are the sets of peers that a schedule depends on (O9, S43). `judged-peers.ts` pins the records
+ * of each panel.
  */
 import { shortHash } from '../../names.ts'
 import {
@@ -35,7 +35,8 @@ interface Watched {
   /**
    * The census lines that spread quickly, by key. The value is the fraction by which the count must grow to be urgent. It is 0
    * for guards and custom schedules, which read every change. The newest upgrade is also urgent if all peers start it at once,
-   * but not when a single peer joins later. Earlier upgrades are not, because a new peer may pass through them at any time.
+   * but not when a single peer joins later. Earlier upgrades are not urgent, because a new peer may pass through them at any
+   * time.
    */
   readonly lines: ReadonlyMap<string, number>
 }

@@ -45,7 +45,7 @@ const NONE: Adoptions = new Map()
 export class AdoptedClasses {
   readonly #outbox: Outbox
   readonly #log: UpgradeLog
-  /** The adoptions by object name, which is the first name of the class. */
+  /** The adoptions by object name. An object's name is the original name of its class. */
   #adoptions: Adoptions
 
   /** @param named the classes to adopt according to the configuration. Classes that already have state on this peer are ignored. */
@@ -137,7 +137,10 @@ export class AdoptedClasses {
     }
   }
 
-  /** Stops the object to give its data back. This is refused once another version is committed, whose data the service cannot read. */
+  /**
+   * Stops the object to give its data back. This is refused once another version is committed, because the service cannot read
+   * that version's data.
+   */
   #stop(name: string, object: AdoptedObject | undefined, discardsFuture: boolean): string | undefined {
     const step = this.#adoptions.get(name)?.step
     if (step === undefined) return notAwaited(name)
@@ -185,7 +188,10 @@ export class AdoptedClasses {
 export const hasData = (adoption: Adoption | undefined): boolean =>
   adoption?.step === 'given' || adoption?.step === 'returned'
 
-/** The refusal for a class that has state on disk but is not configured. Reporting "no data" instead would lose the object's writes. */
+/**
+ * The refusal for a class that has state on disk but is not configured. Reporting "no data" instead would cause the object's
+ * writes to be lost.
+ */
 export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 

@@ -1,6 +1,6 @@
 /**
- * Makes callees upgrade before their callers (SPEC S49). An object does not upgrade to a version that calls a version of
- * another class which no peer serves. Otherwise the new version would run, but its calls would fail.
+ * Makes callees upgrade before their callers (SPEC S49). If a new version calls a version of another class, an object does not
+ * upgrade to it until some peer serves the called version. Otherwise the new version would run, but its calls would fail.
  */
 import { evaluate, type Facts } from '../../schedule/conditions.ts'
 import { type Condition, combinedCondition, conditionsOf, placesOf, type Schedule } from '../../schedule/schedule.ts'
@@ -32,7 +32,10 @@ export class Callees {
     this.#factsOf = factsOf
   }
 
-  /** Returns the callee that an object must wait for before this upgrade, or undefined if everything that its code calls is served. */
+  /**
+   * Returns the callee that an object must wait for before this upgrade, or undefined if every version that the upgrade's code
+   * calls is served.
+   */
   awaited(target: LineageVersion, object: string): Reason | undefined {
     if (isEmpty(target.upgrade.interface.calls)) return undefined
     for (const callee of calleesOf(this.#context.log.schemaOf(target.entry.hash), target, object)) {
@@ -89,7 +92,7 @@ function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {
   if (hosted.version >= callee.version) return hosted.serving ? undefined : turn('it does not serve here')
   const failure = failureOf(hosted, callee)
   if (failure !== undefined) return turn(`it rolled back here (${failure.reason})`)
-  // If the callee has a future simulation object, that serves the calls until the callee has upgraded.
+  // If the callee has a future simulation object, the simulation object serves the calls until the callee has upgraded.
   return callee.upgrade.future === null ? turn('it goes first') : undefined
 }
 
@@ -112,7 +115,10 @@ function calleesOf(schema: Schema, target: LineageVersion, object: string): read
 const calledBy = (schema: Schema, { upgrade }: LineageVersion): Callee[] =>
   Object.entries(upgrade.interface.calls).flatMap(([name, version]) => schema.lineageAt(name, version) ?? [])
 
-/** Whether `from` waits for `to`, directly or indirectly, because its code calls it or its schedule names it. */
+/**
+ * Whether `from` waits for `to`, directly or indirectly. A version waits for another version if its code calls that version or
+ * its schedule names that version.
+ */
 function awaits(schema: Schema, from: Callee, to: Callee): boolean {
   const seen = new Set<ClassUpgrade>()
   const open = [from]

@@ -83,7 +83,8 @@ export class CurrentObject {
   /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
   onCommitted(hostedPast: readonly number[]): void {
     this.#hostedPast = hostedPast
-    // The crashes of a faulty version must not count against the rollback, or the rollback's guard would halt it on every peer.
+    // The crashes of a faulty version must not count against the rollback. Otherwise the rollback's guard would halt the
+    // rollback on every peer.
     this.#deaths = new RestartBackoff()
   }
 

@@ -25,7 +25,7 @@ interface Question {
   at: number
   lookedAt: number
   failures: number
-  /** The change counters of the view, the census, the statements and the upgrade log at that check. */
+  /** The change counters of the view, the census, the statements and the upgrade log at the last check of the inputs. */
   looked: string
   /** A hash of the inputs of the last run. */
   seen: number
@@ -153,7 +153,7 @@ export class CustomSchedules {
       if (init.group !== null && record.group === init.group) group.push(one)
       if (record.objects[object] !== undefined) count(one)
     }
-    // A full view is only a sample of the fleet.
+    // A view that is at capacity is only a sample of the fleet.
     const reading = this.#context.fleet.estimatesByCensus ? this.#gossip.census.read(entry, object, now) : undefined
     if (reading !== undefined) {
       const { reached, simulate, failed } = reading

@@ -1,6 +1,6 @@
 /**
  * Decides whether an object starts its next upgrade now (SPEC S). It considers the schedule's condition, the operators'
- * statements, other work on this node, and finally the constraints. The verdict is either to go, or to wait for a stated
+ * statements, other work on this node, and finally the constraints. The verdict is either to start, or to wait for a stated
  * reason.
  */
 
@@ -24,7 +24,7 @@ export interface DecisionOwner {
   readonly host: ObjectHost
   /** This is undefined unless the object is a server or is about to become one. */
   readonly server: ServerMember | undefined
-  /** Returns why the object must not stop now regardless of the schedule, or undefined if it may. */
+  /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined
   /** Stores the progress of the schedule. It is written to disk only if `durable` is true. */
   progress(progress: ObjectState['progress'], durable: boolean): void
@@ -87,7 +87,7 @@ export class Decision {
     const judged = (passedMs: number): Verdict => {
       verdict = evaluate(when, state.progress, passedMs, facts)
       // A guard reads every record in the view and has no timer, so it is evaluated only when its result matters. Guards must
-      // not stop a stranded member, because members that have rolled back stay unhealthy until a quorum has done so.
+      // not stop a stranded member, because members that have rolled back stay unhealthy until a quorum has rolled back.
       const asked = (verdict.go || isHastened) && !isStranded ? facts : { ...facts, evidence: () => [] }
       return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isStranded)
     }

@@ -1,8 +1,8 @@
 /**
  * Takes a peer out of the fleet when a signed `leave` command tells it to (SPEC O12, P11). The peer starts no new upgrade,
- * finishes the current one, waits until its group has a roster without it, sends its last record, and exits. After a crash, the
- * next process continues the departure. A peer that has left stays inactive until an operator runs `upstart return` on its
- * host.
+ * finishes the current upgrade, waits until it has been removed from its group's roster, sends its last record, and exits.
+ * After a crash, the next process continues the departure. A peer that has left stays inactive until an operator runs `upstart
+ * return` on its host.
  */
 import { peersInReason } from '../../format.ts'
 import type { Statement } from '../../statements/statement.ts'
@@ -19,8 +19,8 @@ const NONE: readonly string[] = []
 export const AWAY = 'away'
 
 /**
- * Whether the peer with this snapshot has left and has not been returned. The key stores the incarnation that left, because an
- * older release that ignores the key returns the peer simply by starting a new incarnation.
+ * Whether the peer with this snapshot has left the fleet and has not rejoined it. The key stores the incarnation that left.
+ * This is needed because an older release ignores the key, and makes the peer rejoin simply by starting a new incarnation.
  */
 export function isAwayIn(snapshot: ReadonlyMap<string, unknown>): boolean {
   const peer = snapshot.get('peer') as { incarnation: number } | undefined
@@ -46,7 +46,7 @@ export class Departure {
     this.#isAway = isAwayIn(snapshot)
   }
 
-  /** Whether an earlier process left the fleet, and no operator has returned the peer since. */
+  /** Whether an earlier process left the fleet, and no operator has made the peer rejoin since. */
   get isAway(): boolean {
     return this.#isAway
   }
@@ -86,15 +86,18 @@ export class Departure {
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
       return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${peersInReason(...others)}`
-    // This peer cannot resend the release after it has left, so members that are unreachable now must get it from another
-    // member.
+    // This peer cannot resend the release of its permit after it has left, so members that are unreachable now must learn of
+    // the release from another member.
     const uninformed = others.filter((peer) => this.#countsGrant(peer))
     const isPassedOn = successors.some((peer) => !uninformed.includes(peer))
     if (isPassedOn && !uninformed.some((peer) => this.#context.isConnected(peer))) return undefined
     return `waits until ${peersInReason(...uninformed)} received the release of its permit`
   }
 
-  /** Whether a member still has a grant outstanding for this peer. It cannot give that grant to anyone else until it sees the release. */
+  /**
+   * Whether a member still has a grant outstanding for this peer. The member cannot give that grant to any other peer until it
+   * sees that the permit was released.
+   */
   #countsGrant(peer: string): boolean {
     return this.#permitOf(peer)?.grants.some(({ holder }) => holder === this.#context.self) === true
   }

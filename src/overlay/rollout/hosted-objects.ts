@@ -51,7 +51,8 @@ export class HostedObjects {
       for (const object of this.all) {
         const { futures } = object.state
         next = Math.min(next, object.advance(now))
-        // A future simulation object starts after its object has decided, and makes any earlier copy of the state useless.
+        // A future simulation object starts after its object has made its decision, and invalidates any earlier copy of the
+        // state.
         haveOtherFutures ||= object.state.futures.length !== futures.length
       }
       if (!this.#host.permit.decide(this.all) && this.#countBusy() === busy && !haveOtherFutures) break
@@ -70,7 +71,10 @@ export class HostedObjects {
 /** `object` is the name of the object, which stays the same if its class is renamed. */
 export type Resolved = LineageVersion & { object: string }
 
-/** Resolves a class by the upgrade log, or by a branch of a fork that a local object runs, since that object keeps serving (T6). */
+/**
+ * Resolves a class by the upgrade log, or by a branch of a fork if a local object runs that branch, since the object keeps
+ * serving (T6).
+ */
 export function resolveClass(
   log: UpgradeLog,
   objects: Iterable<HostedObject>,

@@ -124,7 +124,7 @@ export class OwnPermit {
     return this.#record.said
   }
 
-  /** Merges a permit record that an earlier process of this peer signed, and that may be newer than the disk. */
+  /** Merges a permit record from an earlier process of this peer. The record may be newer than the disk. */
   recall(said: PermitRecord | null): void {
     if (this.#permitView === undefined || said?.group !== this.#permitView.group) return
     this.#persist(recallPermits(this.state, said, this.#permitView.self))
@@ -142,8 +142,8 @@ export class OwnPermit {
   }
 
   /**
-   * Whether there is no peer to ask for a permit (S20). Either the fleet has no rosters and this peer has no group, or this
-   * peer has never known another peer and its group has no roster.
+   * Whether there is no peer to ask for a permit (S20). That is true in two cases. In the first, the fleet has no rosters and
+   * this peer has no group. In the second, this peer has never known another peer and its group has no roster.
    */
   get isNeedless(): boolean {
     if (this.#permitView === undefined) return !this.#context.statements.hasRosters
@@ -258,7 +258,7 @@ function permitView(
   startedUnder: number
 ): PermitView {
   const { self, statements } = context
-  /** The last record of a peer that was told to leave may have been lost, so it also counts as gone if it is not connected. */
+  /** If a peer was told to leave, its last record may have been lost, so the peer also counts as gone if it is not connected. */
   const isGone = (peer: string): boolean =>
     hasLeft(view.get(peer)) || (statements.leaveOrders(peer).length > 0 && !context.isConnected(peer))
   const isListed = (peer: string): boolean =>

@@ -38,19 +38,19 @@ import { addWindow, emptyHistory, figuresIn, nextBaseline, roundRate, type Traff
 
 const MINUTE_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
-/** A history that has had calls is stored at least this often, so a crash loses no more than that. */
+/** A history that has had calls is stored at least this often, so a crash loses at most this much of the history. */
 const STORE_MS = 15 * MINUTE_MS
 /** A peer publishes when it has served this many calls. A canary also publishes at each doubling, up to the last step. */
 const STEPS = [1, 16, 128, 1024, 8192]
-/** The growth between two publications while other peers wait for a minimum number of calls. */
+/** The factor by which the number of calls grows between two publications while other peers wait for a minimum number of calls. */
 const AWAITED_GROWTH = 1.25
 /** A rate or a latency is published again when it has changed by this factor. */
 const MOVED = 1.5
-/** An alarm is withdrawn when it has been absent for this long. */
+/** An alarm is withdrawn when its cause has been absent for this long. */
 const CALM_MS = 30_000
 /**
- * A peer that is waiting for an upgrade withdraws alarms later. Otherwise the canary would recover last from a shared outage,
- * and be blamed.
+ * A peer that is waiting for an upgrade withdraws alarms later. Otherwise the canary would be the last peer to recover from a
+ * shared outage, and would be blamed for it.
  */
 const CALM_BEHIND_MS = 2 * MINUTE_MS
 /** If at least this fraction of calls fails, the record includes the error. */
@@ -81,8 +81,8 @@ class RequestRate {
   /** Adds a window, and returns the duration that it represents. */
   add(calls: number, now: number): number {
     const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
-    // A burst after an idle period does not tell the rate during that period. Isolated calls do, because they are a quiet
-    // service's rate.
+    // A burst after an idle period says nothing about the rate during that period. Isolated calls are used, because they
+    // reflect the real rate of a quiet service.
     const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
     this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
     return isFresh ? WINDOW_MS : Math.max(1, gapMs)
@@ -271,9 +271,10 @@ export class ObjectTraffic {
   }
 
   /**
-   * Delays the withdrawal of alarms, because even a brief end of a halt lets every waiting peer upgrade. An alarm is withdrawn
-   * only after it has been absent for a while. A halting alarm also stays while the figures exceed the limits, even if there
-   * are too few calls to raise it again. Returns the time until which the published alarms stay, or undefined if none has to.
+   * Delays the withdrawal of alarms, because every waiting peer upgrades if a halt is lifted even briefly. An alarm is
+   * withdrawn only after its cause has been absent for a while. A halting alarm also stays while the figures exceed the limits,
+   * even if there are too few calls to raise it again. Returns the time until which the published alarms stay, or undefined if
+   * no alarm has to stay.
    */
   #holdAlarms(last: TrafficReport, measured: TrafficReport, demands: Demands, now: number): number | undefined {
     const isCalmer = (alarmsOf(last, demands) & ~alarmsOf(measured, demands)) !== 0
@@ -350,7 +351,7 @@ function isAboveLimits({ recent, baseline }: TrafficReport, { worse, slower }: D
   return (worse !== undefined && exceedsLimits(recent, baseline, worse)) || (recent.p99Ms ?? 0) > limitMs
 }
 
-/** One bit for each finding that a guard or the status draws from a report. */
+/** Returns one bit for each conclusion that a guard or the status output draws from a report. */
 function alarmsOf(report: TrafficReport, demands: Demands): number {
   const { recent, usual, baseline } = report
   const findings = [

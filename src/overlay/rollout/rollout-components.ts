@@ -50,7 +50,10 @@ export class ObjectHost {
   readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #membership: Membership
-  /** Whether a schedule has read the records or clocks of other peers since this was reset. If so, it must run again when they change. */
+  /**
+   * Whether a schedule has read the records or clocks of other peers since this flag was reset. If so, the schedule must run
+   * again when they change.
+   */
   observesPeers = false
   #customSchedules: CustomSchedules | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined

@@ -1,8 +1,9 @@
 /**
- * When the `finish` hook of a server runs (SPEC X9).
+ * Decides when the `finish` hook of a server runs (SPEC X9).
  *
- * A member that has stored the operator's `finish` statement says so in its annex, and `finish` runs only when all members have. From then
- * on such a member is downgraded only if another member proves that it will never agree (`server-downgrade.ts`).
+ * A member that has stored the operator's `finish` statement announces this in its annex, and `finish` runs only when all
+ * members have announced it. After its announcement, a member is downgraded only if another member proves that it will never
+ * agree to finish (`server-downgrade.ts`).
  */
 import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
@@ -56,8 +57,8 @@ export class ServerFinish {
   }
 
   /**
-   * Publishes that this member has given up the rollback, and runs the hook once all members have. Returns the time of the next
-   * run.
+   * Publishes that this member has given up the option to roll back, and runs the hook once all members have done so. Returns
+   * the time of the next run.
    * @param isStaying false while the member is upgrading to another version
    */
   advance(isReady: boolean, isStaying: boolean, now: number): number {
@@ -87,7 +88,7 @@ export class ServerFinish {
     const { object } = this.#owner.state
     const { version } = this.#current
     const state = record?.objects[object]
-    // A member that does not know the version may yet install an older one.
+    // A member that does not know the version may still install an older version.
     if (record === undefined || record.head.version < version) return false
     // The class is not installed on that member.
     if (state === undefined || (state.version === 0 && state.target === 0)) return true

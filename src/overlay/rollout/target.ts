@@ -1,7 +1,7 @@
 /**
  * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object always takes the next version. A new
  * object takes the newest version that its schedule allows now (S10). There is no target if the version is in a disputed fork,
- * has failed on this peer, or is aborted or builds on an aborted version.
+ * has failed on this peer, is aborted, or builds on an aborted version.
  */
 
 import { evaluate } from '../../schedule/conditions.ts'
@@ -35,7 +35,10 @@ interface ScheduleContext extends Knowledge {
   facts(entry: Entry, object: string): ConstraintFacts
 }
 
-/** Returns the abort that applies to an entry: its own, or that of an ancestor that has not been replaced since (L11, R1). */
+/**
+ * Returns the abort that applies to an entry. It is either the abort of the entry itself, or the abort of an ancestor that has
+ * not been replaced since (L11, R1).
+ */
 export function abortOf(
   { log, statements }: Pick<Knowledge, 'log' | 'statements'>,
   entry: Entry
@@ -105,7 +108,7 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
   return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
 }
 
-/** Returns the pause that keeps this object on this peer from an upgrade, if there is one. */
+/** Returns the pause that prevents this object from upgrading on this peer, if there is one. */
 export function findPause(
   { upgrade, entry }: LineageVersion,
   context: Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>,
@@ -120,7 +123,10 @@ export function findPause(
   })[0]
 }
 
-/** Returns how long pauses and the schedule delay a version. 0 means that it may be installed now, and Infinity that no end is known. */
+/**
+ * Returns how long pauses and the schedule delay a version. 0 means that the version may be installed now. Infinity means that
+ * the end of the delay is not known.
+ */
 function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
   const pause = findPause(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)

@@ -31,7 +31,10 @@ const CHANGE_DEVIATIONS = 5
 /** Older calls lose weight beyond these times, provided that MOST_WEIGHT calls remain. */
 const RECENT_MS = 5 * MINUTE_MS
 const USUAL_MS = 60 * MINUTE_MS
-/** A rise that ends sooner is part of the service's usual noise. A longer one was an incident, and is left out of the baseline. */
+/**
+ * A rise that ends within this time is part of the service's normal variation. A longer rise was an incident, and is excluded
+ * from the baseline.
+ */
 const BURST_MS = MINUTE_MS
 
 interface Period extends CallSample {
@@ -54,7 +57,7 @@ export interface TrafficHistory {
    */
   readonly isMixed: boolean
   readonly usual: Period
-  /** The calls since the object began to do worse than usual. */
+  /** The calls since the object's failure rate or latency became worse than usual. */
   readonly rise: Period
 }
 
@@ -83,7 +86,7 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
   const chunk = add(history.chunk, { calls: window.calls, failed: window.failed, durations: window.durations, ms })
   const counted = { ...history, served: history.served + window.calls, fault: fault ?? history.fault, chunk }
   const isChange = differ(history.level, chunk)
-  // The first calls form a level at once, so that a change soon after the start is seen, too.
+  // The first calls become the `level` period immediately, so that a change soon after the start is also detected.
   const fullCalls = history.isMixed ? CHUNK_CALLS : Math.min(CHUNK_CALLS, history.level.calls)
   if (!isChange && chunk.calls < fullCalls) return counted
   const next = { ...counted, chunk: NONE, isMixed: isChange }
@@ -100,12 +103,15 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
   return { ...next, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
 }
 
-/** Whether failure rates differ, in either direction, or the calls of one period are slower than those of the other. */
+/**
+ * Whether the failure rates of two periods differ in either direction, or the calls of one period are slower than the calls of
+ * the other.
+ */
 function differ(a: CallSample, b: CallSample): boolean {
   const isAbove = (one: Figures, other: Figures): boolean =>
     failureRate(one) - failureRate(other) > CHANGE_DIFFERENCE && deviation(one, other) > CHANGE_DEVIATIONS
   if (isAbove(a, b) || isAbove(b, a)) return true
-  // Tails are compared two buckets apart, so that a shift of less than 40% is no change.
+  // Tails are compared two buckets apart, so that a shift of less than 40% does not count as a change.
   for (let at = 0; at < Math.max(a.durations.length, b.durations.length); at++)
     if (isAbove(countTail(a, at + 2), countTail(b, at)) || isAbove(countTail(b, at + 2), countTail(a, at))) return true
   return false
@@ -119,7 +125,7 @@ function isWorse(now: CallSample, usual: CallSample): boolean {
 
 const recentOf = ({ level, chunk }: TrafficHistory): CallSample => addSamples(level, chunk)
 
-/** Whether the object does worse than it usually does at this version. */
+/** Whether the object's failure rate or latency is worse than usual for this version. */
 const hasRisen = (history: TrafficHistory): boolean => isWorse(recentOf(history), history.usual)
 
 const usualOf = (history: TrafficHistory): Period =>
@@ -134,8 +140,8 @@ export function figuresIn(
 }
 
 /**
- * The baseline for the next version. A version that is rolled back or replaced must not lower the standard for its successors, and
- * neither must a version that had hardly any calls. In both cases the earlier baseline stays.
+ * The baseline for the next version. The earlier baseline is kept if the current version is rolled back or replaced, or had
+ * hardly any calls. Otherwise the current version could lower the standard for its successors.
  */
 export function nextBaseline(
   history: TrafficHistory,
