@@ -77,7 +77,7 @@ describe('what the page makes of a status', () => {
         ['through', '']
       ]
     )
-    assert.deepEqual(rows[0]!.mends, ['start it again; if it runs, see the cause with: upstart explain peer0'])
+    assert.deepEqual(rows[0]!.mends, ['start it again; if it is already running, see the cause with: upstart explain peer0'])
   })
 
   it('W10: what was aborted needs nobody any more', () => {
