@@ -1,7 +1,7 @@
 /**
- * A fast path for the CBOR header of a call frame, which is an array of small numbers and short strings. Each call is encoded
- * and decoded four times in transit, and for data this small the general codec is several times slower. Both produce the same
- * bytes.
+ * A fast path for the CBOR header of a call frame. The header is an array of small numbers and short strings. Each call is
+ * encoded and decoded four times in transit, and for data this small the general codec is several times slower. The fast path
+ * and the general codec produce the same bytes.
  */
 const MAX_BYTES = 1024
 const MAX_FIELDS = 16
@@ -97,7 +97,10 @@ export function decodeFields(bytes: Uint8Array): { value: unknown[]; end: number
   return { value, end }
 }
 
-/** A cache of recently decoded strings, indexed by hash. There are few class and method names, so it avoids an allocation on most calls. */
+/**
+ * A cache of recently decoded strings, indexed by hash. There are few class and method names, so the cache avoids an allocation
+ * on most calls.
+ */
 const known: string[] = new Array(256).fill('')
 const MAX_KNOWN_LENGTH = 32
 /** The method behind `Buffer.toString('latin1')`. Node's type definitions do not declare it. */

@@ -38,7 +38,7 @@ export interface Call {
   object?: string | undefined
   /** The object whose code is making the call (SPEC A8). */
   by?: string | undefined
-  /** If a simulation object on the caller's node makes this call, the version that it is simulating (SPEC G5). */
+  /** If a simulation object on the caller's node makes this call, the version that the simulation object simulates (SPEC G5). */
   simulates?: number | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
@@ -102,8 +102,8 @@ export function encodeArguments(
 }
 
 /**
- * Throws CallError `ApplicationError` if the callee would reject the call as malformed. Sending such a call would make the
- * callee close the stream, which would fail all other calls on it.
+ * Throws CallError `ApplicationError` if the callee would reject the call as malformed. A malformed call makes the callee close
+ * the stream, which fails all other calls on that stream.
  */
 export function checkCall(call: Call): void {
   const fault = faultIn(call)

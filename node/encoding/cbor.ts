@@ -13,7 +13,10 @@ import { decodeFields } from './call-fields.ts'
 export { MAX_DEPTH, MAX_OBJECTS }
 
 const MAX_BIGINT_BYTES = 1024
-/** Without its native addon, as in hosted processes, cbor-x drops a leading byte order mark from strings longer than this. */
+/**
+ * cbor-x drops a leading byte order mark from strings longer than this if it runs without its native addon, as it does in
+ * hosted processes.
+ */
 const MAX_SHORT_STRING_BYTES = 64
 const TAG_DATE = 1
 const TAG_BIGINT = 2

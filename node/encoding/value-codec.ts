@@ -41,8 +41,8 @@ let warn: Log | undefined
 const logged = new Set<string>()
 const MAX_LOGGED = 100
 /**
- * The full search for altered values finds two more kinds of change than the quick check. It runs for the first `SEARCHED`
- * values, and then once in every `SEARCHED` values.
+ * The full search for altered values finds two more kinds of change than the quick check. The full search runs for each of the
+ * first `SEARCHED` values, and after that for one value in every `SEARCHED`.
  */
 const SEARCHED = 101
 let encoded = 0
@@ -89,8 +89,8 @@ const LONG_HEAD_BYTES = 9
 
 /**
  * Encodes a value for the store. Earlier releases stored byte order marks but dropped them from long strings on reading, and
- * their entries must keep reading that way. So an entry whose marks must be preserved is flagged by encoding its first CBOR
- * length in eight bytes, which no earlier release does.
+ * entries written by those releases must still be read that way. An entry whose marks must be preserved therefore carries a
+ * flag: its first CBOR length is encoded in eight bytes. No earlier release encodes the length that way.
  */
 export function encodeStored(key: string, value: Value): Uint8Array {
   const bytes = encodeValueToScratch(value, key)

@@ -1,4 +1,4 @@
-/** Remembers which files a copy has read, so that later passes need not read the unchanged ones again (SPEC H8). */
+/** Remembers which files the copier has read, so that later passes need not read unchanged files again (SPEC H8). */
 import { fsyncSync, type Stats, statfsSync, statSync } from 'node:fs'
 import { bootId } from '../os/processes.ts'
 import { LOCAL_SYSTEMS, syncFileSystemOf } from './file-sync.ts'
@@ -23,7 +23,10 @@ const formatStamp = ({ ino, size, ctimeMs }: Stats): string => `${ino} ${size} $
 export const stampOf = (status: Stats): string | undefined =>
   Date.now() > ambiguousUntil(status) ? formatStamp(status) : undefined
 
-/** The result of `save`. The stamps are valid only until the next reboot, because neither they nor the copies are necessarily durable. */
+/**
+ * The result of `save`. The stamps are valid only until the next reboot, because neither the stamps nor the copied files are
+ * necessarily durable.
+ */
 export interface SavedStamps {
   boot: string
   stamps: [path: string, Stamps][]
@@ -45,8 +48,8 @@ interface Stamps {
 export class CopiedFiles {
   #stamps = new Map<string, Stamps>()
   /**
-   * The kinds of metadata that could not be preserved. They are remembered because a pass that skips a file would not detect
-   * them again.
+   * The kinds of metadata that could not be preserved. They are remembered because a later pass that skips a file would not
+   * detect the failure again.
    */
   unkept = new Map<string, string>()
   /** Everything written before this time, in milliseconds since the epoch, has been synced to disk. */
@@ -94,8 +97,8 @@ export class CopiedFiles {
   }
 
   /**
-   * Stamps a completed copy. Other programs are assumed not to write to it within the same clock tick, but they may within the
-   * same second.
+   * Stamps a completed copy. This assumes that other programs do not write to the copy within the same clock tick. They may
+   * write to it within the same second.
    */
   noteCopy(path: string, status: Stats): void {
     const known = this.#stamps.get(path)

@@ -51,7 +51,10 @@ export interface Mirrored {
   ms: number
 }
 
-/** States that the contents of `from` are moving to `to`. Absolute symlinks that point into `from` are redirected. */
+/**
+ * Declares that the contents of the directory `from` are moving to the directory `to`. Absolute symlinks that point into `from`
+ * are redirected.
+ */
 export interface Move {
   from: string
   to: string
@@ -59,8 +62,8 @@ export interface Move {
 
 export interface CopyInit extends ContentsInit {
   /**
-   * Whether to keep a directory in the target if the source has a symlink to a package directory there. A service that runs
-   * under a peer has such symlinks (SPEC Y20). Other symlinks always replace the directory.
+   * Whether to keep a directory in the target if the corresponding source entry is a symlink to a package directory. A service
+   * that runs under a peer has symlinks to package directories (SPEC Y20). Any other symlink always replaces the directory.
    * @default false
    */
   keepsPackages?: boolean
@@ -74,9 +77,9 @@ export interface CopyInit extends ContentsInit {
   /** @default none */
   moves?: readonly Move[]
   /**
-   * The directories that the operator has named. Symlinks above them are followed. A symlink between such a directory and the
-   * source or target is rejected, because another user may have planted it. By default all symlinks in those paths are
-   * followed.
+   * The directories that the operator has named. Symlinks above these directories are followed. A symlink on the path from one
+   * of these directories to the source or target is rejected, because another user may have planted it. By default all symlinks
+   * in the source and target paths are followed.
    */
   bases?: readonly string[]
   /**
@@ -253,7 +256,7 @@ export class Pass {
     using directory = HeldDirectory.open(dirname(path))
     const name = basename(path)
     const owner = directory.statusOf(name)?.uid
-    // Otherwise another user could make root copy a file that only root may read.
+    // Without this check, another user could make root copy a file that only root may read.
     if (this.#isRoot && link.uid !== 0 && owner !== undefined && owner !== link.uid) {
       const text = `${shownPath(pathOf(from))} is a symlink owned by user ${link.uid} that points to ${shownPath(path)}, which belongs to user ${owner}`
       throw new Refusal('Usage', text, {

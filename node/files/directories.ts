@@ -32,7 +32,10 @@ export function moveDurably(from: string, to: string): void {
   for (const directory of new Set([dirname(to), dirname(from)])) syncNow(directory)
 }
 
-/** Moves a directory durably. Returns false if it is missing or the target exists, which means that another process has moved it. */
+/**
+ * Moves a directory durably. Returns false if the source is missing or the target exists. Either case means that another
+ * process has already moved the directory.
+ */
 export function moveDirectory(from: string, to: string): boolean {
   if (!existsSync(from) || existsSync(to)) return false
   makeDirectories(dirname(to))
@@ -40,7 +43,10 @@ export function moveDirectory(from: string, to: string): boolean {
   return true
 }
 
-/** Changes the owner of a tree that root has written. The top directory comes last, so that the new owner cannot interfere before then. */
+/**
+ * Changes the owner of a tree that root has written. The top directory is changed last, so that the new owner cannot interfere
+ * while the rest of the tree is being changed.
+ */
 export function giveTree(tree: string, { uid, gid }: Owner): void {
   const top = bytePath(resolve(tree))
   for (const { directory, name, path } of walk(tree)) if (path !== top) lchownSync(directory.at(name), uid, gid)

@@ -21,8 +21,8 @@ export interface FileCalls {
   /** Makes an empty file share the blocks of another (a reflink). @throws if the file system cannot do that */
   clone(source: number, target: number): void
   /**
-   * Syncs the whole file system that contains an open file. Returns false if that is not possible, so files must be synced
-   * individually.
+   * Syncs the whole file system that contains an open file. Returns false if that is not possible, in which case the caller
+   * must sync each file individually.
    */
   syncFileSystem(descriptor: number): Promise<boolean>
 }
@@ -128,8 +128,8 @@ function byNode(): Library | undefined {
       return (...args) => Number(call(...args.map((one, at) => (types[at] === 'int64' ? BigInt(one as number) : one))))
     }),
     errno: () => ffi.getInt32(functions.__errno_location()),
-    // Run `sync` as a child process, because an FFI call would block the event loop. If it fails, the fallback to syncing
-    // individual files reports the cause.
+    // Run `sync` as a child process, because an FFI call would block the event loop. If `sync` fails, the caller syncs each
+    // file individually, which reports the cause.
     syncFileSystem: (file) =>
       new Promise((resolve) => {
         execFile('sync', ['-f', `/proc/${process.pid}/fd/${file}`], (error) => resolve(error === null))

@@ -23,7 +23,10 @@ const CHUNK_BYTES = 16 * BLOCK_BYTES
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
 /** Data is synced after this many bytes, because a process cannot exit while it waits for a long sync. */
 const UNSYNCED_BYTES = 256 * 1024 * 1024
-/** The lower limit that applies while an object is serving from the same disk, because its commits wait for all earlier writes. */
+/**
+ * A smaller limit on unsynced data, used while an object is serving from the same disk. The object's commits have to wait for
+ * all earlier writes.
+ */
 const UNSYNCED_BESIDE_BYTES = CHUNK_BYTES
 
 const [ours, theirs] = [Buffer.allocUnsafe(CHUNK_BYTES), Buffer.allocUnsafe(CHUNK_BYTES)]
@@ -88,7 +91,7 @@ export function sha256OfFile(path: string): string {
 export const isZero = (block: Buffer): boolean => block.equals(ZEROS.subarray(0, block.length))
 
 export interface ContentsInit {
-  /** Whether an object is serving during the copy. If so, its latency matters more than the speed of the copy. @default false */
+  /** Whether an object is serving during the copy. If so, the object's latency matters more than the speed of the copy. @default false */
   isBesideObject?: boolean
   /** Called with the size of each part that is written to a new file. */
   onCopied?(bytes: number): void
@@ -146,7 +149,8 @@ function isCloned(source: number, target: number, mayTakeOwner: boolean): boolea
     sharing.set(devices, true)
     return true
   } catch {
-    // Fall back to an ordinary copy. If the cause was something other than missing reflink support, that copy reports it.
+    // Fall back to an ordinary copy. If the reflink failed for a reason other than missing support, the ordinary copy reports
+    // that error.
     sharing.set(devices, false)
     return false
   }

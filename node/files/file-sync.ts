@@ -17,7 +17,7 @@ const FEW = 8
 
 const syncLater = promisify(fsync)
 
-/** Syncs the whole file system that a path is on. @returns false if that is not possible, so that each file has to be synced */
+/** Syncs the whole file system that a path is on. @returns false if that is not possible, in which case the caller must sync each file */
 export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> {
   const calls = fileCalls()
   if (calls === undefined || !LOCAL_SYSTEMS.has(statfsSync(path).type)) return false

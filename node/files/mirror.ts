@@ -1,8 +1,8 @@
 /**
- * The interface of the file copier (SPEC H8, Z4). Like rsync, it makes a target identical to its source by writing only the
- * differences and deleting extra entries. A copy can therefore be repeated while a service is still writing, so that little is
- * left to copy once the service has stopped. Upgrades, migrations, backups, restores, adoptions and exports all use it. The
- * implementation is in `copy-pass.ts`.
+ * The interface of the file copier (SPEC H8, Z4). Like rsync, the copier makes a target identical to its source by writing only
+ * the differences and deleting extra entries. A copy can therefore be repeated while a service is still writing, so that little
+ * remains to be copied once the service has stopped. Upgrades, migrations, backups, restores, adoptions and exports all use the
+ * copier. The implementation is in `copy-pass.ts`.
  */
 
 import { existsSync, statSync, symlinkSync, unlinkSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { copyTimes } from './file-attributes.ts'
 import { walk } from './held-directory.ts'
 import type { Owner } from './owner-rights.ts'
 
-/** A file or directory, and the path of its copy in the state directory. An empty name stands for that whole directory. */
+/** A file or directory, and the path of its copy in the state directory. An empty name stands for the whole state directory. */
 export interface Source {
   path: string
   name: string

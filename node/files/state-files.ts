@@ -14,12 +14,15 @@ const UNIT_BYTES = 512
 /** Returns the disk space that a file occupies, which can be more than its length (small files) or less (sparse files). */
 export const allocatedBytes = ({ blocks }: { blocks: number }): number => blocks * UNIT_BYTES
 
-/** The subdirectory of the new attempt that holds the copy of the old state. Abandoning the attempt therefore removes the copy too. */
+/**
+ * The subdirectory of the new attempt that holds the copy of the old state. Because the copy is inside the attempt's directory,
+ * abandoning the attempt removes the copy too.
+ */
 export const INPUT = '.input'
 
 /**
- * Durably creates the directory of an attempt and the directory of its object. Both are synced even if they exist, because a
- * crashed process may have created them without syncing. The directories above them exist from the time the daemon starts.
+ * Durably creates the directory of an attempt and the directory of its object. Both directories are synced even if they exist,
+ * because a crashed process may have created them without syncing. Their ancestors already exist once the daemon has started.
  */
 export async function makeDurableDirectory(directory: string): Promise<void> {
   makeDirectories(directory)
@@ -29,8 +32,8 @@ export async function makeDurableDirectory(directory: string): Promise<void> {
 }
 
 /**
- * Returns the directory of the packages that a program has unpacked next to its state (SPEC Y20). The next version brings its
- * own packages, so they are neither copied nor counted in the size of the state.
+ * Returns the directory that holds the packages that a program has unpacked next to its state (SPEC Y20). The next version
+ * includes its own packages, so this directory is neither copied nor counted in the size of the state.
  */
 export const packagesIn = (attemptDirectory: string): string => join(attemptDirectory, 'files', `object${PACKAGES}`)
 export const PACKAGES = '.packed'

@@ -1,6 +1,6 @@
 /**
- * Tracks a command's temporary directories and the processes that use them (SPEC C33). They may hold copies of user data, so
- * they are cleaned up however the command exits, unless it is killed with SIGKILL.
+ * Tracks a command's temporary directories and the processes that use them (SPEC C33). The directories may hold copies of user
+ * data, so they are cleaned up no matter how the command exits, unless it is killed with SIGKILL.
  */
 import { mkdtempSync } from 'node:fs'
 import { constants } from 'node:os'
@@ -20,7 +20,7 @@ function removeAll(): void {
 let onFirstSignal: (() => void) | undefined
 
 function interrupted(signal: NodeJS.Signals): void {
-  // Leave the exit to another signal handler if there is one, such as a test runner's.
+  // If there is another signal handler, such as a test runner's, let that handler exit the process.
   if (onFirstSignal === undefined && process.listenerCount(signal) > 1) return
   const end = onFirstSignal ?? (() => process.exit(128 + constants.signals[signal]))
   onFirstSignal = undefined

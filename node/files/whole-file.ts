@@ -27,7 +27,7 @@ export interface DraftInit {
   mode?: number | undefined
   /** The owner of the file, if root writes it. @default root */
   owner?: Owner | undefined
-  /** Whether the file has to survive a power failure. If not, such a failure may leave it empty. @default true */
+  /** Whether the file has to survive a power failure. If false, a power failure may leave the file empty. @default true */
   isDurable?: boolean
   /**
    * Whether to keep an existing file instead of replacing it. If several processes write concurrently, the first one wins.
@@ -91,8 +91,8 @@ export class Draft implements Disposable {
   }
 
   /**
-   * Renames the draft without syncing. The caller must sync the contents before and the directory afterwards, possibly once for
-   * many files.
+   * Renames the draft without syncing. The caller must sync the contents before the rename and the directory after it. One sync
+   * may cover many files.
    */
   rename(): void {
     if (this.#init.keepsExisting !== true) {

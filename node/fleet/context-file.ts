@@ -25,7 +25,10 @@ const hostSchema = z.object({
   group: z.string().min(1),
   /** The ssh destination. The peers of a practice fleet do not have one. */
   ssh: z.string().min(1).optional(),
-  /** Whether the host was removed or replaced. Its entry is kept, so that rerunning the command finds nothing left to do. */
+  /**
+   * Whether the host was removed or replaced. The host's entry is kept, so that a rerun of the command can tell that the work
+   * is already done.
+   */
   removed: z.boolean().optional()
 })
 

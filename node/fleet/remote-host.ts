@@ -17,8 +17,8 @@ const TICKET_FILE = `${SETTINGS}/peer.ticket`
 const RELEASES = '/opt/upstart-peer'
 export const INSTALLER = `${RELEASES}/install`
 /**
- * A marker file that is created before any change that needs a restart, and removed after the restart. An interrupted command
- * therefore cannot forget the restart.
+ * A marker file that is created before any change that needs a restart, and removed after the restart. The restart therefore
+ * still happens when an interrupted command is run again.
  */
 const RESTART_MARK = '/run/upstart-peer-needs-restart'
 /** The directory that holds a backup while it is moved between hosts. */
@@ -225,7 +225,7 @@ export class RemoteHost {
     const receiving = this.ssh.run('receiving the backup', script.join('\n'), source.output)
     let isSourceStopped = false
     const stopSource = (): void => {
-      // If the source failed on its own, it caused the receiver's failure, so its error is reported instead.
+      // If the source failed first, its failure caused the receiver to fail, so report the source's error instead.
       isSourceStopped = !source.output.readableEnded
       source.stop()
     }

@@ -1,6 +1,7 @@
 /**
- * Asks every reachable peer of a private fleet who its members are, which tickets they have, and which tickets were revoked (SPEC A21).
- * One peer is not enough, because a revocation may not have reached it, and because a peer of a large fleet knows only some members.
+ * Asks every reachable peer of a private fleet who the fleet's members are, which tickets they have, and which tickets were
+ * revoked (SPEC A21). Asking a single peer is not enough, because a revocation may not have reached that peer, and because a
+ * peer of a large fleet knows only some members.
  */
 import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import { isLater, type Ticket } from '../../src/trust/ticket.ts'
@@ -22,8 +23,8 @@ export interface SurveyedPeer {
   /** The peer's newest ticket that is validly signed by the fleet's keys. */
   ticket?: Ticket
   /**
-   * The result of contacting the peer. `earlier` means that it responded, but its release lacks the ticket protocol. A refusal
-   * explains why it did not respond.
+   * The result of contacting the peer. `earlier` means that the peer responded, but its release lacks the ticket protocol. A
+   * Refusal explains why the peer did not respond.
    */
   contact?: 'current' | 'earlier' | Refusal
   /** The peers that are connected to this peer and can forward a ticket to it. */

@@ -46,7 +46,7 @@ export interface ObjectPlan {
   links: LinkPlan[]
   /** Whether another process is still serving. If so, there is time to warm up the code by running it on empty state. */
   ahead?: boolean
-  /** Whether the version has network access before it is committed. If so, the first write to its store is recorded (SPEC L22). */
+  /** Whether the version has network access before it is committed. If so, the first write to the object's store is recorded (SPEC L22). */
   isExposed?: boolean
   /** The files and network access that the current version's upgrade declares (SPEC H11). */
   needs?: Needs | undefined
@@ -60,7 +60,7 @@ export interface TransformPlan {
   module: string | null
   from: number
   to: number
-  /** The versions between `from` and `to` that were replaced and that this node skips, in ascending order (SPEC R5). */
+  /** The replaced versions between `from` and `to`, which this node skips. They are in ascending order (SPEC R5). */
   skipped: number[]
   /** The versions of the simulation objects whose state, if any, is copied unchanged. */
   carried: number[]
@@ -82,8 +82,8 @@ export type HostCall = Pick<Call, 'version' | 'method' | 'args' | 'callId' | 'he
   /** The calling peer or client. An object's capacity is shared fairly among its callers. */
   from?: string
   /**
-   * Whether the call continues a raw HTTP request that is already in progress. Such a call is accepted even while the object is
-   * stopping (SPEC D29).
+   * Whether the call continues a raw HTTP request that is already in progress. A continuing call is accepted even while the
+   * object is stopping (SPEC D29).
    */
   continues?: boolean
 }
@@ -129,7 +129,10 @@ export interface Outward {
    */
   watchMembers?(changed: () => void): () => void
   log(message: string, fields: Record<string, Value>): void
-  /** Reports that the simulation object of `version` is no longer served (SPEC V10). If it has state, this persists across restarts. */
+  /**
+   * Reports that the simulation object of `version` is no longer served (SPEC V10). If the simulation object has state, it
+   * remains out of service after a restart.
+   */
   faulty?(version: number, reason: string): void
   /** Reports the metrics that a version has counted since its last report (SPEC W20). */
   counted?(className: string, version: number, counts: Count[]): void
@@ -149,15 +152,15 @@ export interface ObjectProcess {
   start(): Promise<Started>
   /** Throws if the `health` method of any link throws. */
   health(): Promise<void>
-  /** The object is committed: from now on it accepts calls, and may call mutators of other objects. */
+  /** Tells the process that the object is committed. From now on the object accepts calls, and may call mutators of other objects. */
   serve(): void
   /** Rejects with CallError. The error is Unavailable if the version is newer than any in the chain, and Retired if it is older. */
   call(call: HostCall): Promise<Encoded>
   /** Imports a future simulation object and adds it to the running object. Its `initial` method runs under the object's lock. */
   simulate(link: LinkPlan): Promise<void>
   /**
-   * Imports simulation objects for another object that this object calls, so that they run in this process (SPEC G11). Hosts
-   * without processes omit this method.
+   * Imports the simulation objects of a remote object that this object calls, so that they run in this process (SPEC G11).
+   * Hosts without processes omit this method.
    */
   place?(plan: GuestPlan): Promise<void>
   /** Removes simulation objects and their state from the running object. Only the versions at either end of the chain can be removed. */
@@ -167,8 +170,8 @@ export interface ObjectProcess {
   /** The HTTP statuses that count as failures, if the author has specified any. This is known after `start`. */
   readonly failureStatuses?: readonly FailureStatus[] | undefined
   /**
-   * Opens a connection for a `--proxy` client of this version (SPEC Y8). It leads either to the program or to the object's
-   * process, where simulation objects translate the requests.
+   * Opens a connection for a `--proxy` client of this version (SPEC Y8). The connection leads either to the program or to the
+   * object's process, where simulation objects translate the requests.
    */
   connect(version: number): Promise<Socket>
   /**

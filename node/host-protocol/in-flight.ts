@@ -10,7 +10,7 @@ const MOST_PLACES = 4096
 
 export class InFlight<T extends { readonly id: number }> {
   #places: (T | undefined)[] = new Array(FIRST_PLACES).fill(undefined)
-  /** The requests whose slots were taken by newer requests, because they ran for a long time or the buffer was full. */
+  /** The requests whose slots were taken by newer requests. This happens if a request runs for a long time or the buffer is full. */
   readonly #displaced = new Map<number, T>()
   #size = 0
 

@@ -36,7 +36,10 @@ interface PendingRequest {
   readonly kind: string
   /** Whether the request has been written to the pipe. */
   sent: boolean
-  /** Called once, when the other side starts executing the request or it is certain that it never will. */
+  /**
+   * Called once, either when the other side starts executing the request or when it becomes certain that the request will never
+   * be executed.
+   */
   begun: (() => void) | undefined
   /** Stops watching the call's deadline. */
   stop: (() => void) | undefined
@@ -53,8 +56,8 @@ const JOINED_BYTES = 64 * 1024
 const CALL_BYTES = 4096
 
 /**
- * One end of the pipe. Both the daemon and the hosted process use this class. Messages are written in order, and each request
- * records whether it was written, so that a failure can tell whether the request may have been executed.
+ * One end of the pipe. Both the daemon and the hosted process use this class. Messages are written in order. Each request
+ * records whether it was written, so that the error after a failure can say whether the request may have been executed.
  */
 export class IpcChannel {
   readonly #stream: Duplex
@@ -98,8 +101,9 @@ export class IpcChannel {
   }
 
   /**
-   * Sends a request that rejects when the call times out or is cancelled. The other side then receives `cancel`.
-   * @param begun called once, when the other side starts executing the call or it is certain that it never will
+   * Sends a request that rejects when the call times out or is cancelled. In those cases the other side receives `cancel`.
+   * @param begun called once, either when the other side starts executing the call or when it becomes certain that the call
+   * will never be executed
    */
   call(
     kind: 'call' | 'visit',
@@ -306,7 +310,7 @@ export class IpcChannel {
     try {
       this.#send(reply, null)
     } catch (error) {
-      // The result is too large or is not a plain value, so send that error instead.
+      // The result is too large or is not a plain value, so send the encoding error instead of the result.
       this.#send(failure(id, error), null)
     }
   }

@@ -1,10 +1,10 @@
 /**
  * Queues the calls that are waiting for an object's process (SPEC H14). The process is sent only slightly more calls than it
- * can start at once; this limit is the window. The remaining calls wait here, where they can still be refused, are served
- * fairly across callers, and are free to cancel.
+ * can start at once; this limit is called the window. The remaining calls wait in the lane. There they can still be refused,
+ * they are served fairly across callers, and cancelling them costs nothing.
  *
  * Each object has two lanes: one for methods that take the object's lock, and one for concurrent methods, which must not queue
- * behind them.
+ * behind the locking methods.
  */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
@@ -22,8 +22,8 @@ const PAUSE_MS = 1
 /** How long a measured rate stays valid after the load has dropped, in milliseconds. */
 const KNOWN_MS = 1_000
 /**
- * If shrinking the window lowers the rate below this fraction of its previous value, the window grows again. This happens when
- * calls wait together for a shared resource such as a disk.
+ * If shrinking the window lowers the rate below this fraction of the previous rate, the window grows again. The rate drops in
+ * this way when calls wait together for a shared resource such as a disk.
  */
 const KEPT_SHARE = 0.75
 /** The number of samples to wait before trying a smaller window again. */
@@ -58,7 +58,7 @@ export class CallLane {
   readonly #object: string
   readonly #now: () => number
   readonly #callers = new Map<string, Caller>()
-  /** New callers that have not had a turn yet. The most recent caller goes next. */
+  /** New callers that have not had a turn yet. The most recent caller is served next. */
   readonly #fresh: Caller[] = []
   /**
    * All other callers, served round-robin. A caller stays for one more round after its last call, so that it is not mistaken

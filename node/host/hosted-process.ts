@@ -62,7 +62,7 @@ const RESTING_WATCH_MS = 2_000
 const SIGNAL_CODES: Record<number, NodeJS.Signals> = { 137: 'SIGKILL', 143: 'SIGTERM' }
 const MIB = 1024 * 1024
 
-/** Signals that another program killed the process, so the hosted code is not at fault. */
+/** An error that indicates that another program killed the process, so the hosted code is not at fault. */
 export class Interrupted extends Error {}
 
 interface Launched {
@@ -192,8 +192,8 @@ export class HostedProcess {
   }
 
   /**
-   * Kills the process and resolves as soon as its code can no longer run. Freeing its memory takes the kernel about as long as
-   * starting Node, and an upgrade does not need to wait for that.
+   * Kills the process and resolves as soon as its code can no longer run. The kernel needs about as long to free the process's
+   * memory as Node needs to start, and an upgrade does not have to wait until the memory is freed.
    */
   async halt(reason: string): Promise<void> {
     if (process.platform !== 'linux') return await this.kill(reason)
@@ -307,7 +307,7 @@ export class HostedProcess {
     const { maxProcessors, directory } = settings
     if (maxProcessors === Number.POSITIVE_INFINITY) return
     const resume = async (go: () => void): Promise<void> => {
-      // If the disk is too full to take the lock, a backup cannot hold the lock either, so it is safe to continue.
+      // If the lock cannot be taken because the disk is full, a backup cannot hold the lock either, so it is safe to continue.
       const endTurn = await takeTurn(directory).catch(() => () => undefined)
       go()
       endTurn()

@@ -35,7 +35,7 @@ const POLL_MS = 10
 /** How long to wait for a killed process to disappear. This takes milliseconds unless the process is stuck in the kernel. */
 const GONE_TIMEOUT_MS = 10_000
 
-/** The name of an empty file which shows that a release that marks its processes has already started in this directory. */
+/** The name of an empty file. Its presence shows that this directory has already been used by a release that marks its processes. */
 const MARKING = 'marks'
 
 const recordSchema = z.strictObject({ pid: z.int().min(2), started: z.string() })
@@ -91,8 +91,8 @@ export class ProcessRecords {
     let ended = 0
     for (const name of await readdir(this.#directory)) {
       const file = join(this.#directory, name)
-      // Incomplete records are only deleted. Such a process has received no request, so it has no state open, and it exits when
-      // its pipe closes.
+      // Incomplete records are deleted without killing anything. A process with an incomplete record has received no request,
+      // so it has no state open, and it exits when its pipe closes.
       if (name.endsWith('.json')) ended += await endOne(await readRecord(file))
       await removeTree(file)
     }
@@ -103,8 +103,8 @@ export class ProcessRecords {
 async function readRecord(file: string): Promise<FoundRecord> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   const [text, { uid }] = await Promise.all([handle.readFile('utf8'), handle.stat()]).finally(() => handle.close())
-  // When running as root, trust a record only for the processes of the user who wrote it. Otherwise that user could have any
-  // process killed.
+  // When running as root, trust a record only if the process belongs to the user who wrote the record. Otherwise that user
+  // could make root kill any process.
   const user = process.platform === 'linux' && process.getuid?.() === 0 && uid !== 0 ? uid : undefined
   try {
     return { ...recordSchema.parse(JSON.parse(text)), file, user }
@@ -237,8 +237,8 @@ export async function endSurvivors(directory: string, stateDirectory?: string): 
       `process ${pid} from an earlier run of the peer belongs to another user; kill it, then start the peer`
     )
   }
-  // Releases that did not mark their processes may have left some running, even after a clean shutdown. Find those by the files
-  // that they have open for writing.
+  // Releases that did not mark their processes may have left some processes running, even after a clean shutdown. Find those
+  // processes by the files that they have open for writing.
   const marking = join(directory, MARKING)
   const isTrusted = stateDirectory === undefined || (existsSync(marking) && leaders.every(isMarked))
   const writers = isTrusted ? [] : openFilesBelow([stateDirectory], true).map(({ pid }) => pid)

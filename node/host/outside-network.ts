@@ -12,8 +12,8 @@ import { text } from 'node:stream/consumers'
 import { obstacle } from '../os/system-errors.ts'
 
 /**
- * File descriptors 5 and 6 of the outer bubblewrap. It writes the PID that owns the network namespace to 5, and waits on 6
- * until the network is ready.
+ * File descriptors 5 and 6 of the outer bubblewrap. Bubblewrap writes the PID of the network namespace's owner to descriptor 5,
+ * and waits on descriptor 6 until the network is ready.
  */
 export const NETWORK_PIPES = ['pipe', 'pipe'] as const
 const [INFO, READY] = [5, 6] as const
@@ -35,7 +35,7 @@ export function nameServerFlags(workDirectory: string): string[] {
 }
 
 /**
- * Connects the network of a sandbox that is waiting for it. slirp4netns exits together with the sandbox.
+ * Connects a waiting sandbox to the network. slirp4netns exits together with the sandbox.
  * @throws Error with the message from slirp4netns
  */
 export async function connectNetwork(child: ChildProcess): Promise<void> {

@@ -122,8 +122,8 @@ export class ProcessHost implements ServerHost {
   readonly #running = new Set<HostedProcess>()
   #closed = false
   /**
-   * For each entry point, resolves when its compiled code is in the cache. An unsandboxed process fills the cache. Sandboxed
-   * processes may only read it, because otherwise they could alter each other's code.
+   * For each entry point, a promise that resolves when its compiled code is in the cache. An unsandboxed process fills the
+   * cache. Sandboxed processes may only read the cache, because otherwise they could alter each other's code.
    */
   readonly #compiled = new Map<string, Promise<void>>()
   #output: Promise<OutputLog> | undefined
@@ -333,7 +333,7 @@ export class ProcessHost implements ServerHost {
     )
   }
 
-  /** Sets the extra access that processes started from now on are granted if their upgrade declares the need. */
+  /** Sets the extra access for processes that start from now on. A process is granted this access only if its upgrade declares the need. */
   allow(allowed: readonly string[]): void {
     this.#settings = { ...this.#settings, allowed }
   }
@@ -382,7 +382,7 @@ export class ProcessHost implements ServerHost {
     return hosted
   }
 
-  /** Sends the first request, which imports the code, with a time limit. Kills the process if it fails. */
+  /** Sends the first request, which imports the code, with a time limit. Kills the process if the request fails. */
   async #ready(hosted: HostedProcess, kind: string, argument: unknown): Promise<unknown> {
     const { warmTimeoutMs } = this.#settings
     try {
@@ -513,8 +513,8 @@ class ChildObject implements ObjectProcess {
   }
 
   /**
-   * Sends a call through the appropriate lane. A call whose caller holds an object's lock uses the concurrent lane, so that it
-   * does not queue behind calls that are waiting for a lock.
+   * Sends a call through the appropriate lane. If the caller holds an object's lock, the call uses the concurrent lane, so that
+   * it does not queue behind calls that are waiting for a lock.
    */
   #callByTurns(call: HostCall, fields: unknown[]): Promise<Encoded> {
     const lane = call.held || this.#isConcurrent(call) ? this.#concurrent : this.#locking

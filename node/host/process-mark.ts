@@ -42,8 +42,8 @@ export function markOfHost(directory: string): ProcessMark {
 }
 
 /**
- * Derives the digits from the directory's device and inode. They are the same through any path and in any container, but differ
- * for a copy.
+ * Derives the digits from the directory's device and inode. The digits are the same through any path and in any container, but
+ * differ for a copy of the directory.
  */
 function digitsOf(directory: string): string | undefined {
   const status = statSync(directory, { throwIfNoEntry: false })
@@ -62,8 +62,8 @@ export function markOfProcess(directory: string, workDirectory: string): Process
 }
 
 /**
- * Returns whether marks can be set. Some images have no shell, and a peer that runs inside an object of another peer must keep
- * that peer's mark.
+ * Returns whether marks can be set. Some container images have no shell, and a peer that runs inside an object of another peer
+ * must keep the outer peer's mark.
  */
 const canMark = (): boolean => existsSync(SHELL) && limitOf(process.pid) === 'unlimited'
 

@@ -93,8 +93,8 @@ export class MemoryUsage {
   }
 
   /**
-   * Returns the usage with shared pages counted once. The kernel has to walk all pages for this, so the result is cached for a
-   * while unless the limit may have been reached.
+   * Returns the usage with shared pages counted once. The kernel has to walk all pages to compute this value, so the result is
+   * cached for a while unless the limit may have been reached.
    */
   async #withoutShared(resident: number): Promise<number> {
     const { bytes, resident: before, at } = this.#exact

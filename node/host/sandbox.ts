@@ -71,8 +71,8 @@ const trials = new Map<string, Promise<Sandbox>>()
 const withoutCapabilities = new Set<string>()
 
 /**
- * Resolves the `--sandbox` setting for this host. Bubblewrap may be installed but not permitted to run, so this starts Node
- * in it once as a test.
+ * Resolves the `--sandbox` setting for this host. Bubblewrap may be installed but not permitted to run, so this function starts
+ * Node in bubblewrap once as a test.
  * @throws Refusal `Usage` if the setting is `bwrap` and bubblewrap does not work
  */
 export async function sandboxOf(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {

@@ -72,7 +72,7 @@ export const covers = (host: string, address: string): boolean =>
   (host === '0.0.0.0' && isIPv4(address)) ||
   (host === 'localhost' && (address === '127.0.0.1' || address === '::1'))
 
-/** Removes the addresses that another address in the list covers, because both could not be bound at the same time. */
+/** Removes each address that another address in the list covers, because the two addresses could not be bound at the same time. */
 export const withoutCovered = (addresses: readonly string[]): string[] =>
   [...new Set(addresses)].filter((address) => !addresses.some((host) => host !== address && covers(host, address)))
 
@@ -111,8 +111,8 @@ const listenersOn = (port: number): string[] =>
   listeners().flatMap(({ local, inode }) => (portIn(local) === port ? [inode] : []))
 
 /**
- * Returns all listening sockets. The kernel lists them first, so reading stops at the first connection, of which there may be
- * very many.
+ * Returns all listening sockets. The kernel lists them before the connections. Reading stops at the first connection, because
+ * there may be very many connections.
  */
 function listeners(): { local: string; inode: string }[] {
   const found: { local: string; inode: string }[] = []

@@ -1,6 +1,7 @@
 /**
- * Writes the log to stderr in a way that can never block or crash the process (SPEC J13). Lines that cannot be written, because
- * the disk is full or the reader is gone or stuck, are dropped. Their number is logged once writing works again.
+ * Writes the log to stderr in a way that can never block or crash the process (SPEC J13). Lines are dropped if they cannot be
+ * written, because the disk is full or because the reader has exited or is stuck. The number of dropped lines is logged once
+ * writing works again.
  */
 
 import { fstatSync, write, writeSync } from 'node:fs'

@@ -15,7 +15,7 @@ export interface OpenFile {
 
 interface Mount {
   device: string
-  /** The directory of the device that is mounted. */
+  /** The directory within the device that this mount exposes. */
   root: string
   point: string
 }

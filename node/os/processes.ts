@@ -144,7 +144,10 @@ export function signal(pid: number, name: NodeJS.Signals): void {
 /** Kills a process group by its leader. The group may have ended already. */
 export const killGroup = (pid: number): void => signal(-pid, 'SIGKILL')
 
-/** Runs `read`, and returns null if the process is gone. It is synchronous, because reading /proc is faster than using the thread pool. */
+/**
+ * Runs `read`, and returns null if the process is gone. The read is synchronous, because reading /proc directly is faster than
+ * using the thread pool.
+ */
 export function unlessGone<T>(read: () => T): T | null {
   try {
     return read()
@@ -170,7 +173,7 @@ export function unlessUnreadable<T>(read: () => T): T | null {
 /** EINVAL is included because reading the mounts of a zombie process fails with that code. */
 const isGone = (error: unknown): boolean => hasCode(error, 'ENOENT', 'ESRCH', 'EINVAL')
 
-/** A snapshot of the kernel's task counters. It is used to tell which PIDs may have been assigned since. */
+/** A snapshot of the kernel's task counters. It is used to tell which PIDs may have been assigned since the snapshot was taken. */
 export interface TaskCounts {
   /** The number of processes and threads started since boot. */
   readonly started: number

@@ -9,7 +9,7 @@ interface Work {
   at: number
 }
 
-/** Timers may fire this much before their time. */
+/** Timers may fire this many milliseconds early. */
 const EARLY_MS = 2
 
 const works = new Set<Work>()
@@ -37,7 +37,10 @@ function fire(): void {
   for (const work of due) if (works.has(work)) perform(work)
 }
 
-/** Runs a task. An error is rethrown asynchronously, so it is an uncaught exception as with any timer but does not skip the other tasks. */
+/**
+ * Runs a task. An error is rethrown asynchronously. It therefore becomes an uncaught exception, as with any timer, but the
+ * other tasks still run.
+ */
 function perform(work: Work): void {
   try {
     work.run()

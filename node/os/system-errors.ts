@@ -39,8 +39,8 @@ const isOverQuota = (error: unknown): boolean => (error as NodeJS.ErrnoException
 const LIMITS: ReadonlySet<unknown> = new Set(['EAGAIN', 'EMFILE', 'ENFILE', 'ENOMEM'])
 
 /**
- * Returns whether an error was caused by a limit on processes, open files or memory. Such errors are temporary and not the
- * code's fault.
+ * Returns whether an error was caused by a limit on processes, open files or memory. These errors are temporary and do not
+ * indicate a bug in the code.
  */
 export function isAtLimit(error: unknown): boolean {
   return error instanceof Error && (LIMITS.has(errorCode(error)) || isAtLimit(error.cause))
@@ -48,7 +48,10 @@ export function isAtLimit(error: unknown): boolean {
 
 const SQLITE_FULL = 13
 
-/** Returns whether an error was caused by a full disk or an exceeded quota. Such errors are temporary and not the code's fault. */
+/**
+ * Returns whether an error was caused by a full disk or an exceeded quota. These errors are temporary and do not indicate a bug
+ * in the code.
+ */
 export function lacksSpace(error: unknown): boolean {
   if (!(error instanceof Error)) return false
   const { code, errcode, name, cause } = error as NodeJS.ErrnoException & { errcode?: number; cause?: unknown }

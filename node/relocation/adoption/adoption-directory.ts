@@ -1,7 +1,7 @@
 /**
- * The working directory of one adoption, `adoptions/CLASS` in the peer's data directory (SPEC Z3). It holds the requests from
- * `upstart adopt` to the peer, and the copy of the service's data until the object takes it over. Everything in it belongs to
- * the peer's user, and root accesses it with that user's permissions.
+ * The working directory of one adoption, `adoptions/CLASS` in the peer's data directory (SPEC Z3). The directory holds the
+ * requests from `upstart adopt` to the peer. It also holds the copy of the service's data until the object takes over that
+ * copy. Everything in the directory belongs to the peer's user, and root accesses it with that user's permissions.
  */
 
 import { constants, fstatSync, readFileSync, statSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { filesOf } from '../../sqlite/object-state.ts'
 
 export const directoryOf = (data: string, name: string): string => join(data, 'adoptions', name)
 export const copyOf = (data: string, name: string): string => join(directoryOf(data, name), 'data')
-/** The path that the copy is moved to so that an unresponsive peer cannot install it later. */
+/** The path to which the copy is moved when it is withdrawn, so that an unresponsive peer cannot install the copy later. */
 export const withdrawnCopyOf = (data: string, name: string): string => join(directoryOf(data, name), 'withdrawn')
 
 /** The state directory of a trial start. `trialCopyOf` gives the location of the data inside it. */

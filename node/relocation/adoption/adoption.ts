@@ -1,7 +1,7 @@
 /**
- * Moves an existing service and its data under the peer on its host, and moves it back again (SPEC Z4 to Z8). At any moment
- * exactly one side owns the data and may run. The service owns it until the peer commits the installation, and the object then
- * owns it until the peer releases it.
+ * Puts an existing service and its data under the control of the peer on the same host, and can reverse that step (SPEC Z4 to
+ * Z8). At any moment exactly one side owns the data and may run. The service owns the data until the peer commits the
+ * installation. After that, the object owns the data until the peer releases it.
  */
 
 import { statSync } from 'node:fs'
@@ -44,8 +44,8 @@ export type Plan = Pick<
 >
 
 /**
- * How the class is started on trial next to its service: without network access, with the network access that the peer allows,
- * or not at all.
+ * How the class is started for a trial while the service is still running: without network access, with the network access that
+ * the peer allows, or not at all.
  */
 export type TrialReach = 'offline' | 'network' | 'none'
 
@@ -135,7 +135,7 @@ export class ServiceAdoption {
     try {
       await this.#prepare()
       await this.#disableService()
-      // Copy once more just before the stop, so that as little as possible is left for the downtime.
+      // Copy once more just before the stop, so that as little as possible has to be copied during the downtime.
       if (!isStopped) await this.#copyToPeer()
       this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
       begun = performance.now()
@@ -146,7 +146,7 @@ export class ServiceAdoption {
       copied = await this.#copyToPeer()
       this.#checkNotEmpty(copied)
       this.#checkElapsed(begun)
-      // Check again, in case a supervisor that the commands do not cover has restarted the service.
+      // Check again, in case the service was restarted by a supervisor that the operator's commands do not control.
       await this.#untilStopped(0)
     } catch (error) {
       return await this.#cancelAndFail(error)
@@ -177,7 +177,7 @@ export class ServiceAdoption {
     await this.#try()
   }
 
-  /** Has the peer configure its listeners. @throws Refusal if it would not listen on every address that the service listens on */
+  /** Asks the peer to configure its listeners. @throws Refusal if the peer would not listen on every address that the service listens on */
   async #configureListeners(): Promise<void> {
     const { name, plan, isServer, say } = this.#init
     const { port } = plan
@@ -228,7 +228,7 @@ export class ServiceAdoption {
     return trial?.state === 'failed' ? trial.failure : undefined
   }
 
-  /** Has the peer install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
+  /** Asks the peer to install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
   async complete(copied?: Mirrored, begun = performance.now()): Promise<Outcome> {
     const { name, say } = this.#init
     say(`the peer is installing ${name} on the copy`)
@@ -357,7 +357,8 @@ export class ServiceAdoption {
       await pause(POLL_MS)
     }
     const backAt = performance.now()
-    // Make the result durable before the journal moves on. Until then, a rerun would enable the service again.
+    // Make the result durable before the journal records the next step. Until the journal does so, a rerun would enable the
+    // service again.
     await this.#run('sync', 'sync')
     this.#enter('copying')
     return backAt
@@ -489,7 +490,7 @@ export class ServiceAdoption {
     })
   }
 
-  /** Has the peer start the object's process, and waits for it. @throws Refusal if it does not start */
+  /** Asks the peer to start the object's process, and waits for the process. @throws Refusal if the process does not start */
   async #prepare(): Promise<void> {
     const { data, name } = this.#init
     for (
@@ -607,7 +608,10 @@ export class ServiceAdoption {
     throw new Refusal('Usage', `${problem}; the service is running again with its data unchanged`, { cause: error })
   }
 
-  /** Makes sure that the peer does not install the object. If the peer is unreachable, the copy is moved out of its reach instead. */
+  /**
+   * Makes sure that the peer does not install the object. If the peer is unreachable, the copy is instead moved to a path where
+   * the peer does not look for it.
+   */
   async #withdraw(): Promise<void> {
     const { data, name } = this.#init
     try {

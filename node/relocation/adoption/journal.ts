@@ -58,12 +58,12 @@ export interface Journal {
 
 export interface KnownJournal {
   journal: Journal
-  /** Whether another user could have modified the journal. If so, root may trust only its step. */
+  /** Whether another user could have modified the journal. If so, root may trust only the journal's `step` field. */
   isForeign: boolean
 }
 
 /**
- * A stub in the adoption's directory that points to a journal stored elsewhere by root. Its format number makes earlier
+ * A stub in the adoption's directory that points to a journal stored elsewhere by root. The stub's format number makes earlier
  * releases refuse to continue.
  */
 interface Pointer {
@@ -87,7 +87,7 @@ export function recordsOf(data: string, name: string): string {
 export function readJournal(data: string, name: string): KnownJournal | undefined {
   const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
   const isOfPeer = records === directory || asPeer(data, (at) => existsSync(join(directoryOf(at, name), FILE)))
-  // Without the pointer, root's journal is stale: the data directory has been deleted, and a new peer now uses its path.
+  // Without the pointer, root's journal is stale: the data directory has been deleted, and a new peer now uses the same path.
   if (!isOfPeer) return undefined
   const own = readJson<Journal | Pointer>(join(records, FILE))
   if (own !== undefined) return { journal: checked(own, join(records, FILE)), isForeign: false }
@@ -179,8 +179,8 @@ const accessRefusal = (data: string, cause: unknown): Refusal =>
 const lockFile = (data: string, name: string): string => join(directoryOf(data, name), 'command.lock')
 
 /**
- * Returns whether a command was interrupted during the downtime, for example by a power failure. If so, possibly neither the
- * service nor the object runs until the command is repeated. The peer calls this.
+ * Returns whether a command was interrupted during the downtime, for example by a power failure. If so, both the service and
+ * the object may be down until the command is run again. The peer calls this function.
  */
 export function isInterrupted(data: string, name: string): boolean {
   const step = readJson<Journal | Pointer>(join(directoryOf(data, name), FILE))?.step

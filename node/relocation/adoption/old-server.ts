@@ -1,6 +1,6 @@
 /**
- * The extra checks for adopting a server (SPEC X15). A server is never started on trial, and there is no automatic fallback
- * after its commit. So everything that the old service's processes and sockets reveal is checked before that service stops.
+ * The extra checks for adopting a server (SPEC X15). A server gets no trial start, and there is no automatic fallback after its
+ * commit. The old service's processes and sockets are therefore checked as thoroughly as possible before the old service stops.
  */
 import { lstatSync, type Stats } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
@@ -41,7 +41,7 @@ export class OldServer {
     this.addresses = addressesOf(this.#pids)
   }
 
-  /** @throws Refusal if the server would fail only after its commit */
+  /** @throws Refusal if there is a problem that would otherwise make the server fail after its commit */
   check(): void {
     const { name, server } = this.#init
     for (const port of server.ports.flat()) {
@@ -82,8 +82,8 @@ function isKept(address: string, { addresses }: ServerView): boolean {
 }
 
 /**
- * Returns the processes that write to these paths, or that have their working directory there and listen on a port. A server
- * may have no file open, and requiring a listener excludes shells.
+ * Returns the processes that write to these paths, and the processes that both have their working directory there and listen on
+ * a port. The second rule finds a server that has no file open. It requires a listening port so that shells are not matched.
  */
 export function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []

@@ -71,8 +71,8 @@ export function userOfService(paths: readonly string[], port: number | null, uni
 
 /**
  * Waits until the service has stopped.
- * @param remains returns a description of each sign that it is still running
- * @throws Refusal with the first such description after `boundMs`
+ * @param remains returns a description of each sign that the service is still running
+ * @throws Refusal with the first of these descriptions after `boundMs`
  */
 export async function untilStopped(remains: () => Promise<string[]>, boundMs: number): Promise<void> {
   const end = performance.now() + boundMs

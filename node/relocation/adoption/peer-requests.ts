@@ -39,7 +39,7 @@ export interface Request {
   addresses?: readonly string[]
   /** For `try`, the paths of the service's data, if known. */
   paths?: readonly string[]
-  /** For `try`, whether the program may use the network, provided that the peer allows the class to use it. */
+  /** For `try`, whether the program may use the network, provided that the peer allows the class network access. */
   network?: boolean
 }
 
@@ -120,8 +120,8 @@ const requestFile = (data: string, name: string): string => join(directoryOf(dat
 const answerFile = (data: string, name: string): string => join(directoryOf(data, name), 'answer.json')
 
 /**
- * Reads a request or a response. An unparsable file is ignored, because a power failure can leave it empty and its sender is
- * then gone too.
+ * Reads a request or a response. An unparsable file is ignored, because a power failure can leave the file empty, and after a
+ * power failure the sender is no longer running.
  */
 function received<T>(file: string): T | undefined {
   try {

@@ -74,7 +74,8 @@ export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   const all = [unit, ...triggers]
   const names = (units: readonly Unit[]): string => units.map(({ Id }) => `'${Id}'`).join(' ')
   const active = all.filter(({ ActiveState }) => /^(active|activating|reloading)$/.test(ActiveState))
-  // If no unit is active, an earlier run of the command has stopped them, so fall back to the service and its enabled triggers.
+  // If no unit is active, an earlier run of the command has stopped the units, so fall back to the service and its enabled
+  // triggers.
   const started = active.length > 0 ? active : all.filter((one) => one === unit || one.UnitFileState === 'enabled')
   const files = all.map(({ Id }) => ({ directory: `/etc/systemd/system/${Id}.d`, Id }))
   const write = files.map(

@@ -190,8 +190,8 @@ class DataCopier {
   }
 
   /**
-   * Excludes the unneeded bundles that other peers hold, and returns their hashes. Only a running peer knows which these are,
-   * so the backup of a stopped peer includes all bundles.
+   * Excludes the bundles that this peer does not need and that other peers hold, and returns their hashes. Only a running peer
+   * can identify these bundles, so the backup of a stopped peer includes all bundles.
    */
   async leaveOutSpareBundles(): Promise<string[]> {
     const { hints, incarnation } = await this.copyStore()
@@ -234,8 +234,8 @@ class DataCopier {
 }
 
 /**
- * Returns whether the peer itself created this path in the data directory. A symlink there is followed, because an operator may
- * have moved the contents to a larger disk. Deeper paths are the objects' own files.
+ * Returns whether the peer itself created this path in the data directory. A symlink at one of the peer's paths is followed,
+ * because an operator may have moved the contents to a larger disk. Deeper paths are the objects' own files.
  */
 const isPeerPath = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.test(path)
 

@@ -9,7 +9,10 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { WORK_PREFIX } from '../../host/process-mark.ts'
 import { BACKUP_NOTICE, NOTICE_MS } from '../../sqlite/object-state.ts'
 
-/** The notice is rewritten at this interval. That reaches newly started processes, and restores it if another backup has removed it. */
+/**
+ * The notice is rewritten at this interval. Rewriting delivers the notice to newly started processes, and restores the notice
+ * if another backup has removed it.
+ */
 const REPEAT_MS = NOTICE_MS / 10
 
 /** Starts announcing a backup. @param data the data directory of a running or stopped peer @returns a function that withdraws the notice */
@@ -39,8 +42,8 @@ function inEachProcess(data: string, use: (workDirectory: HeldDirectory) => void
 }
 
 /**
- * Uses a directory and ignores system errors, such as those from an exited process or a full or read-only disk. A missing
- * notice only makes the pause longer, and the length of the pause is reported.
+ * Runs `use` on a directory and ignores system errors, which may come from an exited process or from a full or read-only disk.
+ * A missing notice only makes the pause longer, and the length of the pause is reported.
  */
 function tryIn(open: () => HeldDirectory, use: (directory: HeldDirectory) => void): void {
   try {

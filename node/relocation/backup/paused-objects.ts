@@ -106,8 +106,8 @@ async function runningProcesses(data: string, known: readonly number[] = [], sin
 }
 
 /**
- * Starts a watchdog that resumes the objects when its stdin closes or the time is up. That covers this program being killed or
- * hanging on the disk. The watchdog runs in its own session, so Ctrl-C does not kill it.
+ * Starts a watchdog that resumes the objects when the watchdog's stdin closes or the timeout expires. The objects therefore
+ * resume even if this program is killed or hangs on the disk. The watchdog runs in its own session, so Ctrl-C does not kill it.
  */
 async function startGuard(paused: readonly number[], longestMs: number): Promise<ChildProcess> {
   const resume = paused.map((one) => `kill -s CONT -- ${one}`).join('; ')

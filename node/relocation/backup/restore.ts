@@ -132,8 +132,8 @@ async function enter(data: string, draft: string): Promise<void> {
   // Lock the store again, because the peer may have been started in the meantime.
   const release = lockStore(data)
   try {
-    // Kill leftover processes first. They would keep writing, and the restore deletes the records by which the next start would
-    // find them.
+    // Kill leftover processes first. They would keep writing, and the peer could not find them at its next start, because the
+    // restore deletes their records.
     const host = join(data, 'host')
     if (existsSync(host)) await endSurvivors(host, join(data, 'objects'))
     enterRestored(data)
@@ -142,7 +142,7 @@ async function enter(data: string, draft: string): Promise<void> {
   }
 }
 
-/** Redirects absolute symlinks into the old data directory if the backup is restored to a different directory. */
+/** If the backup is restored to a different directory, redirects the absolute symlinks that point into the old data directory. */
 const movesOf = ({ data: from }: About, to: string): Move[] => (from === undefined || from === to ? [] : [{ from, to }])
 
 /**

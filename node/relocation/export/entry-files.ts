@@ -1,6 +1,6 @@
 /**
  * Exports an object's key-value store as JSON Lines for other programs (SPEC Z14). One file has the entries of the class, and a
- * second file has the data that only callers of other versions see.
+ * second file has the data that is visible only to callers of other versions.
  */
 
 import { writeFileSync } from 'node:fs'

@@ -28,8 +28,9 @@ interface Progress {
 }
 
 /**
- * A resumable draft. A later run of the command reuses it and copies only the differences. The draft is trusted only if this
- * user created it for the same peer. A directory in it is kept only if it was copied from the version that the peer has now.
+ * A resumable draft. A later run of the command reuses the draft and copies only the differences. The draft is trusted only if
+ * this user created it for the same peer. A directory in the draft is kept only if it was copied from the version that the peer
+ * has now.
  */
 export class ExportDraft {
   readonly path: string

@@ -16,7 +16,7 @@ const aboutSchema = z.looseObject({
   at: z.iso.datetime(),
   peer: z.string(),
   fleet: z.string(),
-  /** The incarnation in which the peer left. In a later incarnation its objects may have written data that the export lacks. */
+  /** The incarnation in which the peer left. In a later incarnation, the peer's objects may have written data that the export lacks. */
   incarnation: z.int().min(0),
   objects: z.record(
     z.string(),
