@@ -53,7 +53,7 @@ export interface GossipParameters {
   pruneBackoff: number
   /** Whether a publisher sends to all its neighbours instead of only to its mesh. */
   floodPublish: boolean
-  /** A peer that has received a message of this many bytes or more declines further copies (IDONTWANT). */
+  /** A peer that has received a message of at least this many bytes declines further copies of the message (IDONTWANT). */
   idontwantMinDataSize: number
 }
 
@@ -215,7 +215,7 @@ export const freeProcessors: Omit<ProcessorOptions, 'count'> = {
 
 // ---- inventories and online hours
 
-/** The daily period in which a peer is online. A peer that has no such period is always online. */
+/** The daily period in which a peer is online. A peer without a daily period is always online. */
 export interface OnlineTimes {
   /** The start and end of the period in minutes since midnight. If the end is before the start, it falls on the next day. */
   fromMinute: number

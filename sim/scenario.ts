@@ -101,7 +101,10 @@ export type Action = { atMs: number } & (
       past: boolean
       /** The peer at which the upgrade is injected, given as a label selector or as a name in the inventory. @default any peer */
       from?: Where | string
-      /** The index of the upgrade that this upgrade replaces. Its rival and all later upgrades are replaced as well. */
+      /**
+       * The index of the upgrade that this upgrade replaces. The rival of the replaced upgrade and all later upgrades are
+       * replaced as well.
+       */
       replaces?: number
       /** Whether a second signer forks the upgrade log by injecting another upgrade with the same parent at the same time (T6). */
       rival?: boolean
@@ -171,7 +174,10 @@ export type Fault = { atMs: number } /** The machine loses power, and unsynced w
   | { what: 'unlock'; node: number }
   /** The peer of a private fleet receives its second ticket. */
   | { what: 'ticket'; node: number }
-  /** An attacker controls the peer for `forMs`. It forges and replays messages, offers pieces it lacks, and lies about its clock. */
+  /**
+   * An attacker controls the peer for `forMs`. The peer forges and replays messages, offers pieces that it does not have, and
+   * reports a false clock time.
+   */
   | { what: 'hostile'; node: number; forMs: number }
   /** `from` sends the peer forged entries, statements and records. */
   | { what: 'forge'; node: number; from: number }
@@ -207,7 +213,10 @@ export interface RequestOptions {
   perSecond: number
   /** The median latency of a request. */
   latencyMs: number
-  /** The noise in failure rates. Every five seconds, each peer's failure rate is scaled by a new log-normal factor with this sigma. */
+  /**
+   * The random variation in failure rates. Every five seconds, each peer's failure rate is scaled by a new log-normal factor
+   * with this sigma.
+   */
   noise: number
   /** Outages of a dependency that all versions share. An outage fails a fraction of the requests, or slows them down by a factor. */
   outages: { atMs: number; forMs: number; errors: number; slowdown: number }[]
@@ -278,7 +287,10 @@ export interface Scenario {
   durationMs: number
   /** How long the run continues after the fleet has converged. */
   idleMs: number
-  /** Whether to copy the values that peers hand over, which detects a peer that mutates them later. This slows the run down. */
+  /**
+   * Whether to copy the values that peers pass to the simulator, in order to detect a peer that mutates them later. Copying
+   * slows the run down.
+   */
   strict: boolean
   /** Whether the fleet is private. If so, every peer needs a ticket and starts with one. @default false */
   private?: boolean

@@ -15,7 +15,7 @@ import { makeGuest, type RuntimeOutward } from './object-runtime.ts'
 
 /** How long to bypass the simulation objects for a callee that serves the requested version itself, in milliseconds. */
 const DIRECT_MS = 10_000
-/** The maximum number of such callees to remember. */
+/** The maximum number of callees that are remembered as serving the requested version themselves. */
 const MAX_DIRECT = 1_000
 
 interface Placed {
@@ -42,8 +42,8 @@ export class CallerSideObjects {
   /** Methods that are declared stateless but have turned out to use state. */
   readonly #refuted = new Set<string>()
   /**
-   * Maps each target that serves the requested version itself to the time until which it is called directly. During a rollout,
-   * targets may serve different versions.
+   * For each target that serves the requested version itself, the time until which the target is called directly. During a
+   * rollout, targets may serve different versions.
    */
   readonly #direct = new Map<string, number>()
   #lastRun = 0

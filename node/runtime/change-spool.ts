@@ -1,7 +1,7 @@
 /**
- * Buffers the changes to an object's store on disk while the store is first copied and converted (SPEC H15). The changes cannot
- * be applied until that has finished, and the object has too little memory to keep track of them for so long. Only the latest
- * change to each entry is kept.
+ * Buffers the changes to an object's store on disk during the initial copy and conversion of the store (SPEC H15). The changes
+ * cannot be applied until the copy and conversion have finished, and the object has too little memory to keep track of the
+ * changes for so long. Only the latest change to each entry is kept.
  */
 import { join } from 'node:path'
 import type { DatabaseSync, StatementSync } from 'node:sqlite'

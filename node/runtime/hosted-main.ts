@@ -56,7 +56,7 @@ let members: GroupMember[] = []
 let object: ObjectRuntime | null = null
 let transform: Transform | null = null
 let guest: CallerSideLinks | null = null
-/** The simulation objects of other objects that this object calls. */
+/** The simulation objects that run in this process for this object's calls to other objects. */
 let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
 let errors: ThrownErrors | undefined
@@ -91,7 +91,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     remove: ([versions]: [number[]]) => runtime().remove(versions),
     stop: async ([boundMs]: [number]) => {
       const stopped = await runtime().stop(boundMs)
-      // The daemon kills this process once it gets this response, so let the responses to pending calls go out first.
+      // The daemon kills this process once it gets this response, so wait until the responses to pending calls have been sent.
       await new Promise(setImmediate)
       return stopped
     },
@@ -208,8 +208,8 @@ async function ask(kind: string, call: object, args: Value[]): Promise<Value> {
 }
 
 /**
- * Rethrows an error. If its root cause is a full disk or a process that could not be started, the error gets the matching name,
- * which tells the daemon that the hosted code is not at fault.
+ * Rethrows an error. If the root cause is a full disk or a process that could not be started, the error is renamed after that
+ * cause. The name tells the daemon that the hosted code is not at fault.
  */
 function rethrowHostFailure(error: Error): never {
   const { message } = error

@@ -158,8 +158,8 @@ export class ObjectRuntime {
   }
 
   /**
-   * Creates a marker file when the object first writes to its store. File modification times cannot show this, because the
-   * chain and SQLite also write on every start.
+   * Creates a marker file when the object first writes to its store. File modification times cannot reveal that write, because
+   * the chain and SQLite also write on every start.
    */
   #watchWrites(state: ObjectState): void {
     const { attemptDirectory } = this.#plan
@@ -211,7 +211,7 @@ export class ObjectRuntime {
         const args = [step as unknown as Value]
         return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
       }
-      // This is loaded on demand, because most objects have no such clients.
+      // This is loaded on demand, because most objects have no HTTP clients whose requests need translation.
       service = import('./request-service.ts').then((module) => new module.RequestService(call))
       this.#services.set(version, service)
       // This client gets the error, but the failure is not cached. It may be temporary, for example at the open file limit.
@@ -335,8 +335,9 @@ export class ObjectRuntime {
   }
 
   /**
-   * Handles future simulation objects that ran before but are not in the plan, and so will miss calls from now on. If such an
-   * object has state, it is quarantined (SPEC V10). Otherwise it is forgotten and can be started again later.
+   * Handles the future simulation objects that ran before but are not in the plan. They will miss calls from now on. A
+   * simulation object that has state is quarantined (SPEC V10). A simulation object without state is forgotten and can be
+   * started again later.
    */
   #quarantineMissing(state: ObjectState): void {
     const { links, attemptDirectory } = this.#plan
@@ -362,8 +363,8 @@ const HOST_CALL_ID = 'host'
 const CUT_ANSWER_MS = 500
 
 /**
- * Returns whether only the host may make this call. Such calls list or abort the requests of all clients, or take functions as
- * arguments.
+ * Returns whether only the host may make this call. Host-only calls list or abort the requests of all clients, or take
+ * functions as arguments.
  */
 function isHostOnlyCall({ args }: ChainCall): boolean {
   const { step } = (args[0] ?? {}) as { step?: unknown }

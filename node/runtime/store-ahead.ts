@@ -1,7 +1,7 @@
 /**
- * Keeps a copy of an object's store up to date while the object is serving (SPEC H15), so that little work is left for the
- * downtime. The store is copied once. The object's process then reports changed entries in rounds. The last round happens after
- * the object has stopped.
+ * Keeps a copy of an object's store up to date while the object is serving (SPEC H15), so that little work has to be done
+ * during the downtime. The store is copied once. After that, the object's process reports changed entries in rounds. The last
+ * round happens after the object has stopped.
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -74,9 +74,9 @@ export class CopiedAhead {
  * entries.
  *
  * `convert` runs once, before any call to `follow`. After each `follow`, the new store holds the converted contents of the
- * copy. This is true only while the set of simulation objects is unchanged and `end` has not been called, which `isValid`
- * checks. The caller must discard an invalid result and convert the whole state. The work is done in short turns, so that this
- * process can still handle the daemon's requests.
+ * copy. This guarantee holds only while the set of simulation objects is unchanged and `end` has not been called. `isValid`
+ * checks both conditions. The caller must discard an invalid result and convert the whole state. The work is done in short
+ * turns, so that this process can still handle the daemon's requests.
  */
 export class ConvertedAhead {
   readonly stores: TransformStores
@@ -137,7 +137,7 @@ export class ConvertedAhead {
 
   async follow({ entries, left }: StateChanges): Promise<Followed> {
     const keys = entries.flatMap(([space, key]) => (space === OBJECT ? [key] : []))
-    // Which entry a key belongs to may depend on the stored value, so each key is noted before and after its change.
+    // The entry that a key belongs to may depend on the stored value, so each key is noted both before and after it changes.
     for (const key of keys) this.#conversion.note(key)
     this.stores.old.follow(entries)
     for (const key of keys) this.#conversion.note(key)

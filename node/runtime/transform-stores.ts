@@ -62,7 +62,7 @@ export class TransformStores {
     }
   }
 
-  /** Closes both stores without committing, so that it succeeds even on a full disk. */
+  /** Closes both stores without committing, so that closing succeeds even on a full disk. */
   drop(): void {
     this.fresh.drop()
     this.old.drop()
@@ -134,8 +134,8 @@ export class TransformStores {
   }
 
   /**
-   * Returns the state of a future simulation object, or null if there is none. The store is the source of truth for which of
-   * them were started, because the daemon may have crashed before recording a start.
+   * Returns the state of a future simulation object, or null if there is none. The store is the source of truth for which
+   * future simulation objects were started, because the daemon may have crashed before recording a start.
    */
   #future(version: number): LinkState | null {
     const marks = new QuarantineMarks(this.old.space(CHAIN_SPACE))

@@ -180,8 +180,8 @@ export class Transform {
   }
 
   /**
-   * Renames the copied files instead of deleting them, which is deferred until the new version is serving. The rename ensures
-   * that a new state that still refers to these files fails before the commit.
+   * Renames the copied files. They are not deleted until the new version is serving. If the new state still refers to these
+   * files, the rename makes the upgrade fail before the commit.
    */
   #setInputAside(): void {
     const files = filesOf(this.#input, '')
@@ -210,8 +210,8 @@ export class Transform {
   }
 
   /**
-   * Tries to finish the incremental conversion. Returns undefined if the state must instead be converted as a whole, which may
-   * succeed even if the incremental conversion failed.
+   * Tries to finish the incremental conversion. Returns undefined if the state must instead be converted as a whole. Converting
+   * the whole state may succeed even if the incremental conversion failed.
    */
   async #completed(ahead: ConvertedAhead): Promise<string[] | undefined> {
     if (!ahead.isValid) return undefined
@@ -309,7 +309,8 @@ export class Transform {
    */
   async #continue(pass: Pass): Promise<void> {
     const { newDirectory, carried } = this.#plan
-    // The old state may still contain the input directory of the previous upgrade, and that has been copied too.
+    // The old state may still contain the input directory of the previous upgrade, in which case that directory has been copied
+    // too.
     await removeTree(join(this.#input, INPUT))
     for (const name of readdirSync(this.#input)) move(join(this.#input, name), join(newDirectory, name))
     removeTreeSync(this.#input)
@@ -334,7 +335,8 @@ export class Transform {
 
   /**
    * Returns whether the state of a future simulation object is kept for the past simulation object of the same version.
-   * @throws Refusal Quarantined if that state missed calls, as it would if a transform function read it
+   * @throws Refusal Quarantined if the future simulation object missed calls. The same error is thrown when a transform
+   * function reads that state.
    */
   #isHandedOver(version: number, marks: QuarantineMarks): boolean {
     if (!this.#handedOver.includes(version)) return false
@@ -372,7 +374,7 @@ export class Transform {
 }
 
 /**
- * Returns the redirections for absolute symlinks that point into the state. If an earlier release copied the state, such
+ * Returns the redirections for absolute symlinks that point into the state. If an earlier release copied the state, the
  * symlinks may still point into the directory of an earlier attempt.
  */
 function symlinkMoves(oldDirectory: string, to: string): Move[] {

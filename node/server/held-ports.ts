@@ -21,8 +21,8 @@ export interface HeldPortsInit {
   /** How many connections may be held. Each uses a file descriptor, and the peer needs descriptors for its own work too. @default 4096 */
   maxWaiting?: number
   /**
-   * After this many milliseconds, connections are forwarded to a server that is listening but not ready. It may be waiting for
-   * a quorum, and operators must be able to reach it.
+   * After this many milliseconds, connections are forwarded to a server that is listening but not ready. The server may be
+   * waiting for a quorum, and operators must be able to reach it.
    * @default 10000
    */
   unreadyMs?: number
@@ -33,7 +33,7 @@ export interface HeldPortsInit {
 }
 
 /**
- * When the server is about to stop, connections younger than this many milliseconds get the same time to finish, because they
+ * When the server is about to stop, connections younger than this many milliseconds get up to this long to finish, because they
  * probably carry a single request.
  */
 const SHORT_MS = 500
@@ -42,7 +42,10 @@ const SHORT_MS = 500
  * clients.
  */
 const KEEP_ALIVE_MS = 60_000
-/** How many held connections are released at first, and after how many milliseconds without a close that number doubles. */
+/**
+ * The number of held connections that are released at first, and the number of milliseconds after which that number doubles if
+ * no connection has closed.
+ */
 const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
 const BACKLOG = 4096
 const LOOPBACK = ['127.0.0.1', '::1']
@@ -80,8 +83,8 @@ export class HeldPorts {
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
     }
     const held = new Set([...this.#listeners.values()].map(({ port }) => port))
-    // Skip the ports that are known to be ours. Finding a port's owner scans all of /proc, and this member holds the upgrade
-    // permit in the meantime. A server that is receiving connections owns its ports.
+    // Skip the ports that are known to belong to the peer or its server. Finding a port's owner scans all of /proc, and this
+    // member holds the upgrade permit in the meantime. A server that is receiving connections owns its ports.
     const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
       if (!known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
@@ -186,7 +189,7 @@ export class HeldPorts {
     this.#isHolding = true
   }
 
-  /** Gives recently opened connections a moment to finish. Long-lived pool connections are left for the server to close. */
+  /** Gives recently opened connections a moment to finish. Long-lived pool connections stay open until the server closes them. */
   async settle(): Promise<void> {
     const since = performance.now() - SHORT_MS
     const young = [...this.#passed].flatMap(([client, openedAt]) => (openedAt > since ? [client] : []))
@@ -220,8 +223,9 @@ export class HeldPorts {
 
   /**
    * Stops holding new connections, and forwards the held connections in order of arrival. Forwarding them all at once could
-   * exceed the server's connection limit, which is 100 in PostgreSQL. So only a few are forwarded at first, plus one more
-   * whenever one of those closes. If none closes for a while, they probably belong to pools, and the number doubles.
+   * exceed the server's connection limit, which is 100 in PostgreSQL. So only a few are forwarded at first, and one more is
+   * forwarded whenever a forwarded connection closes. If no connection closes for a while, the connections probably belong to
+   * pools, and the number of forwarded connections doubles.
    */
   release(): void {
     if (!this.#isHolding) return

@@ -1,8 +1,8 @@
 /**
- * Presents a server to the daemon's supervisor (SPEC X2 to X4). It has the same lifecycle as any object's process, with one
- * essential difference: `start` does not start the server. It only prepares and checks the version, and a failure there returns
- * to the old version. The server itself is launched by `serve`, after the commit. As a result, no client or cluster member ever
- * sees state that could still be discarded.
+ * Presents a server to the daemon's supervisor (SPEC X2 to X4). A server has the same lifecycle as any object's process, with
+ * one essential difference: `start` does not start the server. `start` only prepares and checks the version, and if it fails,
+ * the peer returns to the old version. The server itself is launched by `serve`, after the commit. As a result, no client or
+ * cluster member ever sees state that could still be discarded.
  */
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
@@ -16,7 +16,7 @@ import { MARGIN_MS, openInspection, ServerChannel, type ServerVersion } from './
 
 export interface ServerProcessInit extends ServerVersion {
   server: ServerConstraint
-  /** False while the version can still be discarded. `start` runs the `check` hook only in that case. */
+  /** False while the version can still be discarded. `start` runs the `check` hook only while this field is false. */
   isCommitted: boolean
   /** The listeners belong to the object and outlive this process. */
   ports: HeldPorts

@@ -63,8 +63,8 @@ export function filesOf(directory: string, space: string): string {
 }
 
 /**
- * Returns whether a key contains a lone surrogate. No entry has such a key, and SQLite would look up a different key, with
- * U+FFFD in its place.
+ * Returns whether a key contains a lone surrogate. No stored key contains a lone surrogate, and SQLite would look up a
+ * different key, in which U+FFFD replaces the surrogate.
  */
 const isIllFormed = (key: string): boolean => typeof key === 'string' && !key.isWellFormed()
 
@@ -237,8 +237,8 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * Returns the next batch of committed changes. It also works after `close`. It does not wait for a running call, whose writes
-   * are returned after that call has finished.
+   * Returns the next batch of committed changes. This method also works after `close`. It does not wait for a running call. The
+   * writes of a running call are returned in a later batch, after the call has finished.
    */
   changes(): StateChanges {
     const changed = this.#changed
@@ -306,8 +306,8 @@ export class ObjectState implements ChainStore {
 
   /**
    * Checkpoints the WAL, so that the main file holds the complete store, and closes the database. If a copy is following the
-   * store, the database instead stays open until the process is killed. Its commits are already durable, its last changes still
-   * have to be read, and the copy will replace it.
+   * store, the database instead stays open until the process is killed. In that case the commits are already durable, the last
+   * changes still have to be read, and the copy will replace this database.
    */
   close(): void {
     if (!this.#db.isOpen) return
@@ -466,8 +466,8 @@ function create(db: DatabaseSync): void {
 
 /**
  * Creates the error for a full disk. An object gets a Refusal and is retried later. A transform gets a plain Error, because
- * filling the disk counts as its failure. The `code` still lets `lacksSpace` recognize the cause, so that an incremental
- * conversion can be retried.
+ * filling the disk counts as a failure of the transform. The error's `code` still lets `lacksSpace` recognize the cause, so
+ * that an incremental conversion can be retried.
  */
 const noSpace = (text: string, bulk: boolean, cause: unknown): Error =>
   bulk ? Object.assign(new Error(text, { cause }), { code: 'NoSpace' }) : new Refusal('NoSpace', text, { cause })
@@ -483,8 +483,9 @@ function checkedValue(key: string, value: Value): Uint8Array {
 }
 
 /**
- * A backup creates a file with this name in the working directory of each object to announce that it is copying the state (SPEC
- * D34). This only shortens the backup's pause. The backup is consistent even if the notice is ignored, as earlier releases do.
+ * A backup creates a file with this name in the working directory of each object, to announce that the state is being copied
+ * (SPEC D34). The notice only shortens the backup's pause. The backup is consistent even if an object ignores the notice, as
+ * earlier releases do.
  */
 export const BACKUP_NOTICE = 'backup'
 /** A running backup keeps refreshing its notice. A notice older than this many milliseconds was left by a backup that was killed. */

@@ -21,7 +21,10 @@ export const FORMAT = 1
 export const STORE_APPLICATION = 0x75707374
 
 const STORE = 'peer.sqlite'
-/** This file holds the PID of the last owner. It remains after the peer exits, which shows that the directory once had a store. */
+/**
+ * This file holds the PID of the last owner. The file remains after the peer exits, so its presence shows that the directory
+ * once had a store.
+ */
 const OWNER = 'owner'
 
 const TABLES = `
@@ -128,9 +131,9 @@ export const restoreDraft = (directory: string): string => join(directory, DRAFT
  *
  * Root creates the file with the permissions of the peer's user, because that user needs the lock later and could otherwise
  * redirect root with a symlink. This does not work if the user cannot reach the directory, since SQLite opens files by absolute
- * path. In that case root creates the file and then changes its owner.
+ * path. In that case root creates the file as root and afterwards changes the file's owner.
  * @param owner the peer's user
- * @param directory a directory owned by that user that contains the file, directly or indirectly
+ * @param directory a directory that belongs to the peer's user and contains the file, directly or indirectly
  * @returns a database whose `close` releases the lock, or undefined if another process holds the lock
  */
 export function tryLock(file: string, owner: Owner, directory: string, timeoutMs = 0): DatabaseSync | undefined {
@@ -241,7 +244,7 @@ export function createDatabase(directory: string): void {
   try {
     fillDraft(draft.path)
   } catch (error) {
-    // Another process created the store first and removed this draft. It holds the lock.
+    // Another process created the store first and removed this draft. That process holds the lock.
     if (existsSync(file)) return
     throw error
   }

@@ -2,8 +2,9 @@
  * Reserves disk space that can be released when the disk fills up (SPEC D14). The store must still be able to record a
  * rollback, because the files that filled the disk are deleted only after that record is durable.
  *
- * When a commit finds the disk full, the store releases the reserve and retries once. If that fails too, the daemon holds the
- * effects of that commit and retries it every second, while its objects keep serving (`node/daemon/event-loop.ts`).
+ * When a commit finds the disk full, the store releases the reserve and retries once. If the retry fails too, the daemon holds
+ * back the effects of the commit and retries the commit every second, while the objects keep serving
+ * (`node/daemon/event-loop.ts`).
  */
 import { randomFillSync } from 'node:crypto'
 import { fsyncSync, readSync, statSync, writeSync } from 'node:fs'

@@ -15,7 +15,7 @@ import { labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { NamedDomains } from './named-domains.ts'
 
-/** The number or fraction of canaries. `isStep` marks a step of a sequence, which a peer does not re-evaluate once it has passed. */
+/** The number or fraction of canaries. `isStep` marks a step of a sequence. A peer does not re-evaluate a step that it has passed. */
 type Canaries = ({ count: number } | { perMillion: number }) & { isStep?: true }
 
 function canariesOf(when: Condition): Canaries | undefined {
@@ -67,8 +67,8 @@ export class CanaryChecker {
   /** The highest version of each object that has served on any machine. */
   readonly #served = new Map<string, number>()
   /**
-   * Keyed by machine, entry and object. The value is the peer process that was not a canary, according to its own records, when
-   * the entry arrived. It is 0 if the peer was a canary.
+   * Keyed by machine, entry and object. If the peer's own records showed that it was not a canary when the entry arrived, the
+   * value is the number of the peer's process at that time. If the peer was a canary, the value is 0.
    */
   readonly #noCanaries = new Map<string, number>()
   /** For each machine, the objects that are waiting at a canary step and have not been canaries so far. */
@@ -122,7 +122,7 @@ export class CanaryChecker {
     else if (left.length < waiting.length) this.#atSteps.set(machine.index, left)
   }
 
-  /** Returns whether an object that is about to stop for an upgrade is among the first that its schedule upgrades. */
+  /** Returns whether an object that is about to stop for an upgrade is among the first objects to upgrade under its schedule. */
   isCanary(machine: ObservedMachine, { object, phase }: ObjectState): boolean {
     const entry = 'entry' in phase ? this.#world.entryOf(phase.entry) : undefined
     const upgrade = entry?.manifest.classes.find((_, index) => this.#objectOf(index) === object)
@@ -181,7 +181,10 @@ export class CanaryChecker {
     return missing === 0
   }
 
-  /** Returns whether a peer was excluded, or has an unacknowledged command to leave (O12). The next peer then replaces it as a canary. */
+  /**
+   * Returns whether a peer was excluded, or has been told to leave and has not acknowledged the command (O12). In either case
+   * the next peer replaces it as a canary.
+   */
   #isGone({ peer, obeyed = 0 }: PeerRecord): boolean {
     const { made } = this.#world
     return made.about('exclude', peer).length > 0 || made.about('leave', peer).length > obeyed

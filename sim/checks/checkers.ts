@@ -48,7 +48,7 @@ const [AFTER, AFTER_EMPTY] = [false, true].map(
 ) as [Map<PhaseName, ReadonlySet<PhaseName>>, Map<PhaseName, ReadonlySet<PhaseName>>]
 
 /**
- * Returns whether a single step may go from one durable phase to another.
+ * Returns whether a single step may lead from one durable phase to another.
  * @param isEmpty whether no version is installed, in which case `returning` needs no host command
  */
 export const mayLead = (from: PhaseName, to: PhaseName, isEmpty = false): boolean =>
@@ -152,7 +152,8 @@ export class Checkers implements MachineObserver {
     if (message.kind !== 'delta') return
     for (const bytes of message.entries) this.#checkSigned(machine, 'entry', bytes)
     for (const bytes of message.statements) this.#checkSigned(machine, 'statement', bytes)
-    // Records make up most of the traffic. Outside strict mode, only the receiver verifies them, and it blames the sender.
+    // Records make up most of the traffic. Outside strict mode, only the receiver verifies them, and a violation is attributed
+    // to the sender.
     if (strict) for (const bytes of message.records) this.#checkSigned(machine, 'record', bytes)
   }
 
@@ -171,7 +172,10 @@ export class Checkers implements MachineObserver {
       this.violation('M12', machine, `it stores or sends a ${kind} that its newest root does not cover`)
   }
 
-  /** Returns whether the newest root on the machine's disk covers the signature, or a later root that is not yet durable does (T14). */
+  /**
+   * Returns whether the signature is covered either by the newest root on the machine's disk or by a later root that is not yet
+   * durable (T14).
+   */
   #isCovered({ durable }: ObservedMachine, kind: 'entry' | 'statement', bytes: Uint8Array): boolean {
     const { roots } = this.#world
     const known = roots.filter((root) => root.version === 1 || durable.has(rootKey(root))).length
@@ -254,7 +258,10 @@ export class Checkers implements MachineObserver {
       )
   }
 
-  /** Returns whether the machine has stored a fleet-wide pause that has not been lifted and has not expired by the machine's clock. */
+  /**
+   * Returns whether the machine has stored a fleet-wide pause that is still in effect: the pause has not been lifted, and it
+   * has not expired by the machine's clock.
+   */
   #isPaused(machine: ObservedMachine, state: ObjectState): boolean {
     const { made } = this.#world
     const pauses = made.about('pause', '')
@@ -345,7 +352,7 @@ export class Checkers implements MachineObserver {
 
   /**
    * Called when a roster omits a member. If the member was restored from a backup, it has lost its permit, and the group no
-   * longer waits for it to serve (P8).
+   * longer waits until the member serves (P8).
    */
   onLeftOut(machine: ObservedMachine): void {
     if (this.#restored.delete(machine.index)) this.onExcluded(machine)
@@ -358,7 +365,7 @@ export class Checkers implements MachineObserver {
     if (objects !== undefined && objects.size > 0) this.#down[machine.group]!--
   }
 
-  /** Checks that a peer has stored an operator's entry or statement by the time it acknowledges it (M42). */
+  /** Checks that a peer has stored an operator's entry or statement before the peer acknowledges it (M42). */
   onAccepted(machine: ObservedMachine, { hash, bytes }: Pick<Entry, 'hash' | 'bytes'>): void {
     for (const value of machine.durable.values()) if (value === bytes) return
     this.violation('M42', machine, `it accepted ${hash.slice(0, 12)} from the operator, but has not stored it`)

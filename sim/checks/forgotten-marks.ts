@@ -36,7 +36,10 @@ export interface Forgotten {
 /** The number of consecutive calls in each sample. The components are checked after each of these calls. */
 const STRETCH = 100
 
-/** The components to check. The other two forward changes without comparing them, so running them again would resend data. */
+/**
+ * The components to check. `judged` and `leavers` are excluded because they forward changes without comparing them, so running
+ * them again would resend data.
+ */
 const CHECKED = COMPONENT_NAMES.filter((name) => name !== 'judged' && name !== 'leavers')
 
 /** How long a change may wait for a component's next scheduled run, in milliseconds. */
@@ -53,7 +56,8 @@ const DELAYS: Partial<Record<ComponentName, number>> = {
 function mayWait(peer: Peer, component: ComponentName): boolean {
   const plannedAt = peer.plannedRuns[component]!
   if (component !== 'rounds') return plannedAt - peer.now <= (DELAYS[component] ?? 0)
-  // Objects that are due, or whose peer is leaving, run along with any component, which may reschedule the next round.
+  // If the objects are due or the peer is leaving, the `objects` component runs together with any other component. That run may
+  // reschedule the next round.
   if (peer.plannedRuns['objects']! <= peer.now || peer.statements.leaveOrders(peer.id).length > 0) return true
   // Census counts that become due after a round wait for the next round.
   return peer.census.dueAt < plannedAt && plannedAt < Number.POSITIVE_INFINITY

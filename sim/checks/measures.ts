@@ -254,7 +254,7 @@ export function withoutNames(sentence: string): string {
   return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }
 
-/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers without a time are ignored. */
+/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers that have no recorded time are ignored. */
 export function percentiles(times: Float64Array, since: number): Reached {
   const passed = times
     .filter((time) => !Number.isNaN(time))

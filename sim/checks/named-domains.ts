@@ -1,7 +1,7 @@
 /**
- * Finds domains in a schedule whose label matches no machine in the fleet (SPEC M50). Until a version has served somewhere, a
- * machine that comes after such an empty domain must not start upgrading to it. The check uses the labels in the scenario, not
- * the peers' knowledge of them.
+ * Finds the empty domains in a schedule, which are the domains whose label matches no machine in the fleet (SPEC M50). Until a
+ * version has served somewhere, a machine whose domain comes after an empty domain must not start upgrading to that version.
+ * The check uses the labels in the scenario, not the peers' knowledge of them.
  */
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { labelsOf } from '../network/topology.ts'

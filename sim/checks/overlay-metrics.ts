@@ -17,7 +17,10 @@ export interface Shape {
   /** The number of pairs in which only one peer considers the other a neighbour. */
   oneSided: number
   neighbours: Spread
-  /** The number of passive sets that contain each peer. If this varies little, a random contact is a uniformly random peer. */
+  /**
+   * For each peer, the number of passive sets that contain it. If this number varies little between peers, picking a random
+   * contact picks a uniformly random peer.
+   */
   known: Spread
 }
 

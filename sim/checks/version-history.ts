@@ -1,6 +1,6 @@
 /**
- * Tracks which versions each peer has run, and how often it was upgraded (SPEC M66). A peer counts as running a version as soon
- * as one of its objects serves it.
+ * Tracks which versions each peer has run, and how often each peer was upgraded (SPEC M66). A peer counts as running a version
+ * as soon as one of the peer's objects serves that version.
  */
 
 export interface VersionCount {

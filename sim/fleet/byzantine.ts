@@ -1,7 +1,7 @@
 /**
- * Simulates compromised peers (SPEC M46). The attacker has the peer's own key, which can sign only the peer's record. In
- * addition to the peer's normal traffic, the attacker uses the peer's connections to forge and replay messages, to offer pieces
- * that it does not have, and to contradict itself.
+ * Simulates compromised peers (SPEC M46). The attacker has the peer's own key, which can sign only the peer's record. The
+ * peer's normal traffic continues. In addition, the attacker uses the peer's connections to forge and replay messages, to offer
+ * pieces that the peer does not have, and to send contradictory messages.
  */
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'

@@ -1,10 +1,10 @@
 /**
- * Simulates client calls in order to measure how a roll-out and faults affect callers (SPEC M27). It counts the calls that are
- * served by simulation objects, that are delayed, and that fail.
+ * Simulates client calls in order to measure how a roll-out and faults affect callers (SPEC M27). It counts how many calls are
+ * served by simulation objects, how many are delayed, and how many fail.
  *
  * Calls come either from external clients or from the fleet's own peers. External clients call continuously and fail over to
  * other peers, as `node/client.ts` does. A peer calls at the version that it runs. If the callee does not serve that version
- * yet, the call makes it start a simulation object.
+ * yet, the call makes the callee start a simulation object.
  */
 
 import type { Generator } from '../../src/prng.ts'
@@ -80,7 +80,7 @@ export class Clients {
   readonly #served: Int32Array
   /** The highest version for which each peer was asked to start a simulation object. */
   readonly #wanted: Int32Array
-  /** The calls that are queued or waiting for a retry. Most calls complete immediately and never get here. */
+  /** The calls that are queued or waiting for a retry. Most calls complete immediately and are never added to this set. */
   readonly #waiting = new Set<Call>()
   /** The machines whose schedules depend on their load. */
   readonly #watching = new Set<Machine>()
@@ -246,8 +246,8 @@ export class Clients {
   }
 
   /**
-   * Returns the peers to try when the callee does not serve the version, starting with a peer that does, if there is one. In a
-   * fleet without groups, every peer is a replica.
+   * Returns the peers to try when the callee does not serve the version. If there is a replica that serves the version, that
+   * replica comes first. In a fleet without groups, every peer is a replica.
    */
   #fittingFirst(callee: number, version: number): number[] {
     const { machines } = this.#fleet

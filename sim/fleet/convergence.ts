@@ -17,7 +17,7 @@ export const CHECK_MS = 1000
 const MINUTE_MS = 60_000
 /** How long it takes for a change to reach every peer. The second value applies to fleets that are larger than a view (O21). */
 const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
-/** Matches the reasons of waits that end on their own but do not state an end time. */
+/** Matches the reason of a wait that ends on its own, in the cases where the reason does not state an end time. */
 const ENDS_BY_ITSELF = /^paused by |must stay the same for/
 /** Matches the end time in the reason of a soak, turn, window, lock or deadline. A reason may also quote another peer's end time. */
 const MOMENT = /\d{4}-\d\d-\d\dT[\d:.]+Z/g
@@ -48,8 +48,9 @@ export interface Halt {
 }
 
 /**
- * Decides when a run is over. The fleet has converged when the scenario has no actions or faults left, and every peer either
- * serves the newest version or has a legitimate reason not to. Once reached, convergence is never revoked.
+ * Decides when a run is over. The fleet has converged when the scenario has no remaining actions or faults, and every peer
+ * either serves the newest version or has a legitimate reason not to. Once the fleet has converged, it counts as converged for
+ * the rest of the run.
  */
 export class Convergence {
   /** The virtual time at which the fleet converged, or Infinity if it has not converged yet. */
@@ -159,7 +160,7 @@ export class Convergence {
 
   /**
    * For a converged fleet, returns how many peers will wait forever, and their most common reason. Peers that the schedule
-   * excludes are not counted, unless it excludes all peers.
+   * excludes are not counted, unless the schedule excludes all peers.
    */
   halted(hasUpgraded: boolean): Halt | undefined {
     const reasons = new Map<string, { count: number; why: string }>()
@@ -224,8 +225,8 @@ export class Convergence {
       // For a machine outside its online hours, use the version that it will serve when it comes back.
       const served = machine.isSwitchedOff ? object.version : machine.host.servedVersion(name)
       // After a failure that the host reported, a peer stays on its version until an operator intervenes (L5). If a failure has
-      // prevented an object from ever serving, it also blocks its group, because it is down for a reason other than the
-      // upgrade.
+      // prevented an object from ever serving, the object also blocks its group, because the object is down for a reason other
+      // than the upgrade.
       const failed = object.failed.some((one) => one.version > object.version)
       const isSettled = served === object.version && object.phase === 'idle' && (served === target || failed)
       const isWaiting = served === object.version && object.phase === 'waiting'
@@ -303,7 +304,10 @@ export class Convergence {
     checkers.violation('M21', machines[0]!, text)
   }
 
-  /** Checks that an idle fleet backs off (M17). Each peer should start about one round in the last minute, and may send twice that. */
+  /**
+   * Checks that an idle fleet backs off (M17). Each peer should start about one round in the last minute. The limit allows
+   * twice as many messages as those rounds need.
+   */
   checkIdle(): void {
     const { machines, checkers, network, scenario } = this.#fleet
     if (!this.#wasIdle) return

@@ -111,7 +111,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   machine.step({ type: 'message', from: sender, message: { kind: 'piece', bundle, index: 0, bytes: bytes() } })
 }
 
-/** Sends an entry that is signed with stolen keys of the previous trust root to a peer that already knows the newest root (T14). */
+/** Sends a peer an entry that is signed with stolen keys of the previous trust root. The peer already knows the newest root (T14). */
 function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string): void {
   const root = world.roots.at(-1)!
   if (root.version === 1 || !machine.durable.has(rootKey(root))) return
@@ -122,7 +122,10 @@ function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string):
   machine.step({ type: 'inject', request: -1, topic: 'entry', bytes })
 }
 
-/** Simulates a call from a client that is ahead. The call carries a newer log head and asks for a version the peer may not serve yet. */
+/**
+ * Simulates a call from a client that knows more upgrades than the peer. The call carries a newer log head and asks for a
+ * version that the peer may not serve yet.
+ */
 function call(fleet: FaultyFleet, node: number, from: number): void {
   const { machines } = fleet
   const ahead = machines[from]!.record?.head

@@ -33,7 +33,7 @@ interface Progress {
   made: Entry | Statement | SimulatedRoot | undefined
   /** A competing upgrade that another signer created with the same parent. Its response may arrive until `untilMs`. */
   rival?: { entry: Entry; answered: boolean; untilMs: number }
-  /** Whether a peer has accepted the action, or the action has expired first. */
+  /** Whether a peer has accepted the action, or the action expired before any peer accepted it. */
   isDone: boolean
   hasExpired: boolean
   /** The reason for the most recent refusal. */
@@ -114,8 +114,8 @@ export class Operator {
     machine.step({ type: 'inject', request: index, topic, bytes: progress.made.bytes })
     const elsewhere = up.filter((other) => other !== machine)
     if (action.what !== 'upgrade' || action.rival !== true || progress.rival !== undefined) return
-    // Do not fork if a later upgrade already exists. It was created without knowledge of the rival, so it would not resolve the
-    // fork.
+    // Do not fork if a later upgrade already exists. The later upgrade was created without knowledge of the rival, so it would
+    // not resolve the fork.
     const isNewest = this.#fleet.world.entries.at(-1) === progress.made
     if (isNewest && elsewhere.length > 0) this.#makeRival(this.#random.pick(elsewhere), action, progress)
   }
@@ -190,8 +190,8 @@ export class Operator {
   }
 
   /**
-   * Re-injects the entries, statements, roots and bundles that were lost with the only peer that had them. This repeats until
-   * all machines are running, because a machine that is down may still have a copy.
+   * Re-injects the entries, statements, roots and bundles that were lost together with the only peer that had them. This method
+   * is called repeatedly until all machines are running, because a machine that is down may still have a copy.
    */
   injectAgain(): void {
     const { machines, world, kernel } = this.#fleet
@@ -218,7 +218,10 @@ export class Operator {
     }
   }
 
-  /** Issues a `retry` that discards every future simulation object that has missed calls. Its peer waits for this statement (L15). */
+  /**
+   * Issues a `retry` statement to discard each future simulation object that has missed calls. The peer that hosts the
+   * simulation object waits for this statement (L15).
+   */
   discardFutures(): void {
     const { machines, world } = this.#fleet
     const up = machines.filter((machine) => machine.up)
@@ -242,15 +245,15 @@ export class Operator {
     if (action.what === 'forget') return this.#isPast((this.#progress[action.upgrade]!.made as Entry).version)
     if (action.what !== 'upgrade') return true
     if (action.replaces !== undefined && !this.#isDecided(this.#progress[action.replaces])) return false
-    // Keep upgrades in order, however late the first is accepted, because an upgrade planned before a fork does not replace the
-    // fork.
+    // Keep upgrades in order, no matter how late the first upgrade is accepted, because an upgrade that was planned before a
+    // fork does not replace the fork.
     return this.#fleet.scenario.actions.every((one, index) => {
       const { made, isDone } = this.#progress[index]!
       return one.what !== 'upgrade' || isDone || (made === undefined && one.atMs >= action.atMs)
     })
   }
 
-  /** Returns whether it is known which entries a replacement for this upgrade has to list. */
+  /** Returns whether the operator knows which entries a replacement for this upgrade has to list. */
   #isDecided(progress: Progress | undefined): boolean {
     const { made, rival } = progress ?? {}
     if (made === undefined) return false

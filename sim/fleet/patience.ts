@@ -11,9 +11,12 @@ import { schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
-/** The time that gossip may need in a large fleet to tell a peer that the other peers have moved on. */
+/** The time that gossip may need in a large fleet to tell a peer about the progress of the other peers. */
 const SLACK_MS = 2 * HOUR_MS
-/** An allowance on top of whole days offline. A peer may be online early on one day and late on another, or meet no other peer. */
+/**
+ * Extra time in addition to the whole days that a peer is offline. A peer may be online early on one day and late on another,
+ * or it may be online when no other peer is.
+ */
 const BETWEEN_SESSIONS_MS = 2 * DAY_MS
 const WEEK = [0, 1, 2, 3, 4, 5, 6]
 /** The number of consecutive windows that are examined to find the longest gap. */

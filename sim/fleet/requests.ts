@@ -37,7 +37,7 @@ export class Requests {
     const { perSecond, latencyMs, noise, outages } = this.#options
     const { now } = this.#kernel
     const outage = outages.find(({ atMs, forMs }) => now >= atMs && now < atMs + forMs)
-    // The mean of the factor is 1, so noise does not change a version's failure rate in the long run.
+    // The mean of the random factor is 1, so the `noise` setting does not change a version's failure rate in the long run.
     const own = (this.#world.errors.get(version) ?? 0) * this.#logNormal(noise) * Math.exp(-(noise ** 2) / 2)
     const failureRate = Math.min(1, own + (outage?.errors ?? 0))
     const medianMs = latencyMs * (this.#world.slowdowns.get(version) ?? 1) * (outage?.slowdown ?? 1)

@@ -1,7 +1,7 @@
 /**
  * Checks the invariants that concern a whole cluster of servers (SPEC M15, M18, M79, M80). The checker relies only on what
  * members have committed and what their hosts have reported, never on the internal state of the code under test. Each host
- * separately checks that state which a server has run on is never discarded (M78).
+ * checks one more rule by itself: once a server has run on some state, that state is never discarded (M78).
  */
 import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
@@ -73,7 +73,10 @@ export class ServerChecker implements ServerChecks {
     member.readyIn = 0
   }
 
-  /** Returns whether the object's last stop needed a permit. A member that is not ready may install a replacement version without one. */
+  /**
+   * Returns whether the object's last stop needed a permit. A member that is not ready may install a replacement version
+   * without a permit.
+   */
   neededPermit(machine: ObservedMachine, object: string): boolean {
     return !this.#memberOf(machine, object).wasStranded
   }
@@ -206,7 +209,10 @@ export class ServerChecker implements ServerChecks {
     return older !== undefined && this.#mayRefuse(machine, object, older)
   }
 
-  /** Returns whether a member may refuse a downgrade. It may also do so if `finish` was requested and no member is on the older version. */
+  /**
+   * Returns whether a member may refuse a downgrade. In addition to the cases that forbid a downgrade, a member may refuse if
+   * `finish` was requested and no member is on the older version.
+   */
   #mayRefuse(machine: Machine, object: string, older: number): boolean {
     if (this.#restoredGroups.has(machine.group) || this.#forbidDowngrade(machine, object, older) !== undefined)
       return true

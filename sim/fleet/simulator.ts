@@ -175,7 +175,7 @@ export class Simulator implements Fleet {
   #sentAtCheck = 0
   #sentBeforeMinute = 0
   #writes = 0
-  /** Whether guards evaluate the writes. They do if calls can fail and the scenario has no `requests`. */
+  /** Whether guards evaluate the client writes. This is the case if calls can fail and the scenario has no `requests`. */
   readonly #countsWrites: boolean
 
   constructor(scenario: Scenario, options: RunOptions) {
@@ -343,7 +343,10 @@ export class Simulator implements Fleet {
     return this.#names[node]!
   }
 
-  /** Handles a broadcast as the real daemon does: the peer validates it first, and then it is forwarded and delivered as an event. */
+  /**
+   * Handles a broadcast as the real daemon does. The peer first validates the broadcast. After that, the broadcast is forwarded
+   * and delivered as an event.
+   */
   #onGossip(machine: Machine, from: number, payload: unknown): void {
     const { gossip } = this.network
     const publication = gossip.act(machine.index, from, payload)

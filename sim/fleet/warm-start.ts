@@ -34,12 +34,13 @@ import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 
 /**
- * The times after its start at which a peer is woken. A round and a shuffle are due at each of them, after which the peer has
- * backed off. The start times are spread over SPREAD_MS, so that the rounds of different peers do not coincide.
+ * The times at which a peer is woken, measured from its start. A round and a shuffle are due at each of these times, and after
+ * the last time the peer has backed off. The start times are spread over SPREAD_MS, so that the rounds of different peers do
+ * not coincide.
  */
 const ROUNDS_MS = [10_000, 40_000, 150_000, 600_000]
 const SPREAD_MS = 300_000
-/** The maximum number of times that group members exchange records while waiting for them to stabilise. */
+/** The maximum number of times that group members exchange records while waiting for the records to stabilise. */
 const MAX_EXCHANGES = 16
 /** The maximum number of neighbours that are stored as contacts on a peer's disk. */
 const MAX_STORED = 16
@@ -141,8 +142,9 @@ export class WarmStart {
   }
 
   /**
-   * Returns whether the `assumeRest` shortcut can be used for a peer. It cannot be used in a group or in a fleet that fits into
-   * a view, where the peers' behaviour depends on each other's records, or in a private fleet, where peers have to be admitted.
+   * Returns whether the `assumeRest` shortcut can be used for a peer. The shortcut cannot be used in a group or in a fleet that
+   * fits into a view, because there the peers' behaviour depends on each other's records. Nor can it be used in a private
+   * fleet, because there peers have to be admitted.
    */
   #mayRest({ index, group }: Machine): boolean {
     const isLarge = this.#peers.length - 1 > this.#limits.view && this.#fleet.scenario.private !== true
@@ -242,8 +244,8 @@ export class WarmStart {
   }
 
   /**
-   * Returns the records for a peer's view: those of its neighbours, and enough others to overflow the view by one, so that the
-   * peer knows that its view is incomplete.
+   * Returns the records for a peer's view: the records of its neighbours, and enough other records to exceed the view's
+   * capacity by one. The overflow tells the peer that its view is incomplete.
    */
   #recordsFor(index: number, neighbours: Int32Array): Uint8Array[] {
     const isWhole = this.#peers.length - 1 <= this.#limits.view

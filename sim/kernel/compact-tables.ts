@@ -1,7 +1,7 @@
 /**
- * Memory-efficient tables for simulating a million machines (SPEC M32). Most machines hold only a few entries, and the same
- * ones as other machines. So the short lists of all machines share one typed array, equal values are stored once, and simulated
- * disks share a common base image.
+ * Memory-efficient tables for simulating a million machines (SPEC M32). Most machines hold only a few entries, and many
+ * machines hold the same entries. So the short lists of all machines share one typed array, equal values are stored once, and
+ * simulated disks share a common base image.
  */
 import { SmallMap } from '../../src/small-map.ts'
 
@@ -132,8 +132,8 @@ export class LayeredMap<Value> implements ReadonlyMap<string, Value> {
   }
 
   /**
-   * Returns the entries whose keys have this prefix. Maps that share an image and have not changed such a key all return the
-   * same array.
+   * Returns the entries whose keys have this prefix. All maps that share an image return the same array, as long as they have
+   * not changed any key with this prefix.
    */
   under(prefix: string): readonly (readonly [string, Value])[] {
     const listed = this.#image === undefined ? [] : listedUnder(this.#image, prefix)

@@ -104,8 +104,8 @@ export class Kernel {
   #hashB = 0x9e3779b9 | 0
 
   /**
-   * @param expected The expected number of waiting events. Reserving them up front is free until they are used, whereas growing
-   * the tables triggers garbage collection.
+   * @param expected The expected number of waiting events. Space that is reserved up front costs nothing until it is used,
+   * whereas growing the tables triggers garbage collection.
    */
   constructor(expected = 0) {
     const capacity = Math.max(FIRST_CAPACITY, expected)
@@ -174,7 +174,7 @@ export class Kernel {
     return this.at(this.now + delayMs, kind, node, about, payload)
   }
 
-  /** Advances to the next event, unless it is later than `until`. In that case it moves the clock to `until` and returns false. */
+  /** Advances to the next event. If that event is later than `until`, moves the clock to `until` instead and returns false. */
   next(until: number): boolean {
     while (this.#heap.size === 0) if (!this.#advance(until)) return this.#waitUntil(until)
     const slot = this.#heap.first

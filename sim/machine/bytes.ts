@@ -9,7 +9,7 @@ import { type PeerRecord, type SignedRecord, tellsFailure } from '../../src/over
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
-/** A trust root with new keys. Anything that earlier keys signed remains valid only if a root vouches for it. */
+/** A trust root with new keys. Anything that was signed with earlier keys remains valid only if a root vouches for it. */
 export interface SimulatedRoot extends TrustedRoot {
   readonly parent: string
   readonly vouches: ReadonlySet<string>

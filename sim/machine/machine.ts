@@ -95,8 +95,8 @@ const NO_EVENTS: readonly Event[] = []
 const INTERRUPTED: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving'])
 
 /**
- * Drives one peer. At most one batch is being synced at a time. Its actions run only after its writes are durable, and new
- * events wait until then. A crash loses everything except the disk and the host's state directories.
+ * Drives one peer. At most one batch is being synced at a time. The batch's actions run only after its writes are durable, and
+ * new events wait until the sync has finished. A crash loses everything except the disk and the host's state directories.
  */
 export class Machine implements ObservedMachine, HostContext {
   readonly index: number

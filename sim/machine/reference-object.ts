@@ -50,7 +50,7 @@ export class Contents {
     return [...this.own.keys()].filter((one) => one > version).sort((a, b) => a - b)
   }
 
-  /** Returns the result of a transform function that receives the state of only the listed future simulation objects. */
+  /** Returns the result of a transform function that receives the state of the listed future simulation objects and of no others. */
   transformed(version: number, futures: readonly number[]): Contents {
     const made = new Contents()
     made.writes = this.writes
@@ -60,7 +60,7 @@ export class Contents {
 }
 
 /**
- * Describes the writes that an object has lost when it starts serving, or returns undefined if it has lost none.
+ * Describes the writes that are missing from an object when it starts serving, or returns undefined if no write is missing.
  * @param withheld the future simulation objects whose state is kept although they are not served
  */
 export function lost(

@@ -41,7 +41,7 @@ export interface HostContext {
   committedAttempt(object: string): number | undefined
   /** Returns the future simulation objects that the object's durable state lists as not being served. */
   withheld(object: string): readonly number[]
-  /** Returns whether the machine has stored a statement that allows it to discard future simulation objects that missed calls. */
+  /** Returns whether a statement stored on the machine allows it to discard the future simulation objects that missed calls. */
   mayDiscard(): boolean
   /** Returns whether this version fails its health check on this machine. */
   isBroken(version: number): boolean
@@ -65,7 +65,10 @@ export interface HostContext {
 /** The commands that run in a process and can therefore be killed. */
 const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm', 'transform', 'prove', 'simulate'])
 
-/** The number of writes in one measurement. Writes are rare, and reporting each one would cost more events than the roll-out itself. */
+/**
+ * The number of writes in one measurement. Writes are rare, and reporting each write separately would cost more events than the
+ * roll-out itself.
+ */
 const WRITES_IN_WINDOW = 128
 
 const isHook = (command: HostCommand): command is HookCommand =>

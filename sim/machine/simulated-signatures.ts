@@ -185,7 +185,10 @@ export class SigningWorld {
     return root
   }
 
-  /** Returns whether the bytes were signed with the keys of the newest of these roots, or one of the roots vouches for them (T14). */
+  /**
+   * Returns whether the bytes were signed with the keys of the newest root in the list, or any root in the list vouches for the
+   * bytes (T14).
+   */
   isCovered(kind: 'entry' | 'statement', bytes: Uint8Array, roots: readonly SimulatedRoot[]): boolean {
     const { hash } = this.open(kind, bytes) as Entry | Statement
     return underOf(bytes) === roots.length || roots.some(({ vouches }) => vouches.has(hash))
@@ -375,7 +378,7 @@ export class SigningWorld {
     signed.under = this.roots?.length ?? 0
   }
 
-  /** Lists a transform from each earlier entry, because a peer may still be on any of them. */
+  /** Lists a transform from each earlier entry, because a peer may still run the version of any earlier entry. */
   #waysOf(request: EntryRequest): { ways?: { entry: string; transform: string | null }[] } {
     if (request.replaces === undefined) return {}
     const held = [...this.entries, ...this.rivals].slice(-32)

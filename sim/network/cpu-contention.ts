@@ -65,7 +65,7 @@ function takeNext(processor: Processor): Waiting | undefined {
   return (processor.isReading ? processor.arrived : processor.steps).shift()
 }
 
-/** A tiny gap between two events, so that the immediate effects of the first, such as its commit, happen before the second. */
+/** A tiny gap between two events, so that the immediate effects of the first event, such as its commit, happen before the second event. */
 const STEP_MS = 0.001
 
 /** The largest share of a CPU that idle peers may use. */
@@ -117,7 +117,7 @@ export class CpuContention {
 
   /**
    * Returns whether an event should be dispatched now. The kernel's current event may be queued instead, and may be replaced by
-   * one whose work has just finished.
+   * an event whose work has just finished.
    */
   admit(): boolean {
     const kernel = this.#kernel

@@ -54,7 +54,10 @@ export class GossipsubMesh {
     return this.graft(other, node, now)
   }
 
-  /** Asks another node for a link. That node refuses with a PRUNE if its mesh is full. Returns the number of messages sent. */
+  /**
+   * Asks another node for a link. The other node refuses with a PRUNE if its mesh has reached its maximum size. Returns the
+   * number of messages sent.
+   */
   graft(node: number, other: number, now: number): number {
     if (this.has(node, other) || this.#isBackedOff(node, other, now)) return 0
     const isRefused = this.size(other) >= this.parameters.Dhi && !this.#isDialler(other, node)

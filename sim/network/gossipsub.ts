@@ -12,13 +12,13 @@ import { GossipsubMesh } from './gossipsub-mesh.ts'
 
 /** What gossipsub needs from the simulated network. */
 export interface GossipTransport {
-  /** Returns the nodes that have a connection with this node which both ends know about. */
+  /** Returns the nodes that are connected to this node. A connection counts only if both ends know about it. */
   partnersOf(node: number): number[]
   /** Whether the first node dialled its connection with the second. */
   isDialler(node: number, other: number): boolean
   /** Sends a message. Returns the time until it arrives in milliseconds, or undefined if it is lost. */
   carry(from: number, to: number, kind: GossipKind, bytes: number): number | undefined
-  /** Counts a copy that its receiver already has. Such a copy only costs the receiver CPU time. */
+  /** Counts a copy that its receiver already has. A duplicate costs the receiver CPU time and has no other effect. */
   countDuplicate(to: number): void
   /** Counts control messages whose arrival changes nothing. */
   countControl(from: number, to: number, messages: number, bytes: number): void
@@ -90,7 +90,7 @@ export class Publication {
   }
 }
 
-/** An IHAVE for messages that its receiver lacked when it was sent. */
+/** An IHAVE that announces messages which the receiver lacked when the IHAVE was sent. */
 class Announcement {
   readonly publications: readonly Publication[]
   constructor(publications: readonly Publication[]) {
@@ -249,7 +249,7 @@ export class SimulatedGossipsub {
     if (!this.#transport.reaches(from, node)) {
       if (publication.has(node)) return false
       publication.forget(node)
-      // The neighbours skipped their announcements because this copy was in flight, so they have to make them now.
+      // The neighbours skipped their announcements because this copy was in flight, so they have to announce the message now.
       for (const other of this.#transport.partnersOf(node)) if (publication.has(other)) this.#scheduleHeartbeat(other)
       return false
     }

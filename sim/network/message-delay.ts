@@ -15,7 +15,7 @@ import { SiteTraffic } from './site-traffic.ts'
 import { type Sites, sitesOf, WITHIN_SITE_MS } from './sites.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
 
-/** A message shorter than this does not wait behind a long one, because real connections interleave their streams. */
+/** A message shorter than this does not wait behind a long message, because real connections interleave their streams. */
 const SHORT_BYTES = 16 * 1024
 
 /** One direction of a set of links with limited bandwidth. Each link transmits bytes in the order in which they were sent. */

@@ -21,8 +21,8 @@ export interface Machines {
 }
 
 /**
- * Opens, breaks and carries messages over the connections between all simulated peers. Each end is told at most once that a
- * connection has opened, and at most once that it has closed.
+ * Opens and breaks the connections between all simulated peers, and carries messages over them. Each end is told at most once
+ * that a connection has opened, and at most once that it has closed.
  */
 export class Network implements GossipTransport {
   readonly options: NetworkOptions
@@ -143,8 +143,8 @@ export class Network implements GossipTransport {
   }
 
   /**
-   * Handles a dial that reaches its target. The result says what to tell the target: that an older connection is gone, and that
-   * a new one is open.
+   * Handles a dial that reaches its target. The result says which of two things to tell the target: that an older connection is
+   * gone, and that a new connection is open.
    */
   onDial(to: number, from: number, process: number): { gone: boolean; connected: boolean } {
     const nothing = { gone: false, connected: false }
@@ -175,7 +175,8 @@ export class Network implements GossipTransport {
     existing: number | undefined
   ): { gone: boolean; connected: boolean } {
     const at = this.#kernel.now + latencyMs + this.#slownessMs[from]!
-    // If the dialler has not noticed that its previous connection broke, it is told that before it is told about the new one.
+    // If the dialler has not noticed that its previous connection broke, it is told about the break before it is told about the
+    // new connection.
     const stale = this.#neighbours.get(from, to)
     if (stale !== undefined) this.#kernel.after(0, EventKind.disconnected, from, stale)
     const gone = existing !== undefined && this.onDisconnected(to, existing) >= 0

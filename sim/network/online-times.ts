@@ -62,13 +62,13 @@ class Calendar {
 const DAY_MS = 86_400_000
 
 /**
- * Whether a session may fall at any time of any day. Each such peer's day starts at its own random time. If all days started at
- * midnight, no session would span midnight, and too many peers would be on at noon.
+ * Whether a session may fall at any time of any day. In that case each peer's day starts at its own random time. If all days
+ * started at midnight, no session would span midnight, and too many peers would be online at noon.
  */
 const isAtAnyTime = ({ fromMinute, toMinute, days, sessionMs }: OnlineTimes): boolean =>
   sessionMs !== null && days.length === 7 && (toMinute - fromMinute) % 1440 === 0
 
-/** Hands out each peer's sessions in chronological order, and remembers how far each peer has got. */
+/** Returns each peer's sessions in chronological order, and remembers each peer's position in that sequence. */
 export class OnlineSessions {
   readonly #scenario: Scenario
   readonly #calendars = new Map<string, Calendar>()

@@ -16,7 +16,7 @@ export interface Sites {
   readonly names: readonly string[]
   /** The first peer of each site. It is empty if the sites are only regions. */
   readonly first: readonly number[]
-  /** Whether the peers of a site share one link, which they do not need in order to reach each other. */
+  /** Whether the peers of a site share one link to the rest of the fleet. Traffic within the site does not use that link. */
   readonly shareLine: boolean
 }
 

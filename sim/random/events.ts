@@ -58,8 +58,8 @@ function drawLastUpgrades(random: Generator, { actions, untilMs }: Draft): void 
   const endMs = atMs + random.between(20_000, 120_000)
   actions.push({ ...common, atMs: endMs, schedule: calm, replaces: first })
   if (what === 'bad') return
-  // Only an operator can discard the future simulation objects of the losing branch (R3). Do so twice: once early, and once
-  // after all peers know that the fork is resolved.
+  // Only an operator can discard the future simulation objects of the losing branch (R3). Discard them twice: once early, and
+  // once after all peers know that the fork is resolved.
   for (const laterMs of [60_000, 400_000]) {
     const afterMs = Math.max(endMs, untilMs) + laterMs
     actions.push({ atMs: afterMs, what: 'retry', upgrade: first, peer: null, discardFuture: true })
@@ -87,7 +87,7 @@ function waitForApproval(random: Generator, { actions }: Draft): void {
   }
 }
 
-/** May make a member disappear without notice. The operator then excludes it and issues a roster without it. */
+/** May make a member disappear without notice. In that case the operator excludes the member and issues a roster without it. */
 function drawExclusion(random: Generator, { actions, faults, groups, groupSize, untilMs }: Draft): void {
   const isForked = actions.some((one) => one.what === 'upgrade' && one.rival === true)
   if (isForked || !random.chance(0.2)) return

@@ -7,8 +7,8 @@ import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Action, Fault, Scenario, UpgradeAction } from '../scenario.ts'
 
 /**
- * Returns the scenario with only the `kept` actions, minus any that depend on a removed action. Every group keeps its first
- * roster, because it would wait forever without it.
+ * Returns the scenario with only the `kept` actions, minus any actions that depend on a removed action. Every group keeps its
+ * first roster, because a group without a roster would wait forever.
  * @param gone a group that is being removed, whose roster is not kept
  */
 export function withActions(from: Scenario, kept: readonly Action[], gone = -1): Scenario {
@@ -20,7 +20,7 @@ export function withActions(from: Scenario, kept: readonly Action[], gone = -1):
   }
   const place = (index: number) => actions.indexOf(from.actions[index]!)
   const moved = actions.map((action) => withReferences(withRemainingMembers(action, actions), place))
-  // If a member's exclusion was removed, remove its departure too. Otherwise its group would wait for it forever.
+  // If a member's exclusion was removed, remove its departure too. Otherwise the group would wait for the member forever.
   const isExcluded = (node: number, all: readonly Action[]) =>
     all.some((one) => one.what === 'exclude' && one.node === node)
   const faults = from.faults.filter(
@@ -97,7 +97,7 @@ function renumbered(actions: readonly Action[]): Action[] {
 /** Returns false for the faults that the rest of a scenario depends on: the end of all faults, departures and new tickets. */
 export const isRemovable = ({ what }: Fault): boolean => what !== 'stop' && what !== 'depart' && what !== 'ticket'
 
-/** Returns the scenario without a group and everything that refers to it, or undefined if it is the only group left. */
+/** Returns the scenario without a group and without everything that refers to the group. Returns undefined if no other group remains. */
 export function withoutGroup(from: Scenario, group: number): Scenario | undefined {
   const { groupSize, peers } = from
   const size = groupSize > 0 ? groupSize : 1

@@ -254,7 +254,10 @@ function addConstraints(random: Generator, actions: Action[]): void {
   }
 }
 
-/** Removes the past simulation objects of some upgrades, which makes old bundles unnecessary. Returns how long peers keep such bundles. */
+/**
+ * Removes the past simulation objects of some upgrades, which makes old bundles unnecessary. Returns how long peers keep
+ * unnecessary bundles.
+ */
 function dropPastSos(random: Generator, actions: Action[]): number {
   for (const action of actions) if (action.what === 'upgrade' && random.chance(0.4)) action.past = false
   return random.pick([30_000, 60_000, 600_000])

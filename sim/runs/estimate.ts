@@ -1,7 +1,7 @@
 /**
  * Estimates the time and memory that runs will need (SPEC M35), so that a user with a huge fleet can be advised up front to
- * simulate a smaller one. The constants were fitted to runs on one machine, which are listed in the tests. `pilot.ts` adjusts
- * the estimate to the current machine.
+ * simulate a smaller fleet. The constants were fitted to runs on one machine. Those runs are listed in the tests. `pilot.ts`
+ * adjusts the estimate to the current machine.
  */
 
 import { totalmem } from 'node:os'
@@ -63,7 +63,7 @@ const BYTES = {
   peer: 9e3,
   /** The bytes for each record in the peer's view. */
   record: 90,
-  /** The bytes for each upgrade, and for each record in the view per panel. */
+  /** `upgrade` is the number of bytes for each upgrade. `panel` is the number of bytes per panel for each record in the view. */
   upgrade: 4e3,
   panel: 150,
   absence: 20e3,

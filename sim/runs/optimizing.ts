@@ -9,7 +9,8 @@ const RUNS = 60_000
 const HUGE = 50_000
 /**
  * How much the heap may grow between full garbage collections. V8's default of up to 300% increases a run's memory by half. A
- * huge fleet uses 300% anyway, because a full collection is slow there and frees little: all peers stay alive.
+ * huge fleet uses 300% anyway, because with so many peers a full collection is slow, and it frees little memory since all peers
+ * stay alive.
  */
 const [GROWTH_PERCENT, HUGE_GROWTH_PERCENT] = [80, 300]
 /**

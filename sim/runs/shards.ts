@@ -127,8 +127,8 @@ function parseRun(line: string, where: string): Run | undefined {
   } catch (error) {
     throw new Refusal('Malformed', `${where}: not JSON (${(error as Error).message})`, { fix: 'run this shard again' })
   }
-  // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the line is the outcome, and that field
-  // is a string.
+  // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the whole line is the outcome object,
+  // and its field `outcome` is a string.
   const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
   if (typeof outcome?.trace !== 'string') return undefined
   if (outcome.run === undefined)
@@ -138,7 +138,7 @@ function parseRun(line: string, where: string): Run | undefined {
   return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }
 }
 
-/** Returns the number of runs in the sweep that no shard contains. The result is 0 if several sweeps were merged. */
+/** Returns how many runs of the sweep are missing from all shards. The result is 0 if several sweeps were merged. */
 export function countMissing(runs: readonly Run[]): number {
   const of = Math.max(...runs.map(({ outcome }) => outcome.run.of))
   return Math.max(0, of - runs.length)

@@ -106,7 +106,10 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
 }
 
-/** Adds request traffic if it is needed. Without it, a slow version would go unnoticed, and `minimumCalls` would never be reached. */
+/**
+ * Adds request traffic if it is needed. Without requests, a slow version would not be detected, and `minimumCalls` would never
+ * be reached.
+ */
 function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pick<Scenario, 'requests'> {
   const schedules = made.flatMap(schedulesOf)
   const areNeeded =
@@ -474,7 +477,11 @@ function checkGroups({ groups }: Document, inventory: PeerList | undefined, made
   }
 }
 
-/** Rejects selectors that use a label which no peer has, since that is likely a typo. Faults are checked separately. @throws FieldError */
+/**
+ * Rejects a selector if no peer has the label that it uses, since the label is probably misspelt. Faults are checked
+ * separately.
+ * @throws FieldError
+ */
 function checkLabels(
   document: Document,
   places: Places | null,

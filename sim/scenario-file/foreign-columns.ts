@@ -1,6 +1,6 @@
 /**
- * Recognises inventory column names in other languages (SPEC M64). Such a column would otherwise be silently treated as a
- * label, and the peers would lack their online hours, bandwidth or groups.
+ * Recognises inventory column names in other languages (SPEC M64). A column with a translated name would otherwise be silently
+ * treated as a label, and the peers would lack their online hours, bandwidth or groups.
  */
 
 /** The German, French, Spanish, Italian, Portuguese and Dutch names of each column, without accents. */

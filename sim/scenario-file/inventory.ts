@@ -227,7 +227,7 @@ function checkTitles(name: string, row: number, columns: readonly Column[], body
   }
 }
 
-/** Finds the name that a title misspells or contains, such as "upload" in "Upload speed". */
+/** Finds the column name that a title contains or is a misspelling of, such as "upload" for the title "Upload speed". */
 function similarName(title: string, names: readonly string[]): string | undefined {
   const words = title.toLowerCase().split(/[^\p{L}]+/u)
   const long = names.filter((one) => one.length >= MIN_SIMILAR)

@@ -43,8 +43,8 @@ const pathOf = ({ code, path, keys }: Issue): readonly PropertyKey[] =>
 
 /**
  * Picks the error to report. Unknown fields come first, because a misspelt field also causes a "missing" error. If a value
- * matches no alternative of a union, it picks the alternative that matched most deeply, and then the one with the fewest
- * unknown and missing fields.
+ * matches no alternative of a union, this function picks the alternative that matched most deeply. Among equally deep matches,
+ * it picks the alternative with the fewest unknown and missing fields.
  */
 export function deepest(issues: readonly Issue[]): Pick<Issue, 'path' | 'message'> {
   const issue = issues.find(({ code }) => code === 'unrecognized_keys') ?? issues[0]!

@@ -97,7 +97,10 @@ function heldBy({ node, where, class: of }: Extract<Written, { do: 'hold' }>): P
   }
 }
 
-/** Rejects a schedule that needs an approval which the scenario never gives, because the upgrade would wait forever. @throws FieldError */
+/**
+ * Rejects a schedule that needs an approval if the scenario never gives that approval, because the upgrade would wait forever.
+ * @throws FieldError
+ */
 export function checkApprovals({ operator }: Document, made: readonly UpgradeAction[]): void {
   made.forEach((upgrade, index) => {
     const version = index + 1

@@ -82,7 +82,7 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
 
 /**
  * Converts a YAML value into the argument that upgrade.ts would pass. YAML parses 1 and true as a number and a boolean, but
- * label values must be strings. Conversely, it parses 5% as a string, which must become a number.
+ * label values must be strings. Conversely, YAML parses 5% as a string, but the argument must be a number.
  * @param isLabel whether the value is a label value
  */
 function argumentOf(value: unknown, isLabel: boolean): unknown {

@@ -27,7 +27,10 @@ export function parseTable(name: string, written: string): TableRow[] {
   return parseRows(name, written, best!.separator, 1)
 }
 
-/** Scores a separator by the most common number of cells in the first 100 rows, and by how many rows have it. Single cells are ignored. */
+/**
+ * Scores a separator by the most common number of cells per row in the first 100 rows, and by how many rows have that number of
+ * cells. Rows with a single cell are ignored.
+ */
 function regularity(text: string, separator: string): { rows: number; cells: number } {
   const counts = new Map<number, number>()
   for (const { cells } of parseRows(undefined, text, separator, 1, 100))
@@ -65,7 +68,10 @@ function parseRows(
   return rows
 }
 
-/** Reads one cell, and returns the position of its separator or line ending. Inside quotes, both are literal, and "" is a quote. */
+/**
+ * Reads one cell, and returns the position of the separator or line ending that follows it. Inside quotes, separators and line
+ * endings are ordinary characters, and "" stands for one quote character.
+ */
 function cellAt(text: string, from: number, separator: string): { text: string; end: number; isOpen: boolean } {
   let begin = from
   while (text[begin] === ' ') begin += 1

@@ -71,7 +71,7 @@ interface Plan {
 }
 
 /**
- * One run of an export. `copyAhead` runs while the peer is still in its fleet, and `complete` runs after it has left. The
+ * One run of an export. `copyAhead` runs while the peer is still in its fleet, and `complete` runs after the peer has left. The
  * target directory appears only when the export is complete and durable.
  */
 export class Export {
@@ -86,7 +86,11 @@ export class Export {
     this.#draft = this.draft.path
   }
 
-  /** Copies the data and verifies the export before the peer leaves, so that little is left to do or to fail afterwards. @throws Refusal */
+  /**
+   * Copies the data and verifies the export before the peer leaves the fleet, so that little work remains afterwards and little
+   * can still fail.
+   * @throws Refusal
+   */
   async copyAhead(): Promise<void> {
     const { data, say } = this.#init
     const held = await readHeld(data)
@@ -166,7 +170,7 @@ export class Export {
     })
   }
 
-  /** Returns the user for an exported program: the user that it had before its adoption, or else the peer's user. */
+  /** Returns the user for an exported program. This is the user that ran the program before its adoption, or else the peer's user. */
   #ownerOf({ object }: HeldObject): Owner | undefined {
     const { data } = this.#init
     if (process.geteuid?.() !== 0) return undefined
@@ -177,7 +181,7 @@ export class Export {
 
   async #copy(plans: readonly Plan[]): Promise<Mirrored> {
     const { data, to } = this.#init
-    // Redirect absolute symlinks into the state to its final location in the export.
+    // Redirect absolute symlinks that point into the state, so that they point to the state's final location in the export.
     const moves = plans.flatMap(({ pairs: [state] }) => [
       { from: state!.from, to: state!.to.replace(this.#draft, () => to) }
     ])
@@ -243,7 +247,7 @@ export class Export {
     writeFileSync(join(this.#draft, unit.file), unit.text)
     if (unit.variables !== undefined)
       writeFileSync(join(this.#draft, unit.variables.file), unit.variables.text, { mode: 0o600 })
-    // The peer has already left, so report problems as notes rather than withhold the data from its owner.
+    // The peer has already left, so report problems as notes. Failing here would withhold the data from its owner.
     notes.push(...this.#verify(plan, peer), ...unit.notes)
     about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
     const exported = { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
@@ -286,8 +290,8 @@ function describeEntries(className: string, written: WrittenEntries & { file: st
 /** Installs the files of a program that are kept separately from its state, in the same layout that its peer used. */
 async function installProgram({ directory, owner }: Plan, { program, packed, bundle }: PackedProgram): Promise<void> {
   const [place, packages] = [join(directory, 'program'), join(directory, 'packages')]
-  // Take the directory back first. An earlier run may have given it to the program's user, who could plant symlinks to redirect
-  // root.
+  // Take back ownership of the directory first. An earlier run may have given it to the program's user, who could plant
+  // symlinks to redirect root.
   if (owner !== undefined && existsSync(directory)) lchownSync(directory, 0, 0)
   for (const tree of [place, packages]) await removeTree(tree)
   mkdirSync(place, { recursive: true })

@@ -1,6 +1,6 @@
 /**
- * Extracts a program's command from the module that `pack` generated (SPEC Y1). In the bundles of all releases it is a single
- * literal, so it can be read without running the module.
+ * Extracts a program's command from the module that `pack` generated (SPEC Y1). In the bundles of all releases the command is a
+ * single literal, so it can be read without running the module.
  */
 
 import { hash } from 'node:crypto'
@@ -93,8 +93,8 @@ function findInModules<Found>(module: string, read: (node: Node) => Found | unde
 }
 
 /**
- * Matches the call to `objectOf` by its shape, because the bundler may rename it. Returns its arguments, which start with an
- * object that has a command and the bundle's directory.
+ * Matches the call to `objectOf` by its shape, because the bundler may rename the function. Returns the call's arguments. The
+ * first two are an object that has a command, and the bundle's directory.
  */
 function programArguments(node: Node): unknown[] | undefined {
   const { type, arguments: given } = node as { type: string; arguments?: Node[] }

@@ -1,7 +1,7 @@
 /**
- * Imports an export back into a peer (SPEC Z15). If it is the original peer, the objects receive what the exported services
- * have written since. If it is a peer of another fleet, its classes start with the exported state. The export's data is never
- * modified, so an interrupted copy can be repeated.
+ * Imports an export into a peer (SPEC Z15). If the target is the original peer, its objects receive the data that the exported
+ * services have written since the export. If the target is a peer of another fleet, its classes start with the exported state.
+ * The export's data is never modified, so an interrupted copy can be repeated.
  */
 
 import { existsSync, mkdirSync, readdirSync, realpathSync } from 'node:fs'
@@ -145,7 +145,7 @@ function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: Retu
 
 /**
  * Returns the pairs for importing a class into another peer, whose code must be able to read the exported state. For a program,
- * a server or a replicated class, it returns a Refusal that explains how to bring it in instead.
+ * a server or a replicated class, returns a Refusal that explains another way to import the data.
  */
 function otherPairs(
   one: About['objects'][string],

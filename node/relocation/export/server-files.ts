@@ -1,6 +1,7 @@
 /**
- * Completes the files of an exported server from its bundle (SPEC X17). A peer installs files only after the commit, so it may
- * have stopped with the previous version's files still in place. It also keeps packages outside the server's directory.
+ * Completes the files of an exported server from its bundle (SPEC X17). A peer installs files only after the commit, so the
+ * peer may have stopped with the previous version's files still in place. A peer also keeps packages outside the server's
+ * directory.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,8 +10,8 @@ import { installedArchive, planInstallation, unpackDurably } from '../../library
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 
 /**
- * Returns what must be copied into the export in addition to the server's own directory. The copier does the writing, because
- * it does not follow symlinks that the server may have planted to redirect root.
+ * Returns what must be copied into the export in addition to the server's own directory. The files are written by the copier,
+ * because the copier does not follow symlinks that the server may have planted to redirect root.
  * @param scratch a directory for the unpacked archive, which later calls reuse
  */
 export async function missingFiles(

@@ -39,7 +39,7 @@ export interface ServiceUnit {
   text: string
   /** An environment file that belongs next to the unit. It may hold secrets. */
   variables?: { file: string; text: string }
-  /** The program that it starts. */
+  /** The program that the unit starts. */
   program: string
   /** The reasons why the unit would not start, other than a missing program. */
   obstacles: string[]
@@ -155,10 +155,11 @@ const CORRECTIONS =
   '# These values match what the peer gave the program. systemd would read the original environment file differently.\n'
 
 /**
- * Finds the variables that systemd would set differently from the peer. A peer accepts lines that begin with `export`, and its
- * own variables override the file, whereas in a unit the file overrides `Environment=`.
+ * Finds the variables that systemd would set differently from the peer. A peer accepts lines that begin with `export` in an
+ * environment file. Also, the variables that a peer sets override the file, whereas in a unit the file overrides
+ * `Environment=`.
  * @param fixed the variables that the peer sets
- * @returns those variables with the values that the peer gave them
+ * @returns the differing variables, with the values that the peer gave them
  */
 function compareReadings(environment: ObjectProgram['environment'], fixed: Readonly<Record<string, string>>) {
   try {
@@ -189,7 +190,7 @@ function nodeNotes(name: string, command: readonly string[]): string[] {
   ]
 }
 
-/** Returns notes on what the peer provided for the program and the operator now has to take care of. */
+/** Returns notes on the things that the peer used to provide for the program. The operator now has to provide them. */
 function notesOn(name: string, program: ObjectProgram, known: number | undefined, port: number | null): string[] {
   const { command, listen, calls, early } = program
   const called = Object.keys(calls).join(', ')

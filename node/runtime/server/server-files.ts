@@ -2,8 +2,8 @@
  * Installs the files of one server version into the directory that also holds the server's data (SPEC X3).
  *
  * Before the commit, the files are only unpacked next to that directory. After the commit, they are installed as hard links, so
- * the time needed does not depend on their size. If a crash interrupts the installation, it is planned again on the next start,
- * with the same outcome.
+ * the time needed does not depend on their size. If a crash interrupts the installation, the next start plans the installation
+ * again, with the same outcome.
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -100,8 +100,8 @@ export class ServerFiles {
   }
 
   /**
-   * Returns a fingerprint of the files that the plan replaces or removes. The previous version may rewrite such a file, for
-   * example its configuration, after the plan was made.
+   * Returns a fingerprint of the files that the plan replaces or removes. The previous version may rewrite one of these files,
+   * for example its configuration, after the plan was made.
    * @returns undefined if a file changed so recently that its timestamps might not reveal another change
    */
   #readStatus({ replaced, removed }: Installation): string | undefined {

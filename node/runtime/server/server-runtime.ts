@@ -109,7 +109,7 @@ export class ServerRuntime {
 
   /**
    * Creates the directory and an empty key-value store. A server does not use the store, but backups, migrations and earlier
-   * releases expect every attempt to have it.
+   * releases expect every attempt to have a store.
    */
   #makeState(): void {
     const { attemptDirectory } = this.#plan
