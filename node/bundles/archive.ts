@@ -77,7 +77,7 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
-/** Returns a tar header with the same fixed metadata, for the project's other archives. */
+/** Returns a tar header with the same fixed metadata as in a bundle. The project's other archives use this function. */
 export function fixedHeader(name: string, size: number): Pick<Header, 'name' | 'size'> {
   return { ...FIXED, name, size }
 }

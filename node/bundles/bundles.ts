@@ -27,7 +27,7 @@ export interface BundlesInit {
   threads?: number
   /** Bundles of up to this many bytes keep their piece files after unpacking. @default 16 MiB */
   keepPiecesBytes?: number
-  /** The paths of small files in bundles that are cached for `textIn`. @default none */
+  /** The paths, within a bundle, of the small files whose contents are cached for `textIn`. @default none */
   texts?: readonly string[]
 }
 

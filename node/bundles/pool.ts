@@ -113,7 +113,10 @@ function costOf(work: Work): number {
   return work.kind === 'inspect' ? WORTH_A_THREAD / 4 : 1
 }
 
-/** The cost of starting a thread, which also takes 10 MB of memory. Another thread is started only if the backlog exceeds this cost. */
+/**
+ * The cost of starting a thread, in the units of `costOf`. A thread also takes 10 MB of memory. Another thread is started only
+ * if the backlog exceeds this cost.
+ */
 const WORTH_A_THREAD = 64
 
 const threads: Thread[] = []

@@ -28,7 +28,8 @@ export function jsonIn(text: string): unknown {
 }
 
 /**
- * Returns the manifest of an upgrade's rollback with the upgrade's hash filled in, which was not known at packing time.
+ * Returns the manifest of an upgrade's rollback, and fills in the upgrade's hash. The hash was not known when the rollback was
+ * packed.
  * @param text The contents of `ROLLBACK_MANIFEST`.
  */
 export function completedRollback(text: string, { hash, content }: Hashed): Manifest {

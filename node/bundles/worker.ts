@@ -61,8 +61,8 @@ const fail = (id: number, thrown: unknown) => {
 }
 
 /**
- * Creates a piece's directory, and adds it and its parent to the `directories` that must be synced. The parent is always
- * included, because whoever created the directory may have died before syncing it.
+ * Creates a piece's directory. Adds the directory and its parent to `directories`, which lists the directories that must be
+ * synced. The parent is always added, because whoever created the directory may have died before syncing the parent.
  */
 const makeDirectory = (file: string, directories: Set<string>) => {
   const directory = dirname(file)
@@ -146,7 +146,8 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
       }
       reused.push(bytes !== null)
     } catch (error) {
-      // A piece that cannot be read or linked is fetched from other peers. A full disk is reported then.
+      // A piece that cannot be read or linked is fetched from other peers. If the disk is full, storing the fetched piece
+      // reports the error.
       if (!isSystemError(error)) throw error
       reused.push(false)
     }

@@ -2,8 +2,8 @@
 import { CallError } from '../../src/errors.ts'
 
 /**
- * If a client disconnects after waiting at least this long, the request counts as a hang. A client that disconnects sooner has
- * probably just lost interest.
+ * If a client disconnects after waiting at least this long, the request counts as a hang. A client that disconnects sooner
+ * probably no longer needs the response.
  */
 export const ABANDONED_MS = 500
 

@@ -15,8 +15,8 @@ import { ABANDONED_MS, type CallCounter, hangError, isCancellation } from './cal
  */
 export const HANG_MS = 30_000
 /**
- * A hang is treated as this status, which a proxy would send on a timeout. A service that uses long polling can therefore
- * exempt hangs by exempting 504.
+ * A hang is counted as this HTTP status, which a proxy would send on a timeout. If a service uses long polling, exempting
+ * status 504 therefore also exempts its hangs.
  */
 const GATEWAY_TIMEOUT = 504
 

@@ -85,7 +85,10 @@ const MIN_ATTEMPT_MS = 50
  */
 const MAX_COUNTED = 1_000
 
-/** The first crash may be the fault of another call. After a second crash, the call is not retried. */
+/**
+ * The maximum number of crashes of the object's process during one call. Another call may have caused the first crash. After a
+ * second crash, the call is not retried.
+ */
 const MAX_CRASHES = 2
 
 /** The state that all attempts of one call share. */
@@ -111,7 +114,8 @@ interface Attempts {
 
 /**
  * Chooses a peer for each call, retries failed attempts, and counts the outcomes. After an attempt with an unknown outcome, a
- * call is retried only if it is idempotent or the caller supplied an id. Such a call is never reported as not executed.
+ * call is retried only if it is idempotent or the caller supplied an id. Once any attempt has had an unknown outcome, the call
+ * is never reported as not executed.
  */
 export class Router {
   readonly #init: RouterInit
@@ -235,7 +239,7 @@ export class Router {
     if (error.name !== 'OutcomeUnknown') throw finalError(attempts, error)
     attempts.unknown = error
     if (error.crash !== undefined) attempts.crashes += 1
-    // A call that exhausted the memory would do so again, and other calls would fail with it.
+    // A call that exhausted the memory would exhaust it again on a retry, and would make other calls fail too.
     if (!attempts.isRetryable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
     // Retry once on the same peer, because only that peer can recognise the call's id.
     attempts.isSamePeerRetry = !attempts.isSamePeerRetry
@@ -343,7 +347,7 @@ function checkTarget(call: Call, to: Target): void {
  */
 const scoreOf = (key: string, peer: string): number => hash53(`${key}\n${peer}`)
 
-/** Returns the member with the highest score for a key. Ties go to the lower peer id, so the order of the roster does not matter. */
+/** Returns the member with the highest score for a key. In a tie, the lower peer id wins, so the order of the roster does not matter. */
 export function memberOf(key: string, members: readonly string[]): string {
   const scored = members.map((peer) => ({ peer, score: scoreOf(key, peer) }))
   return scored.reduce((best, one) =>
@@ -462,8 +466,8 @@ export function unknownClass(className: string, version: number, known: readonly
 }
 
 /**
- * Returns the message of `unknownClass` if this version of the class can never exist. Returns undefined if it exists or a
- * future upgrade could introduce it.
+ * Returns the message of `unknownClass` if this version of the class can never exist. Returns undefined if the version exists,
+ * or if a future upgrade could introduce it.
  */
 export function absence(className: string, version: number, known: readonly KnownClass[]): string | undefined {
   if (known.every((one) => one.version < version)) return undefined

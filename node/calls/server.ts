@@ -250,7 +250,7 @@ export class CallServer {
     return { ...running.call, timeoutMs: Math.max(1, running.deadline - performance.now()) }
   }
 
-  /** Whether the call still needs a response. It does not once it has expired or its wire has closed. */
+  /** Whether the call still needs a response. A call needs no response once it has expired or its wire has closed. */
   #isOpen(running: RunningCall): boolean {
     return this.#calls.get(running.id) === running
   }

@@ -163,7 +163,8 @@ function findPort(
 }
 
 /**
- * Waits until the peer lacks only the data to install the class. The upgrade may have been injected only a moment ago.
+ * Waits until the peer has everything that it needs to install the class, except for the data. The upgrade may have been
+ * injected only a moment ago.
  * @throws Refusal if the peer is not ready in time, or if another peer unexpectedly has data for the class.
  */
 async function waitUntilInstallable(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
@@ -302,8 +303,8 @@ async function prepareHold(
 
 /**
  * Asks the peer for the state of the class. Peers of earlier releases respond during startup, before they know which data they
- * have, so such responses are retried. They show no version and the step `returned` or `given`, whereas an object that has
- * really released its data shows `awaited`.
+ * have, so the request is retried in that case. A premature response shows no version, and its step is `returned` or `given`.
+ * An object that has really released its data shows the step `awaited`.
  */
 async function readView(data: string, name: string, journal: Journal | undefined): Promise<View> {
   const mayHaveData = journal?.step === 'adopted' || journal?.step === 'returning'
@@ -381,8 +382,8 @@ async function readResumedJournal(
     const sources = options.undo === true ? sourcesToReturn(journal, options) : journal.sources
     return { ...journal, sources, ...(await readCommands(options, journal, true)) }
   }
-  // The peer's user can modify the journal, so root must not trust it. Root has to confirm its contents by passing them as
-  // options.
+  // The user that runs the peer can modify the journal, so the root user must not trust the journal. The root user has to
+  // confirm its contents by passing them as options.
   const missing = [
     ...(options.from === undefined ? journal.sources.map(fromFlag) : []),
     ...(options.unit === undefined ? COMMANDS : []).flatMap((one) =>
@@ -399,8 +400,8 @@ async function readResumedJournal(
 }
 
 /**
- * Returns the places to which `--undo` copies the data back. Earlier builds accepted overlapping sources, and only one of those
- * copies has the later writes. In that case `--from` has to select the right copy.
+ * Returns the places to which `--undo` copies the data back. Earlier builds accepted overlapping sources, which left several
+ * copies of the same data. Only one copy contains the later writes, so `--from` has to select that copy.
  */
 function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): Source[] {
   try {

@@ -1,6 +1,6 @@
 /**
- * Defines `upstart adopt` (SPEC Z), which moves an existing service on this host and its data under the local peer. `--undo`
- * moves it back.
+ * Defines `upstart adopt` (SPEC Z), which puts an existing service on this host, and the service's data, under the control of
+ * the local peer. `--undo` reverses the adoption.
  */
 import { type Command, Option } from 'commander'
 import type { AdoptOptions } from './adopt-service.ts'

@@ -173,7 +173,8 @@ async function checkCommand(source: string, options: CheckOptions, terminal: Ter
   const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
   const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired
   const again = `upstart check ${source}${parents} --effort ${options.effort} --seed ${options.seed}`
-  // A rollback history gets no `--replay` option, because replaying it would require the packed upgrade that it rolls back.
+  // No `--replay` option is suggested for the history of a rollback, because a replay would require the packed upgrade that is
+  // being rolled back.
   const replayOf = (one: ClassReport) =>
     there.includes(one) && kept.has(one.becomes) ? `${again} --replay ${kept.get(one.becomes)}` : again
   const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)

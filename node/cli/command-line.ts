@@ -169,7 +169,8 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   // Commander's message does not mention the environment variable that can replace the missing option.
   const missing = /^required option '([^']+)'/.exec(text)?.[1]
   const variable = named?.command.options.find(({ flags }) => flags === missing)?.envVar
-  // `upstart-peer` and other programs use these flags for the peer to connect to, so users may try them here.
+  // `upstart-peer` and other programs use these flags to name the peer that they connect to, so users may try the same flags
+  // here.
   const isPeer = /^unknown option '--(bootstrap|join|address)\b/.test(text) && hasOption(named?.command, '--peer')
   const early = commandOfOption(program, args, /^unknown option '(--[\w-]+)'/.exec(text)?.[1])
   if (early !== undefined)

@@ -36,7 +36,7 @@ export interface DeployOptions extends FleetOptions {
 
 /** These exit codes have the same meaning as in `wait`. */
 const [ROLLED_BACK, WAITS_FOR_YOU] = [3, 5]
-/** The maximum number of other peers to ask for a bundle that the first peer has deleted. */
+/** The maximum number of other peers to ask for a bundle if the first peer has deleted that bundle. */
 const MAX_ASKED = 8
 
 interface Sources {

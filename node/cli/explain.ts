@@ -17,10 +17,13 @@ import { findNamed, LEAST_END, refuseFormer, similarPeer } from './named-peer.ts
 import { readRoot } from './options.ts'
 import { pausedText } from './status-text.ts'
 
-/** The maximum number of neighbours to ask when the `--peer` peer does not know the requested peer. */
+/** The maximum number of neighbours to ask when the peer given with `--peer` does not know the peer that the user asked about. */
 const MAX_ASKED = 8
 
-/** Finds the named peer in the status of the `--peer` peer or of one of its neighbours. Returns that status and the peer's entry. */
+/**
+ * Finds the named peer in the status of the peer given with `--peer`, or in the status of one of its neighbours. Returns the
+ * matching status and the named peer's entry in it.
+ */
 async function findStatus(
   connect: Connect,
   options: ConnectionOptions,

@@ -119,8 +119,8 @@ interface Reading {
 }
 
 /**
- * Reports how many members have run the `finish` hook. A member on a later version counts as finished unless this version was
- * replaced, because it could not have upgraded otherwise.
+ * Reports how many members have run the `finish` hook. A member on a later version counts as finished, because it could not
+ * have upgraded without finishing. This inference does not apply if this version was replaced.
  */
 export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   const { version, hash } = upgrade

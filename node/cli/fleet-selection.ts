@@ -1,7 +1,7 @@
 /**
  * Decides which fleet a command acts on (SPEC C60). Flags take precedence over environment variables, which take precedence
  * over the context file. If a flag or a variable selects the root of a different fleet, the context file is ignored entirely,
- * so that its keys never sign for that fleet.
+ * so that the keys in the context file never sign for the other fleet.
  */
 import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -38,8 +38,8 @@ const ROLES: Readonly<Record<string, SigningRole>> = {
 
 const hasOption = (command: Command, long: string): boolean => command.options.some((option) => option.long === long)
 /**
- * Returns whether the command takes a root file. The `--root` option of `root new` lists keys instead, and is recognized by
- * having no environment variable.
+ * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead. That option is
+ * recognized by the fact that it has no environment variable.
  */
 const takesRoot = (command: Command): boolean =>
   command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
@@ -60,9 +60,9 @@ function findContextFile(): string | undefined {
 }
 
 /**
- * Refuses a context file that belongs to another user, unless that user is root. Anyone can create a file in a shared directory
- * such as /tmp, and the file decides which hosts receive signed commands. A symlink counts too, because the root and the
- * archive for hosts are looked up next to the symlink.
+ * Refuses a context file that belongs to another user, unless the owner is the root user. Anyone can create a file in a shared
+ * directory such as /tmp, and the file decides which hosts receive signed commands. The owner of a symlink is checked too,
+ * because the fleet's root file and the archive for hosts are looked up next to the symlink.
  */
 function checkOwner(file: string): string {
   if ([lstatSync(file), statSync(file)].every(({ uid }) => uid === 0 || uid === process.getuid?.())) return file
@@ -90,7 +90,8 @@ export class FleetSelection {
   }
 
   attach(): void {
-    // Commander checks required options before it runs `preAction`, so the root has to be set earlier than the rest.
+    // Commander checks required options before it runs `preAction`, so the `--root` option has to be set earlier than the other
+    // options.
     this.#program.hook('preSubcommand', (_, command) => this.#offerRoot([command, ...command.commands]))
     this.#program.hook('preAction', (_, command) => this.#complete(command))
   }

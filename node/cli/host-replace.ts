@@ -1,9 +1,9 @@
 /**
  * Implements `host replace` (SPEC C67), which moves a peer to another host, or restores it on a host that has lost its disk.
- * The peer keeps its ID, so no roster changes.
+ * The peer keeps its ID, so no roster has to change.
  *
- * The old copy is stopped before the backup is taken, so a planned move loses no acknowledged write. Its key is removed before
- * the new copy starts, so two copies never serve at the same time.
+ * The peer on the old host is stopped before the backup is taken, so a planned move loses no acknowledged write. The key is
+ * removed from the old host before the peer starts on the new host, so the two hosts never serve at the same time.
  */
 import { spawn } from 'node:child_process'
 import { Refusal, toRefusal } from '../../src/errors.ts'
@@ -93,7 +93,7 @@ interface Target {
   state: HostState
 }
 
-/** Transfers the peer's data to the new host, and ensures that the old host never serves it again. */
+/** Transfers the peer's data to the new host, and ensures that the peer never serves on the old host again. */
 async function transfer(
   setup: HostSetup,
   old: FleetHost,

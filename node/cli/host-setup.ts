@@ -293,7 +293,7 @@ export function findUnsettledMember({ peer: own, peers, rosters }: Status, group
 
 export const remoteOf = ({ ssh }: FleetHost): RemoteHost => new RemoteHost(ssh!)
 
-/** Returns whether the peer still exists at its listed destination, and that destination is a different machine from the examined one. */
+/** Returns whether the peer still exists at its listed destination, on a machine other than the one that is being examined. */
 export async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState): Promise<boolean> {
   const there = await remoteOf(listed).inspect().catch(toRefusal)
   return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId

@@ -37,9 +37,9 @@ type Known = Pick<Status, 'log' | 'health' | 'peers'>
 const NONE: Replacement = { hashes: new Set(), cause: 'aborted', isAdopted: false }
 
 /**
- * Determines which versions the new version has to replace (SPEC R1). These are the first aborted version that has not been
- * replaced yet, and all its successors. If there is no such version, the newest version is replaced if it works on no peer,
- * because the peers on which it failed could never get past it.
+ * Determines which versions the new version has to replace (SPEC R1). It has to replace the first aborted version that has not
+ * been replaced yet, and all successors of that version. If no aborted version remains and the newest version works on no peer,
+ * the newest version is replaced. Otherwise, the peers on which it failed could never upgrade beyond it.
  */
 export function replacementFor(status: Known): Replacement {
   const { log } = status
@@ -52,7 +52,7 @@ export function replacementFor(status: Known): Replacement {
   return hasFailed && !works ? { hashes: new Set([newest.hash]), cause: 'failed', isAdopted } : NONE
 }
 
-/** Summarizes how a version is doing on all known peers. */
+/** Summarizes the health of a version on all known peers. */
 function summarizeHealth({ health = [], peers }: Known, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))

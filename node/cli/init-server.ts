@@ -51,7 +51,10 @@ const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: 
 const RETITLED =
   'the process has overwritten its command line, and perhaps its variables, too; add those that it needs with --env NAME=VALUE'
 
-/** Combines the facts from the unit, which says how the server is started, with those from the process, which shows what it has opened. */
+/**
+ * Combines the facts from the systemd unit with the facts from the running process. The unit says how the server is started,
+ * and the process shows what the server has opened.
+ */
 async function findFacts({ service, pid, unit }: ServiceOptions): Promise<ServiceFacts> {
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
   const running = pid === undefined ? NO_FACTS : await factsOfProcess(pid, service && resolve(service))

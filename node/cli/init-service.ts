@@ -118,7 +118,10 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   return { own: absolute, facts, guessed: await guessFacts(absolute) }
 }
 
-/** Prompts for the code directory of a service that runs in the root directory, as daemons do, or whose unit sets no working directory. */
+/**
+ * Prompts for the directory of a service's code. This is needed if the service runs in the root directory, as daemons do, or if
+ * its unit sets no working directory.
+ */
 async function askDirectory({ command = '' }: ServiceFacts, ask: Ask | undefined): Promise<string> {
   const paths = command
     .split(' ')

@@ -111,8 +111,8 @@ async function classesAfter(
 }
 
 /**
- * If a rollback has restored this class, returns the earlier version that it came from, because the author's sources belong to
- * that version.
+ * If a rollback has restored this class, returns the earlier version from which the class was restored. The author's sources
+ * belong to that earlier version.
  */
 function findRestoredClass(
   upgrade: ClassUpgrade,
