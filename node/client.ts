@@ -171,8 +171,8 @@ function wiresOf(fleet: string, transport: Libp2pTransport): Wires {
 const isNotAdmitted = (error: unknown): error is Refusal => error instanceof Refusal && error.code === 'NotAdmitted'
 
 /**
- * Routes calls using a cached status and cached rosters, which it refreshes in the background. At most one request for each of
- * the two is in flight. Administrative requests share one control connection, which is reopened when it closes.
+ * Routes calls using a cached status and cached rosters, which it refreshes in the background. At most one status request and
+ * one roster request are in flight. Administrative requests share one control connection, which is reopened when it closes.
  */
 class LightClient implements Client {
   readonly #wires: Wires

@@ -512,7 +512,7 @@ async function writeService(
   const hasFiles = service.hasFiles || service.program !== undefined
   const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])
   const notes = await copying.catch(async (error: unknown) => {
-    // A partial copy could be mistaken for a complete one.
+    // A partial copy could be mistaken for a complete copy.
     await removeTree(directory)
     throw error
   })
@@ -544,7 +544,7 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables, d
   await writeFile(draft, text, { mode: 0o600 }).catch(unwritable(draft))
   // `writeFile` does not change the mode of an existing file.
   await chmod(draft, 0o600)
-  // The peer's user has to be able to read the file, so it gets the owner of the data directory.
+  // The peer's user has to be able to read the file, so the file is given the same owner as the data directory.
   const place = [data, data && dirname(data)].find((path) => path !== undefined && existsSync(path))
   const owner = place === undefined ? '' : `-o ${statSync(place).uid} `
   return [`install -D -m 600 ${owner}${relative('.', draft)} ${file}`]

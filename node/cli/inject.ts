@@ -25,7 +25,7 @@ import { findUpgrade } from './statement.ts'
 /** The maximum number of peers that a note lists by name. */
 const MAX_NAMED = 3
 
-/** Validates an upgrade locally, so that a file that every peer would reject is never sent. */
+/** Validates an upgrade locally, so that the command never sends a file which every peer would reject. */
 function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeFile): Entry {
   const entry = ofFile(path, () => trust.openEntry(bytes))
   ofFile(path, () => checkKnownKinds(entry.manifest))
@@ -51,7 +51,7 @@ function checkOffline(check: () => unknown): void {
   }
 }
 
-/** Warns about peers that a rolling schedule will block because they have no group, although the fleet uses groups (SPEC S20). */
+/** Warns about peers that have no group in a fleet that uses groups, because a rolling schedule will block those peers (SPEC S20). */
 function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): string[] {
   const isRolling = classes.some(({ schedule }) => schedule.constraints.some(({ kind }) => kind === 'rolling'))
   if (!isRolling || rosters.length === 0) return []
@@ -87,7 +87,7 @@ async function attemptStatus(connection: Connection): Promise<Status | Refusal> 
 async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection: Connection): Promise<string[]> {
   const { classes } = envelope.content
   const status = await attemptStatus(connection)
-  // The upgrade was injected successfully, so a missing status is only worth a note.
+  // The upgrade was injected successfully, so a failure to fetch the status is reported only as a note.
   if (status instanceof Refusal) return [`could not check whether peers will start the upgrade: ${status.message}`]
   const logged = status.log.find((one) => one.hash === hash)
   const end = logged === undefined ? undefined : endText(status, logged)

@@ -213,7 +213,10 @@ function findPort(proxies: readonly string[], className: string, version: number
   return undefined
 }
 
-/** Warns about listeners that were open to other hosts. A program that binds to loopback was reachable from them only through its peer. */
+/**
+ * Warns about listeners that were open to other hosts. If a program binds to loopback, other hosts could reach it only through
+ * the peer.
+ */
 function publicListeners(proxies: readonly string[], objects: Exported['objects']): string[] {
   return proxies.flatMap((text) => {
     const { class: name, place } = pinnedOf(text)!

@@ -54,7 +54,7 @@ export async function logs(
     const lines = await lastLines(directory, object, last)
     return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'it has printed nothing' }
   }
-  // A script that reads to the end of the output would wait forever, so a hint is printed if stdout is not a terminal.
+  // A script that reads the output to its end would wait forever, so a hint is printed if stdout is not a terminal.
   if (follow === undefined && terminal.columns?.() === undefined)
     terminal.error('upstart: following new output; to exit after the last line, add --no-follow\n')
   for await (const lines of followLines(directory, object, last, terminal.closed))

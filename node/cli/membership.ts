@@ -108,7 +108,7 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
     throw new Refusal('Usage', `group ${group} has no roster`, {
       fix: 'correct --group, or sign a roster with "upstart roster"'
     })
-  // The lookup uses the roster, which still lists members whose records no peer has any more.
+  // The lookup uses the roster, because the roster lists a member even after all peers have dropped its record.
   const { findNamed } = await import('./named-peer.ts')
   const members = newest.members.map((peer) => peers.find((one) => one.peer === peer) ?? { ...UNKNOWN, peer })
   const member = findNamed({ peer: '', peers: members }, name)

@@ -1,7 +1,7 @@
 /**
  * Predicts the effect of an operator command from the status of one peer (SPEC C12). The command either changes something, has
- * already taken effect, or cannot have any effect. It is signed and sent only in the first case, because peers keep statements
- * forever.
+ * already taken effect, or cannot have any effect. It is signed and sent only if it changes something, because peers keep
+ * statements forever.
  */
 
 import type { z } from 'zod'
@@ -61,7 +61,7 @@ export function effectOf(order: Content, status: Status): OrderEffect {
 export const findFinished = (order: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
   order.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === order.target) : undefined
 
-/** Only a replacement makes `finish` pointless. Members that run an aborted version can still finish it. */
+/** `finish` has no effect only if the version has been replaced. Members that run an aborted version can still finish it. */
 function finishEffect(upgrade: LoggedUpgrade, status: Status): OrderEffect {
   const { version, ordered } = upgrade
   if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
@@ -76,7 +76,7 @@ function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
   if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
   const upgrade = log.find(({ hash }) => hash === target)
-  // An emergency abort may reach this peer before the upgrade does, so it is always sent.
+  // An emergency abort may reach this peer before the upgrade does, so the abort is always sent.
   if (upgrade === undefined)
     return what === 'abort' || fork.some(({ hash }) => hash === target)
       ? ACTS

@@ -98,7 +98,7 @@ async function checkInvisibility(
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
-/** The report lists this many of the largest files in a bundle, and of the largest packages in each file. */
+/** The report lists this many of a bundle's largest files. For each file, it lists the same number of its largest packages. */
 const SHOWN_FILES = 5
 const SHOWN_PACKAGES = 5
 

@@ -191,7 +191,7 @@ async function findDuplicate(
   return undefined
 }
 
-/** Adds to the output which pause was lifted, and which pauses remain active. */
+/** Extends the output with the pause that was lifted and the pauses that remain active. */
 function describeLifted(lifts: string, known: Known, { note, follows }: Making): void {
   const { pauses } = known
   const lifted = pauses.find(({ hash }) => hash === lifts)

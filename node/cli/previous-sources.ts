@@ -35,7 +35,7 @@ export interface RunningClass {
   upgrade: ClassUpgrade
   version: number
   path: string
-  /** If this version is being replaced, the upgrade steps from each older version that peers may be running. */
+  /** The steps that lead from each older version that peers may be running. They apply if this version is being replaced. */
   steps: readonly Step[]
 }
 

@@ -34,7 +34,7 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
       serving ? [] : [`${name} is not ready${reason === '' ? '' : ` (${reason})`}`]
     )
     // There is no report if the peer has no servers or was just restored. In that case the peer counts as running if a process
-    // has its store open. Probing the store's lock instead could prevent the peer from starting.
+    // has the peer's store open. The store's lock is not probed, because a probe could prevent the peer from starting.
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
     const reason = isRunning ? waits.join('; ') : `the peer of ${data} is not running`
     if (reason === '') {

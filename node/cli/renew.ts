@@ -2,8 +2,8 @@
  * Implements `renew` (SPEC A21), which signs new tickets for all current members and delivers them.
  *
  * A renewed ticket has the number of the old ticket plus one. Ticket numbers start as timestamps, and a revocation covers all
- * numbers up to the time at which it was made, so it also covers the renewed ticket. This holds even if the revocation has only
- * reached peers that this command cannot reach.
+ * numbers up to the time of the revocation. A revocation of the old ticket therefore also covers the renewed ticket. This holds
+ * even if the revocation is known only to peers that this command cannot reach.
  */
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { Signer } from '../../src/trust/keys.ts'
@@ -33,7 +33,10 @@ export interface RenewOptions extends FleetOptions {
 
 /** How long to wait for a peer to pick up a ticket that was delivered over ssh. A peer rereads its ticket file every 30 seconds. */
 const CONFIRMATION_MS = 60_000
-/** If the operator's own ticket has expired, a temporary in-memory copy is valid for this long, so that the command can query the peers. */
+/**
+ * If the operator's own ticket has expired, the command queries the peers with a temporary in-memory copy of the ticket. The
+ * copy is valid for this long.
+ */
 const GRACE_MS = 600_000
 const MAX_FORWARDERS = 3
 
@@ -147,7 +150,8 @@ class Renewal {
     const next = this.#sign(ticket)
     await writeWhole(path, Buffer.from(next.text))
     this.renewed.push({ peer: next.peer, name: path, number: next.number, by: 'in its file' })
-    // Delivering the ticket stops the peers from warning about the old ticket. One peer is enough, because it tells the others.
+    // Once the new ticket is delivered, the peers stop warning about the old ticket. Delivery to one peer is enough, because
+    // that peer tells the others.
     for (const { peer, addresses } of this.#survey.peers.filter(({ contact }) => contact === 'current')) {
       const receipt = await this.#sender.deliver(peer, [...addresses], next.text, false).catch(toRefusal)
       if (!(receipt instanceof Refusal)) break

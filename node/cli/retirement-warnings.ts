@@ -8,7 +8,7 @@ import { isGone, namesIn } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
 
-/** A version that had a call within this time is not recommended for retirement. */
+/** Retirement is not recommended for a version that was called within this time. */
 const UNUSED_MS = 24 * 3_600_000
 
 interface Need {
@@ -29,7 +29,10 @@ export function neededBy(target: string, status: Status): string | undefined {
   return needs.length === 0 ? undefined : needs.join('. Also, ')
 }
 
-/** Returns the notes for a retirement that goes ahead: which versions it ends, and who may still depend on them. */
+/**
+ * Returns the notes for a retirement that is not refused. They list the versions that are retired, and who may still depend on
+ * those versions.
+ */
 export function retirementNotes(target: string, status: Status): string[] {
   const entry = status.log.find((one) => one.hash === target)
   if (entry === undefined) return []
@@ -67,8 +70,8 @@ export function retirementText(status: Status): string | undefined {
 }
 
 /**
- * Lists the class versions that a retirement ends: every class of the upgrade at that version and all older versions, including
- * versions under an earlier class name.
+ * Lists the class versions that a retirement covers. For every class of the upgrade, these are the upgrade's version and all
+ * older versions, including versions under an earlier class name.
  */
 function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): string[] {
   return classes.flatMap(({ object }) => {
@@ -109,7 +112,7 @@ function peersBehind({ version, evidence }: LoggedUpgrade, nameOf: (peer: string
   return [{ text: `${who} ${last.object} ${older}`, fix: 'wait until it has upgraded' }]
 }
 
-/** Lists the listeners that are pinned to a version that the retirement ends, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
+/** Lists the listeners that are pinned to one of the versions to be retired, such as "--proxy Cart@1 of web-1 …rQQozyQt". */
 function listListeners(entry: LoggedUpgrade, status: Status, inUse: boolean): string[] {
   const ended = new Set(endedVersions(entry, status))
   const isEnded = (one: ReportedListener): boolean => ended.has(`${one.class}@${one.version}`)
@@ -123,7 +126,7 @@ function listListeners(entry: LoggedUpgrade, status: Status, inUse: boolean): st
   )
 }
 
-/** Describes when any of the versions to be retired was last called, or returns undefined if that was more than a day ago. */
+/** Describes the time of the last call to any of the versions to be retired. Returns undefined if the last call was more than a day ago. */
 function recentCall({ evidence }: LoggedUpgrade, { at }: Status): string | undefined {
   const called = evidence?.lastCall ?? null
   if (called === null || Date.parse(at) - Date.parse(called) >= UNUSED_MS) return undefined

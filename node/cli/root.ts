@@ -208,11 +208,11 @@ async function readTrustAndSigned(
 }
 
 /**
- * Selects the entries and statements that the new root has to vouch for (SPEC T14): those that no root vouches for yet and that
- * would become invalid under the new roles. With `--vouch`, items that would stay valid are selected too.
+ * Selects the entries and statements that the new root has to vouch for (SPEC T14). An item is selected if no root vouches for
+ * it yet and it would become invalid under the new roles. With `--vouch`, items that would stay valid are selected too.
  *
- * `marks` records the items that the operator lets lapse on purpose. Later roots omit those items as well, unless `--vouch` is
- * given.
+ * `marks` records the items that the operator deliberately allows to become invalid. Later roots omit the marked items as well,
+ * unless `--vouch` is given.
  */
 function selectLapsing(
   items: readonly SignedItem[],
@@ -244,8 +244,8 @@ function selectLapsing(
 }
 
 /**
- * Limits the items to what fits into one root, which is `MAX_VOUCHED` entries and as many statements. A fleet with more items
- * needs several roots, and only the last root may change keys.
+ * Limits the items to the capacity of one root, which is `MAX_VOUCHED` entries and `MAX_VOUCHED` statements. A fleet with more
+ * items needs several roots, and only the last root may change keys.
  */
 function limitVouched(
   items: readonly SignedItem[],
@@ -283,9 +283,9 @@ export interface SignatureCount {
 }
 
 /**
- * Counts the signatures that a root has and needs, under the previous root's keys and under its own. A signature from a key
- * without the root role is refused, because it would make the file invalid whoever signs it later. After the first root, that
- * check requires `before`.
+ * Counts the signatures that a root has and needs, both under the previous root's keys and under its own keys. A signature from
+ * a key without the root role is refused, because it would make the file invalid regardless of later signatures. For every root
+ * except the first, checking the role requires `before`.
  */
 export function signatureCounts(root: ParsedRoot, before?: ParsedRoot): SignatureCount[] {
   const judges = before === undefined ? [root] : [before, root]

@@ -37,8 +37,8 @@ export const HEAP_OPTIONS: readonly string[] = [
 
 /**
  * Returns the largest heap that Linux allows, in MiB. V8 maps each 256 KiB page separately, and a process may have at most
- * `vm.max_map_count` mappings. Beyond that, Node aborts even though memory is free, whereas a heap limit makes it collect
- * garbage.
+ * `vm.max_map_count` mappings. When Node reaches that number, it aborts even though memory is free. When it reaches a heap
+ * limit, it collects garbage instead.
  */
 export function mappableMib(): number {
   const setting = '/proc/sys/vm/max_map_count'

@@ -40,7 +40,7 @@ export interface StatementOptions extends SigningOptions {
 
 export type { Content }
 
-/** Fetches the status of the `--peer` peer. @throws Refusal if no peer was given. */
+/** Fetches the status of the peer given with `--peer`. @throws Refusal if no peer was given. */
 export type AskStatus = () => Promise<Status & { keyNames?: KeyNames }>
 
 /** The context that a command can use while it builds its statement. */
@@ -102,7 +102,10 @@ export function statementCommand(program: Command, name: string, description: st
  */
 const sequenceAt = (now: number): number => now * 1000 + randomInt(1000)
 
-/** Replaces the statement's kind and hash at the start of a peer's response with "it", because the output shows both elsewhere. */
+/**
+ * A peer's response starts with the statement's kind and hash. This replaces them with the word "it", because the output shows
+ * both elsewhere.
+ */
 const withoutHash = (answer: string): string => answer.replace(/^[a-z]+ [0-9a-f]{12} /, 'it ')
 
 /** Clock differences below this threshold are ignored. */

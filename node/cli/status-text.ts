@@ -45,8 +45,8 @@ function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): str
     // Failures at versions that the object has passed or skipped no longer matter.
     const last = failed.filter((one) => one.version > version).at(-1)
     const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
-    // State is copied and converted while the object is still serving. In a group, that starts while the peer is waiting for
-    // its permit.
+    // State is copied and converted while the object is still serving. In a group, the copying starts while the peer is waiting
+    // for its permit.
     const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
     const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
     const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
@@ -105,7 +105,10 @@ function rootLines({ root, at }: Status): string[] {
 
 const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
 
-/** Lists the problems that need an operator, worst first, or says that there are none. Peers of earlier releases do not report this. */
+/**
+ * Lists the problems that need an operator, worst first, or says that there are none. Peers of earlier releases do not report
+ * these problems.
+ */
 function concernLines(status: Status): string[] {
   const { headline, concerns = [] } = status
   if (headline === undefined) return []

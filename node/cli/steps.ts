@@ -1,4 +1,4 @@
-/** Runs other commands of `upstart` as the steps of a larger one (SPEC C61), and prints each step to stderr as a user would type it. */
+/** Runs other commands of `upstart` as the steps of a larger command (SPEC C61), and prints each step to stderr as a user would type it. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
@@ -59,8 +59,8 @@ export class Steps {
   }
 
   /**
-   * Runs a command and prints the command line but not the result. Use this if the result's advice on what to do next does not
-   * apply to a step.
+   * Runs a command and prints the command line but not the result. Use this method if the result suggests next actions that do
+   * not apply when the command runs as a step.
    */
   async runBriefly(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
     this.say(`> upstart ${quoteWords(args)}`)

@@ -53,8 +53,8 @@ async function* streamBundle(upgrade: Fetched, terminal: Terminal): AsyncGenerat
 const DAY_MS = 24 * 3_600_000
 
 /**
- * The expiry is rounded up to a whole day, so that two operators who undo the same version produce identical upgrades.
- * Different upgrades would fork the upgrade log, and no peer would start either of them.
+ * The expiry is rounded up to a whole day, so that two operators who undo the same version produce identical upgrades. Two
+ * different upgrades would fork the upgrade log, and no peer would start either upgrade.
  */
 const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_MS
 
@@ -108,8 +108,8 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
 }
 
 /**
- * Warns when a rollback turns a server back into a program. A server has no adapters, so calls at versions from before the
- * server cannot reach the restored program.
+ * Warns when a rollback turns a server back into a program. A server has no adapters, so calls to versions that are older than
+ * the server cannot reach the restored program.
  */
 function describeReturningCallers({ version, classes }: Manifest): string[] {
   return classes

@@ -135,7 +135,10 @@ const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
   }
 }
 
-/** Adds to the output what a command will cause, or that it currently has no effect. Does nothing if there is no peer to ask. */
+/**
+ * Extends the output with the effect that a command will have, or with a note that it currently has no effect. Does nothing if
+ * there is no peer to ask.
+ */
 async function describeEffect(
   what: string,
   target: string,

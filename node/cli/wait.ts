@@ -47,9 +47,9 @@ interface Reading {
 type Progress = Omit<Reading, 'canaries' | 'halt'>
 
 /**
- * How long an outcome must persist before it is reported, if an operator command could still change it. A recent retry,
- * approval or resume takes several seconds to reach the affected peer, and the peer's new state takes several more to come
- * back.
+ * How long an outcome must persist before it is reported, if an operator command could still change it. A recent `retry`,
+ * `approve` or `resume` command takes several seconds to reach the affected peer. The peer's new state then takes several more
+ * seconds to reach the queried peer.
  */
 const SETTLED_MS = 15_000
 
@@ -97,7 +97,7 @@ function determineOutcome(status: Status, name: string): Progress {
     return { ...reading, outcome: 'aborted', text }
   }
   const progress = measureProgress(status, logged)
-  // If an earlier version was aborted too late, every peer may already run this version, which counts as done.
+  // If an earlier version was aborted too late, every peer may already run this version. The outcome is then `done`.
   if (end === undefined || (end.version !== version && progress.outcome === 'done')) return { ...reading, ...progress }
   const text = `version ${end.version} is aborted; to continue, inject a version that replaces it: upstart init --running`
   return { ...reading, outcome: 'aborted', text }
@@ -117,7 +117,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     .filter(({ object, record }) => objects.has(object) && !isElsewhere(record))
   const behind = hosting.filter(({ record }) => !hasUpgraded(record, version))
   const of = new Set(hosting.map((one) => one.peer)).size + unaware.length
-  // The last record of a dead host still says that it serves.
+  // The last record of a host that is down still says that the host is serving.
   const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
   const done = of - new Set(notRunning.map((one) => one.peer)).size - unaware.length
   const share = `version ${version} runs on ${done} of ${of} peer${of === 1 ? '' : 's'}`
@@ -219,8 +219,8 @@ function findBlockingFailure(
 
 /**
  * Returns whether an object needs an operator. Code that keeps crashing after its commit can only be fixed by a new version.
- * Crashes at an older version are ignored, because that code is about to be replaced. A peer that needs a permit but is not
- * waiting for any member lacks a group or a roster.
+ * Crashes at an older version are ignored, because the older code is about to be replaced. If a peer needs a permit but is not
+ * waiting for any member, it lacks a group or a roster.
  */
 function needsOperatorDirectly({ record, wanted }: Hosted): boolean {
   const { version, why, crashes, reason } = record
@@ -228,7 +228,7 @@ function needsOperatorDirectly({ record, wanted }: Hosted): boolean {
   return OPERATOR_WAITS.has(waitKindOf(record) ?? '') || (why?.kind === 'permit' && why.peers.length === 0)
 }
 
-/** Returns whether an object needs an operator, either directly or because all the peers that it waits for do. */
+/** Returns whether an object needs an operator, either directly or because every peer that it waits for needs an operator. */
 function needsOperator(one: Hosted, behind: readonly Hosted[], asked: ReadonlySet<Hosted> = new Set()): boolean {
   if (needsOperatorDirectly(one)) return true
   const awaited = one.record.why?.peers ?? []
@@ -240,8 +240,8 @@ function needsOperator(one: Hosted, behind: readonly Hosted[], asked: ReadonlySe
 }
 
 /**
- * If the fleet is larger than one peer's view, describes how many other peers are behind according to the census. Returns
- * undefined if none are.
+ * Describes how many other peers are behind according to the census. This applies if the fleet is larger than one peer's view.
+ * Returns undefined if no other peers are behind.
  */
 function countedBehind({ tally }: Status, objects: ReadonlySet<string>, wanted: number): string | undefined {
   if (tally.by === 'records') return undefined

@@ -67,8 +67,8 @@ function keepAsWritten(node: Node): void {
 }
 
 /**
- * Reads the file as text. If it contains invalid bytes, they are replaced, and `undecoded` is the error to throw if they turn
- * out to matter.
+ * Reads the file as text, and replaces invalid bytes. If there were invalid bytes, `undecoded` is the error to throw should
+ * those bytes turn out to matter.
  */
 function readText(path: string): { text: string; undecoded?: Refusal } {
   let bytes: Buffer
@@ -104,8 +104,8 @@ export function written(configuration: Configuration, sources: Sources): string 
 
 /**
  * Formats only the settings that were given explicitly: the configuration file with its comments, updated with the values of
- * flags and variables. Defaults are omitted, because other releases may have different defaults and reject settings that they
- * do not know.
+ * flags and variables. Defaults are omitted, because other releases may have different defaults, and they reject settings that
+ * they do not know.
  * @param isJson Whether to write JSON, which drops the comments.
  */
 export function givenAsFile(

@@ -46,7 +46,8 @@ export class ConfigurationWatch {
   }
 
   async #poll(): Promise<void> {
-    // The file may be missing briefly while an editor replaces it. That is not a failure to be reported by the peer.
+    // The file may be missing briefly while an editor replaces it. A missing file is therefore not reported by the peer as a
+    // failure.
     const found = await stat(this.#source.file).catch(() => undefined)
     // A file that has only just changed has no stamp yet, and is read by a later poll.
     const state = found && stampOf(found)

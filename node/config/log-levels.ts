@@ -32,8 +32,8 @@ export function levelsOf(text: string): Levels | null {
 /**
  * Creates a child logger for each area. An area without its own level inherits the level of `log`, which an embedding program
  * may set.
- * @param nameOf Looks up the name of a peer, which is then logged next to its ID. This replaces the formatter of `log`, so it
- * is omitted when the peer is embedded in another program.
+ * @param nameOf Looks up the name of a peer, so that the name is logged next to the peer's ID. Passing it replaces the
+ * formatter of `log`, so it is omitted when the peer is embedded in another program.
  */
 export function logsOf(log: Logger, levels: Levels | null, nameOf?: (peer: string) => string | undefined): Logs {
   const withName = (fields: object): object => {

@@ -20,7 +20,7 @@ export interface SettingProblem {
   /** Where the value comes from: a flag, a variable, a line of a file, or an option of `createPeer`. */
   source: string
   value: string
-  /** `bad` means that the setting does not work. `poor` means that the peer works without it. */
+  /** `bad` means that the setting does not work. `poor` means that the peer still works without the setting. */
   grade: 'poor' | 'bad'
   cause: string
   fix: string

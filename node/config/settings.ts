@@ -86,8 +86,8 @@ const duration = (shortestMs: number, longestMs: number) =>
   z.preprocess(readDuration, durationBetween(shortestMs, longestMs).nullable())
 
 /**
- * A schema for a local path. A leading tilde is rejected, because only shells expand it. In a file or a variable it would refer
- * to a directory named "~".
+ * A schema for a local path. A leading tilde is rejected, because only shells expand it. In a file or a variable, the tilde
+ * would refer to a directory named "~".
  */
 const path = (message: string) =>
   z

@@ -26,7 +26,10 @@ import type { PeerChanges } from './peer-changes.ts'
 import type { ReturningService } from './returning-service.ts'
 import type { TrialStart } from './trial-start.ts'
 
-/** Polling intervals: for a port that the service is about to release, and for checking that the command is still running. */
+/**
+ * Two polling intervals. The first applies to a port that the service is about to release. The second applies to the check that
+ * the command is still running.
+ */
 const [PORT_POLL_MS, COMMAND_POLL_MS] = [5, 1_000]
 /** The polling interval for requests when none has arrived within `ACTIVE_MS`. */
 const IDLE_POLL_MS = 250
@@ -42,7 +45,7 @@ export interface AdoptionRequestsInit {
   loop: Pick<EventLoop, 'adopt'>
   changes: Pick<PeerChanges, 'notify'>
   listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf' | 'adopt'>
-  /** For each class, the service that is taking its data back. This class writes the map, and the HTTP routes read it. */
+  /** For each adopted class, the service that is taking its data back. `AdoptionRequests` writes the map, and the HTTP routes read it. */
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
@@ -152,8 +155,8 @@ export class AdoptionRequests {
   }
 
   /**
-   * Cancels preparations that have timed out. A killed command leaves a process waiting for data, which blocks other upgrades
-   * on this peer.
+   * Cancels preparations that have timed out. If the command is killed, an object process keeps waiting for data and blocks
+   * other upgrades on this peer.
    */
   #endPreparations(): void {
     if (performance.now() < this.#askedAt + PREPARED_MS) return

@@ -30,7 +30,7 @@ interface AttemptCalls {
   settledAt: number
 }
 
-/** How long a replica may need to work off its backlog after it last refused a vote, in milliseconds. */
+/** How long a replica may need to process its backlog after it last refused a vote, in milliseconds. */
 const SETTLING_MS = 10_000
 
 const MAX_FAULT_TEXT = 200
@@ -52,7 +52,7 @@ export class CallMetrics {
   readonly #objects = new Map<string, AttemptCalls>()
   /** The number of calls in each recent second, oldest first. */
   #seconds: number[] = []
-  /** For each threshold, whether the last event reported the load as below it. */
+  /** For each threshold, whether the last event reported that the load was below the threshold. */
   #watched = new Map<number, boolean | undefined>()
   #timer: NodeJS.Timeout | undefined
 

@@ -23,7 +23,7 @@ import type { BundlePath } from './chain-plan.ts'
 const MAX_PLACEMENTS = 4
 /** The maximum number of entries in the caches of served versions and of moved SOs. */
 const MAX_CACHE_ENTRIES = 1_000
-/** If an object does not use the SOs that were moved into its process, they are moved again after this many milliseconds. */
+/** If an object does not use the SOs that were moved into its process, the SOs are moved again after this many milliseconds. */
 const MOVE_AGAIN_MS = 10_000
 /** The suggested retry delay while a bundle is being fetched or the callee is changing versions, in milliseconds. */
 const RETRY_MS = 200
@@ -86,7 +86,7 @@ export class CallerSideCalls {
   readonly #counted = new Map<string, GuestCount>()
   /** Caches the versions that a callee does serve, keyed by callee, object and requested version. */
   readonly #servedInstead = new Map<string, ServedRange>()
-  /** SO methods that were declared stateless but turned out not to be, keyed by log entry and method. */
+  /** SO methods that were declared stateless but turned out to use state, keyed by log entry and method. */
   readonly #notStateless = new Set<string>()
   /** When SOs were last moved into a calling object's process, keyed by that object and the SOs. */
   readonly #movedAt = new Map<string, number>()

@@ -37,7 +37,7 @@ export interface CallerSideProcessesInit {
   idleMs: number | undefined
 }
 
-/** A call's hold on a pooled process. The call must release it when done. */
+/** A lease that a call holds on a pooled process. The call must release the lease when it is done. */
 export interface ProcessLease {
   readonly process: GuestProcess
   readonly plan: GuestPlan

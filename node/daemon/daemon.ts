@@ -79,7 +79,7 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
     await daemon.start()
     return daemon
   } catch (error) {
-    // Record the error only if the store was opened, because the open store is the lock on the data directory.
+    // Record the error only if the store was opened, because an open store serves as the lock on the data directory.
     if (!opened.isEmpty && error instanceof Refusal) recordRefusal(data, error, options.log)
     await (daemon ?? opened).close()
     throw error

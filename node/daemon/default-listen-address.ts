@@ -43,7 +43,7 @@ export interface ListeningNetwork {
   listen(addresses: string[]): Promise<void>
 }
 
-/** Holds the peer's listen addresses. If it chose them itself, it updates them when the host's addresses change. */
+/** Holds the peer's listen addresses. If the addresses were chosen automatically, they are updated when the host's addresses change. */
 export class Listening {
   readonly #init: ListeningInit
   /** Bootstrap addresses on other hosts. */
@@ -179,7 +179,7 @@ async function ownHostTowards(multiaddr: string): Promise<string> {
   }
 }
 
-/** Returns the wanted port if it is free on all of these addresses, and otherwise looks for another port that is. */
+/** Returns the wanted port if it is free on all of these addresses. Otherwise looks for another port that is free on all of them. */
 async function freePort(hosts: readonly string[], wanted: number): Promise<number> {
   if (await isFree(hosts, wanted)) return wanted
   for (let tries = 0; tries < MAX_TRIES; tries++) {

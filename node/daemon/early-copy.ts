@@ -1,7 +1,7 @@
 /**
  * Copies an object's state while the object is still serving, to shorten the downtime of an upgrade (SPEC L6, H15). If the
- * transform function can work incrementally, the copied store is also converted. The whole state is copied once. Further rounds
- * copy what has changed since, until little work is left for the time when the object is stopped.
+ * transform function can work incrementally, the copied store is also converted. The first round copies the whole state. Each
+ * further round copies the changes since the previous round, until little work remains to be done while the object is stopped.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -10,14 +10,14 @@ import { within } from '../host-protocol/deadlines.ts'
 import type { FollowingCopy, ObjectProcess } from '../host-protocol/host.ts'
 import { repeat } from '../os/repeating.ts'
 
-/** Applying this many changes is too fast for callers to notice. */
+/** This number of changes can be applied so quickly that callers do not notice. */
 const FEW = 200
 /** A round of file copying that takes at most this many milliseconds is too short for callers to notice. */
 const SHORT_MS = 100
-/** Another round of file copying runs only if the last round took at most this fraction of the time of the round before. */
+/** Another round of file copying runs only if the last round took at most this fraction of the previous round's time. */
 const SHRINKING = 0.75
 /**
- * The timeout for the final round, in milliseconds. An abort cannot interrupt that round, but it can interrupt the fallback,
+ * The timeout for the final round, in milliseconds. An abort cannot interrupt the final round. It can interrupt the fallback,
  * which converts the whole state.
  */
 const LAST_ROUND_MS = 60_000
@@ -40,10 +40,13 @@ export type FollowedObject = ObjectProcess & Required<Pick<ObjectProcess, 'relea
  */
 type Phase = 'new' | 'converting' | 'following' | 'complete' | 'refused' | 'ended'
 
-/** Thrown if a call held the store for too long for its file to be prepared for copying. Only the object's files were copied. */
+/**
+ * Thrown if a call held the store for so long that the store's file could not be prepared for copying. Only the object's files
+ * were copied.
+ */
 export class StoreHeld extends Error {}
 
-/** A copy of the state that tracks a running object. Any failed round ends the copy for good. */
+/** A copy of the state that tracks a running object. Any failed round ends the copy permanently. */
 export class EarlyCopy {
   readonly #object: FollowedObject
   readonly #copy: FollowingCopy
@@ -71,7 +74,7 @@ export class EarlyCopy {
 
   /**
    * Creates the copy, or brings it up to date.
-   * @returns the estimated milliseconds of work that remain because the rounds stopped getting shorter
+   * @returns the estimated time for the work that was left when the rounds stopped getting shorter, in milliseconds
    * @throws StoreHeld, the transform function's error, or another error; the copy is then unusable
    */
   async catchUp(progress: (fraction: number) => void): Promise<number> {
@@ -132,7 +135,7 @@ export class EarlyCopy {
     }
   }
 
-  /** Ends the copy. It makes no further requests to the object, whose change list may soon belong to another copy. */
+  /** Ends the copy. The copy makes no further requests to the object, because the object's change list may soon belong to another copy. */
   end(): void {
     this.#end('ended')
   }

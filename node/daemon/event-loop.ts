@@ -64,8 +64,8 @@ export interface EventLoopInit {
 }
 
 /**
- * Runs the core one batch at a time. No effect of a batch is performed before its write is durable, unless the write contains
- * only expendable statistics. The core does not step while a batch is held.
+ * Runs the core one batch at a time. No effect of a batch is performed before the batch's write is durable, unless the write
+ * contains only expendable statistics. The core does not step while a batch is held.
  */
 export class EventLoop {
   readonly bundles: BundleEffects
@@ -213,7 +213,7 @@ export class EventLoop {
     if (persist === undefined) return true
     const failure = attempt(() => this.#init.store.commit(persist))
     if (failure instanceof Refusal && failure.code !== 'NoSpace') throw failure
-    // Expendable keys may be lost. A full disk makes calls fail, and the peer must still be able to report those failures.
+    // Expendable keys may be lost. A full disk makes calls fail, and the peer must still be able to report the failed calls.
     return failure === undefined || [...persist.delete, ...persist.put.map(([key]) => key)].every(isExpendable)
   }
 

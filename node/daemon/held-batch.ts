@@ -1,8 +1,8 @@
 /**
- * Holds a batch that could not be committed because the disk is full, and buffers the events that arrive until it is stored
- * (SPEC D40). The core must not step in the meantime, because its state is ahead of the disk.
+ * Holds a batch that could not be committed because the disk is full, and buffers the events that arrive until the batch is
+ * stored (SPEC D40). The core must not step in the meantime, because its state is ahead of the disk.
  *
- * Memory use stays bounded however long the disk is full. Gossip is dropped, since anti-entropy resends it, and each report
+ * Memory use stays bounded no matter how long the disk is full. Gossip is dropped, since anti-entropy resends it. Each report
  * replaces the previous report on the same subject. Events that complete an effect are always kept.
  */
 import type { Batch } from '../../src/overlay/batch.ts'

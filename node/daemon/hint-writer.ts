@@ -23,8 +23,8 @@ type HintWriterInit = Pick<Resources, 'options' | 'store'> &
   Pick<RunningCore, 'core' | 'post'> & { listeners: Pick<LocalListeners, 'configured'> }
 
 /**
- * Returns the log entries whose bundles this peer holds in full but does not need. It returns none during a fork, when a
- * version number does not identify a bundle.
+ * Returns the log entries whose bundles this peer holds in full but does not need. It returns no entries during a fork, because
+ * a version number then does not identify a bundle.
  */
 function findKept({ log, objects, pieces }: Peer): Entry[] {
   if (log.fork.length > 0) return []
@@ -46,7 +46,7 @@ function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
 
 /** Updates the hints periodically. Returns a function that stops the updates. */
 export function keepPeerHints({ core, post, options, store, listeners }: HintWriterInit): () => void {
-  // A program that embeds a peer has no such files.
+  // A program that embeds a peer does not have the files that are listed here.
   const named = { 'peer.yaml': options.source?.file, 'root.json': options.root, 'peer.ticket': options.ticket }
   const given = options.sources?.size ? Object.entries(named) : []
   const files = Object.fromEntries(given.flatMap(([name, path]) => (path == null ? [] : [[name, resolve(path)]])))

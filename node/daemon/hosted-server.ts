@@ -64,7 +64,10 @@ export class HostedServer {
     })
   }
 
-  /** @param state the attempt that migrates the data or, if the data stays in place, the number of the attempt that owns its directory */
+  /**
+   * @param state the attempt that migrates the data. If the data stays in place, this is the number of the attempt that owns
+   * the data's directory.
+   */
   beginAttempt(number: number, version: number, state: UpgradeAttempt | number): ServerAttempt {
     const { directoryOf } = this.#init
     const { ports = [], leader, beforeStop } = this.#constraint(version)

@@ -21,7 +21,7 @@ import type { ReturningService } from './returning-service.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { candidates } from './service-directory.ts'
 
-/** The longest waits for a process to restart and for a simulation object to start, in milliseconds. */
+/** The maximum waits for a process to restart and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 
 export interface HttpRoutesInit {
@@ -145,7 +145,7 @@ export class HttpRoutes {
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
     // A direct connection would still serve a retired version, whereas a call is refused with `Retired` (SPEC R6).
     if (version < hosted.record().lowest) return { by: 'calls', peer: peer.id }
-    // The object runs a different upgrade with the same version number as the upgrade that the clients know.
+    // The object runs one upgrade, and the clients know a different upgrade that has the same version number.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: peer.id }
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
@@ -163,7 +163,10 @@ export class HttpRoutes {
     }
   }
 
-  /** Handles a version newer than this peer serves. The request waits if every missing version has a simulation object to start. */
+  /**
+   * Handles a version that is newer than any version that this peer serves. The request waits if every missing version has a
+   * simulation object that can be started.
+   */
   #planFuture({ object, version }: Resolved, hosted: HostedObject, running: number): Plan {
     const versions = this.#init.peer.log.schema.versions(object)
     const missing = versions.filter((one) => one.version > hosted.record().highest && one.version <= version)

@@ -37,7 +37,10 @@ export interface IdentityConflictInit {
   withdrawn(reason: string, duplicates: readonly string[]): void
 }
 
-/** Detects duplicates of this peer and of its neighbours. Once this process has yielded, it stays withdrawn until it restarts. */
+/**
+ * Detects duplicates of this peer and of its neighbours. Once this process has yielded to a duplicate, it stays withdrawn from
+ * the fleet until it restarts.
+ */
 export class IdentityConflict {
   readonly #init: IdentityConflictInit
   readonly #duplicates: OwnDuplicates

@@ -23,8 +23,8 @@ import { absenceOf, knownClasses } from './service-directory.ts'
  */
 const START_MS = 1_000
 /**
- * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. It is longer than a caller
- * keeps retrying a single peer.
+ * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. The delay exceeds the time
+ * for which a caller keeps retrying a single peer.
  */
 const EXCLUDED_RETRY_MS = 60_000
 const HOUR_MS = 3_600_000
@@ -199,7 +199,10 @@ export class IncomingCalls {
     throw new CallError('Forbidden', text)
   }
 
-  /** If the version is not served, tells a caller that can run the simulation object itself which versions are served (SPEC G6). */
+  /**
+   * If the version is not served and the caller can run the simulation object itself, tells the caller which versions are
+   * served (SPEC G6).
+   */
   #checkMisplaced(object: string | undefined, version: number): void {
     const record = object === undefined ? undefined : this.#init.peer.objects.get(object)?.record()
     if (record === undefined || record.version === 0 || (record.lowest <= version && version <= record.highest)) return

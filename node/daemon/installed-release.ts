@@ -1,7 +1,7 @@
 /**
  * Detects that the files of `upstart-peer` were replaced while the peer was running (SPEC J14). Object processes start from
- * these files. After a reinstallation they would run a different release, and their failures must not be blamed on the user's
- * version.
+ * these files. After a reinstallation, new object processes would run a different release, and their failures must not be
+ * blamed on the user's version.
  */
 
 import { hash } from 'node:crypto'

@@ -49,7 +49,7 @@ export class Dials {
 
   /**
    * Tells the core about an unexpected peer that responded at the address, because a reinstalled host has a new key at its old
-   * address. This is safe: the handshake proves the peer's key, and a private fleet still requires a ticket.
+   * address. Telling the core is safe: the handshake proves the peer's key, and a private fleet still requires a ticket.
    */
   #introduce({ answering, address }: FailedAddress): void {
     if (answering === null || answering === this.#self) return
@@ -136,7 +136,10 @@ export class Bootstrap {
     }
   }
 
-  /** Retries failed addresses with a back-off of up to an hour, since the core dials them only while it lacks neighbours. */
+  /**
+   * Retries failed addresses with a back-off of up to an hour. The retries are needed because the core dials these addresses
+   * only while it lacks neighbours.
+   */
   tick(): void {
     const now = this.#init.now()
     for (const [address, { failure, at, since }] of this.#attempts)
@@ -220,12 +223,13 @@ export interface JoiningInit {
 
 /** The store key that records whether the peer has joined. */
 const JOINED = 'joined'
-/** A member accepts a new peer that has no other neighbours within this time. */
+/** If a new peer has no other neighbours, a member accepts it within this time. */
 const ACCEPT_MS = 15_000
 
 /** Returns true if the store shows that the peer has joined before. @param snapshot the contents of the store at startup */
 export function hasJoinedIn(snapshot: ReadonlyMap<string, unknown>): boolean {
-  // Earlier releases did not write this key. For them, stored contacts or a stored upgrade prove that the peer has joined.
+  // Earlier releases did not write this key. In a store from an earlier release, stored contacts or a stored upgrade prove that
+  // the peer has joined.
   if (snapshot.get(JOINED) === true || snapshot.has('contacts')) return true
   return !snapshot.has(JOINED) && [...snapshot.keys()].some((key) => key.startsWith('entry/'))
 }
@@ -237,7 +241,10 @@ export class Joining {
   readonly #init: JoiningInit
   readonly #settle: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'>
   #hasJoined: boolean
-  /** The time since which the peer has been connected but not accepted as a neighbour, in milliseconds, or null if it is not. */
+  /**
+   * The time, in milliseconds, since which the peer has been connected without being accepted as a neighbour. It is null if the
+   * peer is not in that state.
+   */
   #unacceptedAt: number | null = null
   #timer: NodeJS.Timeout | undefined
 
@@ -255,7 +262,7 @@ export class Joining {
     return [JOINED, this.#hasJoined]
   }
 
-  /** Whether this peer has joined, or is the first of its fleet, which has no peer to join. */
+  /** Whether this peer has joined its fleet, or is the fleet's first peer and therefore has no other peer to join. */
   get isIn(): boolean {
     return this.#hasJoined || this.#init.bootstrap.addresses.length === 0
   }

@@ -1,10 +1,10 @@
 /**
  * Preserves the state of a failed upgrade attempt if clients may have seen it (SPEC L22). An object with network access can
- * accept its own connections during its health check, and so can acknowledge writes that the old version does not have. Such a
- * state is moved aside instead of being deleted.
+ * accept its own connections during its health check, so it can acknowledge writes that the old version does not have. The
+ * state of such an attempt is moved aside instead of being deleted.
  *
- * A marker file is written next to the attempt's directory before the object starts, so this also works after a crash. The peer
- * keeps the newest such state of each object until an operator deletes it.
+ * A marker file is written next to the attempt's directory before the object starts, so the state is also preserved after a
+ * crash. The peer keeps the newest preserved state of each object until an operator deletes it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

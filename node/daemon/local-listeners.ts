@@ -73,7 +73,7 @@ export class LocalListeners {
 
   /**
    * Extends a class's listeners to cover the addresses of its original service.
-   * @param old those addresses, or undefined to remove the added listeners
+   * @param old the addresses of the original service, or undefined to remove the added listeners
    */
   async adopt(className: string, old: OldAddresses | undefined): Promise<void> {
     this.#adopted?.set(className, this.#configured.proxy, old)

@@ -14,7 +14,7 @@
 import type { Peer } from '../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../src/overlay/protocol/annex.ts'
 
-/** A running peer refutes a claim at its next poll, which is at most 10 s away. The rest is time for gossip in both directions. */
+/** A running peer refutes a claim at its next poll, which happens within 10 s. The remaining time allows for gossip in both directions. */
 const REFUTATION_MS = 20_000
 
 export interface LostPeersInit {
@@ -45,7 +45,7 @@ export class LostPeers {
     const before = this.#neighbours
     this.#neighbours = neighbours.all()
     if (before === this.#neighbours) return
-    // A neighbour that was only replaced by another one is still connected at this moment.
+    // A neighbour that was merely replaced by another neighbour is still connected at this moment.
     for (const peer of before.filter((one) => !neighbours.isConnected(one))) {
       const record = view.get(peer)
       const { alive = 0, reportsAll } = this.#init.core.annexOf(peer)

@@ -54,7 +54,8 @@ function useCompiledCode(args: string[]): void {
     const data = likelyData(args)
     if (data !== undefined && isOwn(data) && isOwn(compiledIn(data))) enableCompileCache(compiledIn(data))
   } catch {
-    // The cache is missing or belongs to another user. That is no error, since any user may print a peer's configuration.
+    // The cache is missing or belongs to another user. Neither case is an error, since any user may print a peer's
+    // configuration.
     return
   }
 }
@@ -79,7 +80,8 @@ async function main(args: string[]): Promise<void> {
         import('../files/whole-file.ts')
       ])
       const text = givenAsFile(configuration, sources, read, /\.json$/i.test(target))
-      // Root may write the file, but the peer's user must be able to read it. It contains only the paths of keys and tickets.
+      // The root user may be writing the file, but the peer's user must be able to read it. The file contains the paths of keys
+      // and tickets, not their contents.
       await writeWhole(target, Buffer.from(text), 0o644)
       return await print(`${target} written\n`)
     }
@@ -120,7 +122,7 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   let peer: StartedPeer | undefined
   let isEnding = false
   const exit = async (code: number): Promise<void> => {
-    // Set the code first, because the process may run out of work and exit while the flush waits for a stuck reader.
+    // Set the exit code first, because the process may run out of work and exit while the flush waits for a blocked reader.
     process.exitCode = code
     await output.flush(LAST_LINES_MS)
     process.exit(code)

@@ -15,7 +15,7 @@ import type { PassedRequests } from './passed-requests.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
-/** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest. */
+/** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest call. */
 const MAX_WAITING = 1024
 /** The longest wait for an object, a log entry or a bundle. After that, the caller is told to try a replica. */
 const MAX_WAIT_MS = 5_000
@@ -166,8 +166,8 @@ export interface Unavailability {
 }
 
 /**
- * Tracks which process serves an object, and passes calls to it. At most one process accepts calls at a time. While none does,
- * new calls wait in the queue.
+ * Tracks which process serves an object, and passes calls to that process. At most one process accepts calls at a time. While
+ * no process accepts calls, new calls wait in the queue.
  */
 export class ObjectService {
   readonly #object: string
@@ -327,8 +327,8 @@ export class ObjectService {
   }
 
   /**
-   * Returns the remaining time if the call can be retried, because its object stopped before executing it. Otherwise rethrows
-   * the error.
+   * Returns the remaining time if the object stopped before it executed the call, in which case the call can be retried.
+   * Otherwise rethrows the error.
    */
   #remainingForRetry(called: Running, error: unknown, left: number, ended: OnEnded | undefined): number {
     const isStopped = this.running !== called && !this.#gate.isShut
@@ -382,5 +382,5 @@ export class ObjectService {
   }
 }
 
-/** Marks a call that will be retried on the next process, which counts it instead. */
+/** Marks a call that will be retried on the next process. The call is counted for the next process instead. */
 const POSTPONED = new CallError('Cancelled', 'the call waits for the next process')

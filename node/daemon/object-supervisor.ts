@@ -74,7 +74,10 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   directory: string
   peer: string
   group: string | null
-  /** Returns the schema that contains the version an object runs or is upgrading to, on any branch of the upgrade log. */
+  /**
+   * Returns the schema that contains the given version, on any branch of the upgrade log. The object either runs this version
+   * or is upgrading to it.
+   */
   schema(object: string, version: number): Schema
   /** Returns the schema that contains the version of a started future simulation object. */
   futureSchema(object: string, version: number): Schema
@@ -86,9 +89,9 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   outward(object: string): Outward
   /** Reports command results, process exits, lost copies and readiness changes to the core. */
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
-  /** Preserves the states of failed attempts that clients may have seen. @default they are deleted */
+  /** Preserves the states of failed attempts that clients may have seen. @default the states are deleted */
   kept?: KeptStates
-  /** Whether code gets the network only if its upgrade declares that. @default true */
+  /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
   /** Sets on which addresses, and for how long, the peer holds connections to a server. @default on loopback, for five minutes */
   ports?(object: string): Partial<HeldPortsInit>
@@ -97,7 +100,10 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   progress?(object: string, fraction: number): void
   /** Called when an attempt's process stops for an upgrade. */
   stops?(object: string, attempt: number): void
-  /** Returns the reason why a new process would run a different release of `upstart-peer`, if it would (SPEC J14). */
+  /**
+   * Returns the reason why a new process would run a different release of `upstart-peer`, or undefined if it would run the same
+   * release (SPEC J14).
+   */
   replaced?(): string | undefined
   /** Called when an object has to start but cannot until the daemon is restarted. */
   mustEnd?(reason: string): void
@@ -120,13 +126,17 @@ interface Hosted {
   commands: number
   /** How many copies of the state were lost while preparing the next version. */
   losses: { version: number; count: number }
-  /** A version whose process died while it hosted other objects' simulation objects. They may be the cause, so it hosts no more. */
+  /**
+   * A version whose process died while it hosted other objects' simulation objects. Those simulation objects may have caused
+   * the crash, so the version no longer hosts any.
+   */
   aloneAt?: number
 }
 
 /**
- * Owns the processes of all objects on this peer. The commands of one object start in order, and each waits for the previous
- * command unless that command is in `CONCURRENT`. Every command posts one `done` event, unless the peer is shutting down.
+ * Owns the processes of all objects on this peer. The commands of one object start in order. Each command waits for the
+ * previous command, unless the previous command is in `CONCURRENT`. Every command posts one `done` event, unless the peer is
+ * shutting down.
  */
 export class ObjectSupervisor {
   readonly #init: ObjectSupervisorInit
@@ -182,7 +192,7 @@ export class ObjectSupervisor {
   async #execute(hosted: Hosted, command: HostCommand, obstacle: NotStarted | undefined): Promise<void> {
     if (this.#closing) return
     let outcome: Outcome = {}
-    // Skip the check for replaced files if the code is already loaded, since it would add a millisecond of downtime.
+    // Skip the check for replaced files if the code is already loaded, since the check would add a millisecond of downtime.
     const refusal = (isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)) ?? obstacle
     const failure =
       refusal ??
@@ -211,7 +221,10 @@ export class ObjectSupervisor {
     })
   }
 
-  /** Refuses to start code if `upstart-peer` was replaced. A different release may behave differently, so no version must be blamed. */
+  /**
+   * Refuses to start code if `upstart-peer` was replaced. A different release may behave differently, and a resulting failure
+   * must not be blamed on a version.
+   */
   #refuseStart({ service }: Hosted, { command }: HostCommand): NotStarted | undefined {
     const reason = STARTING.has(command) ? this.#init.replaced?.() : undefined
     if (reason === undefined) return undefined
@@ -245,7 +258,10 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.running
   }
 
-  /** Moves the simulation objects that an object calls into its own process, if they need the same permissions (SPEC G11). */
+  /**
+   * Moves the simulation objects that an object calls into the calling object's process, if they need the same permissions as
+   * that object (SPEC G11).
+   */
   async place(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void> {
     const running = this.serving(object)
     if (running === undefined || running.version === this.#hosted(object).aloneAt) return

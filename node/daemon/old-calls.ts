@@ -1,7 +1,7 @@
 /**
  * Publishes when this peer last served a call to a version that is too old for the census (SPEC R7). The census covers only the
- * newest versions of an object, and peers of earlier releases reject any other version in it. These times are therefore
- * published in the annex.
+ * newest versions of an object, and peers of earlier releases reject any other version in the census. The times of calls to
+ * older versions are therefore published in the annex.
  */
 import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -23,8 +23,8 @@ export interface OldCallsInit {
 export class OldCalls {
   readonly #init: OldCallsInit
   /**
-   * The last call to each version, newest first. It includes versions that the census still covers, since later upgrades make
-   * them too old.
+   * The last call to each version, newest first. The list includes versions that the census still covers, since later upgrades
+   * will make those versions too old for the census.
    */
   #calls: readonly OldCall[]
   #published = '[]'

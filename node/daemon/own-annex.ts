@@ -83,7 +83,10 @@ export function roomIn(directory: string, published?: Fault['grade']): Room {
   return { grade: roomGrade(freeBytes, allBytes, published), freeBytes, allBytes }
 }
 
-/** Grades free space with hysteresis: leaving a published grade takes `MARGIN` times more space than the threshold for entering it. */
+/**
+ * Grades free space with hysteresis. To leave a published grade, the free space must reach `MARGIN` times the threshold for
+ * entering that grade.
+ */
 export function roomGrade(freeBytes: number, allBytes: number, published?: Fault['grade']): Room['grade'] {
   const few = Math.max(LEAST_FREE_BYTES, Math.min(FEW_FREE_BYTES, FEW_FREE_SHARE * allBytes))
   if (freeBytes < LEAST_FREE_BYTES * (published === 'bad' ? MARGIN : 1)) return 'bad'
@@ -179,8 +182,8 @@ export class OwnAnnex {
   }
 
   /**
-   * Counts a restart, unless a full disk caused it, which is reported separately. Kills from outside count too, because a
-   * memory leak may provoke them.
+   * Counts a restart, unless it was caused by a full disk. A full disk is reported separately. A process that was killed from
+   * outside counts too, because a memory leak may have provoked the kill.
    */
   #onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
     const current = this.#init.core.objects.get(object)?.state.current
@@ -252,7 +255,10 @@ export class OwnAnnex {
     return found.length === 0 ? undefined : Object.fromEntries(found)
   }
 
-  /** Returns the restart fields. The published count changes only when the real count reaches a higher step or falls to half of it. */
+  /**
+   * Returns the restart fields. The published count changes only when the real count reaches a higher step, or falls to half of
+   * the published count.
+   */
   #restartFields(
     object: string,
     version: number,

@@ -19,8 +19,8 @@ export interface StartupError {
 export type StartupStage = 'configuration' | 'host'
 
 /**
- * Exit code 1 means that a restart may help, because the host may yet get the missing address, disk, port or permission. A
- * service manager need not restart the peer after 2 (invalid configuration) or 3 (join timeout).
+ * Exit code 1 means that a restart may help, because the missing address, disk, port or permission may become available later.
+ * A service manager need not restart the peer after exit code 2 (invalid configuration) or 3 (join timeout).
  */
 function exitCodeOf(name: RefusalName, stage: StartupStage): 1 | 2 | 3 {
   if (name === 'NotJoined') return 3

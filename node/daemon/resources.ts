@@ -36,7 +36,7 @@ export interface PeerOptions extends Configuration {
   source?: ConfigurationSource | undefined
   /** Whether to start, and retry later, if a listener's address is missing or a --gateway or --proxy port is in use. @default false */
   awaitsPorts?: boolean
-  /** Runs objects in this host instead of in child processes. */
+  /** A `Host` that runs the objects instead of child processes. */
   host?: Host
   /** Additional checks, whose problems are reported together with problems in the settings. */
   checks?: readonly Check[]

@@ -1,6 +1,6 @@
 /**
  * One attempt to upgrade a server, up to the commit (SPEC X3, X7). As much as possible is verified while the old version is
- * still running: that the ports are free and, if the data stays in place, that `check` passes.
+ * still running. The ports must be free. If the data stays in place, `check` must also pass.
  *
  * An attempt with a migration builds its new state like any other attempt. An attempt without a migration reuses the existing
  * directory.

@@ -32,7 +32,7 @@ export function candidates(
     found.push({
       peer: record.peer,
       addresses: [...peer.dialAddresses(record.peer)],
-      // After the commit, the object already serves the queued calls before the core learns that it is serving.
+      // After the commit, the object starts serving the queued calls before the core learns that the object is serving.
       serving: hosted.serving || hosted.phase === 'activating',
       serves: [hosted.lowest, highest]
     })
@@ -41,9 +41,9 @@ export function candidates(
 }
 
 /**
- * Returns this peer as the only candidate if it is going to host the object but has no state for it yet, or if the state is
- * being returned to a service. Calls then wait here. Each peer may have its own state, so writes sent elsewhere would be
- * missing on this peer.
+ * Returns this peer as the only candidate in two cases: the peer is going to host the object but has no state for it yet, or
+ * the state is being returned to a service. In both cases, calls wait on this peer. Each peer may have its own state, so writes
+ * that were sent elsewhere would be missing on this peer.
  */
 function pendingLocalCandidate(peer: Peer, object: string, to: NonNullable<CallTarget['to']>): Candidate | undefined {
   const isAddressed = to === 'any' || ('peer' in to && to.peer === peer.id)
@@ -98,8 +98,8 @@ export function versionsOf(peer: Peer, className: string, version: number) {
 }
 
 /**
- * Returns true if callers may still run the past simulation objects of a version. Retiring that version or a later one can
- * forbid it (SPEC G2, R6).
+ * Returns true if callers may still run the past simulation objects of a version. The retirement of that version or of a later
+ * version can forbid callers to run them (SPEC G2, R6).
  */
 export function mayHostForCaller({ statements }: Peer, versions: readonly LineageVersion[], version: number): boolean {
   const retirements = versions.filter((one) => one.version >= version).map((one) => statements.retired(one.entry.hash))

@@ -113,7 +113,7 @@ export function portProblem(source: string, value: string, { problem, fix }: Ref
   return { source, value, grade: 'bad', cause, fix: fix ?? 'give another port' }
 }
 
-/** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It adds a fault, because clients cannot connect. */
+/** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It also reports a fault, because clients cannot connect. */
 export function closedListenerProblem(core: Peer, source: string, value: string, refusal: Refusal): Problem {
   const { class: name } = pinnedOf(value)!
   const object = core.log.schema.lineageOf(name) ?? name

@@ -135,7 +135,8 @@ export class SettingsMonitor {
     this.#problems.add(() => bootstrap.problems().map((one) => ({ ...one, fault: { kind: 'bootstrap' } })))
     this.#problems.add(() => this.#ticketProblems())
     this.#problems.add(() => pathProblems(this.#sourceOf('allow'), this.#followed.allow))
-    // This check comes second because a later problem for the same path wins, and this check knows which class needs the path.
+    // This check comes second, because a later problem for a path overrides an earlier problem, and this check knows which
+    // class needs the path.
     this.#problems.add(() => needProblems(core, this.#sourceOf('allow'), this.#followed.allow, sandbox.bwrap !== null))
     this.#problems.add(() => classProblems(core, this.#sourceOf('classes'), options.classes ?? []))
     this.#problems.add(() => groupProblems(core, this.#sourceOf('group'), options.group))

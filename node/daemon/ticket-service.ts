@@ -18,7 +18,10 @@ import type { RunningCore } from './running-core.ts'
 /** The store key for the known operator tickets. */
 const OPERATORS = 'operators'
 const POLL_MS = 5_000
-/** The timeout for the core to start using a new ticket. That takes one batch of events, so it expires only during shutdown. */
+/**
+ * How long to wait for the core to start using a new ticket. The core needs only one batch of events, so the timeout expires
+ * only during shutdown.
+ */
 const ADOPTION_MS = 20_000
 
 type Below = Resources & RunningCore & { authorization: CallerAuthorization }

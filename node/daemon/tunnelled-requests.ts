@@ -27,7 +27,10 @@ interface Followed {
   readonly watch: RequestWatch
   /** Whether the client has sent the whole body. */
   isSent: boolean
-  /** The numbers of running calls that write the request body and that wait for part of the response. */
+  /**
+   * `writes` is the number of running calls that write the request body. The other count is the number of running calls that
+   * wait for part of the response.
+   */
   writes: number
   reads: number
   /** Whether the last read returned no data. The next read then continues the same wait. */

@@ -16,8 +16,8 @@ import type { EarlyCopy, FollowedObject } from './early-copy.ts'
 import type { Running } from './object-service.ts'
 
 /**
- * The copy strategy, indexed by the number of copies already lost for this version. The last strategy makes no early copy and
- * so cannot be lost. This way an object that keeps crashing still gets the version that may fix it.
+ * The copy strategies, indexed by the number of copies that were already lost for this version. The last strategy makes no
+ * early copy, so it has no copy to lose. An object that keeps crashing therefore still gets the version that may fix it.
  */
 const COPY_STRATEGIES = ['following', 'following', 'once', 'none'] as const
 type CopyStrategy = (typeof COPY_STRATEGIES)[number]
@@ -29,8 +29,8 @@ const AFTER_LOSS: Record<CopyStrategy, string> = {
 }
 
 /**
- * These constants estimate how long converting the whole store would take, which is how long a copy waits for a running
- * mutator. After that, the upgrade proceeds without the copy, since the drain aborts calls that never finish.
+ * These constants estimate how long it would take to convert the whole store. A copy waits that long for a running mutator. If
+ * the mutator is still running, the upgrade proceeds without the copy, since the drain aborts calls that never finish.
  */
 const [LEAST_HELD_MS, CONVERTED_BYTES_PER_MS] = [1_000, 20_000]
 
@@ -132,7 +132,7 @@ export class UpgradeAttempt {
 
   #keepUp(copy: EarlyCopy): void {
     const { reserveBytes, losses, log, copyLost } = this.#init
-    // The state may keep growing for days. If space runs low, give up the copy, because the live object needs the space more.
+    // The state may keep growing for days. If disk space runs low, abandon the copy, because the live object has priority.
     const check = (): void => checkRoom(this.#directory, 0, reserveBytes)
     copy.keepUp(check, (error) => {
       if (!isPassing(error)) losses.count += 1
@@ -192,7 +192,7 @@ export class UpgradeAttempt {
     for (;;) {
       const transform = await this.#prepareTransform(old, future)
       if (isDead) return 0
-      // Stop copying if the object dies. It cannot restart until this command returns, and the copy may take minutes.
+      // Stop copying if the object dies. The object cannot restart until this command returns, and the copy may take minutes.
       const outcome = await Promise.race([died, this.#copyOnce(transform, old).catch(asError)])
       if (typeof outcome === 'number') return outcome
       const hasDied = outcome instanceof ObjectDied
@@ -222,7 +222,7 @@ export class UpgradeAttempt {
     return 0
   }
 
-  /** Starts a copy that tracks the object's changes. Returns undefined if such a copy is not possible. */
+  /** Starts a copy that tracks the object's changes. Returns undefined if the changes cannot be tracked. */
   async #follow(transform: TransformProcess, { process, attempt }: Running): Promise<number | undefined> {
     if (transform.following === undefined || process.listChanges === undefined) return undefined
     // Loaded on demand, because some peers never upgrade an object.
