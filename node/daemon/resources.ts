@@ -36,7 +36,7 @@ export interface PeerOptions extends Configuration {
   source?: ConfigurationSource | undefined
   /** Whether to start, and retry later, if a listener's address is missing or a --gateway or --proxy port is in use. @default false */
   awaitsPorts?: boolean
-  /** A `Host` that runs the objects instead of child processes. */
+  /** The `Host` that runs the objects. If it is set, the peer uses it instead of child processes. */
   host?: Host
   /** Additional checks, whose problems are reported together with problems in the settings. */
   checks?: readonly Check[]

@@ -27,10 +27,7 @@ interface Followed {
   readonly watch: RequestWatch
   /** Whether the client has sent the whole body. */
   isSent: boolean
-  /**
-   * `writes` is the number of running calls that write the request body. The other count is the number of running calls that
-   * wait for part of the response.
-   */
+  /** `writes` counts the running calls that write the request body. `reads` counts the running calls that wait for part of the response. */
   writes: number
   reads: number
   /** Whether the last read returned no data. The next read then continues the same wait. */

@@ -338,7 +338,8 @@ const TRANSIENT_ERRORS: ReadonlySet<string> = new Set<RefusalName | NotStarted['
 /**
  * Returns true if a failure is transient and not the code's fault, so the command may be retried. That is the case if the disk
  * is full, the bundle is damaged, or the host has run out of processes or file descriptors.
- * @param isTransform whether the error comes from a full run of a transform function, which is to blame if it fills the disk
+ * @param isTransform whether the error comes from a full run of a transform function. If so, a full disk counts as the fault of
+ * the transform function.
  */
 export const isPassing = (failure: unknown, isTransform = false): boolean =>
   (failure instanceof Error && TRANSIENT_ERRORS.has(failure.name)) ||

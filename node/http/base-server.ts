@@ -28,7 +28,7 @@ export function createApplication({ place, flag, log, headersMs, requestMs }: Ap
     if (problem === INTERNAL_ERROR && !reply.raw.destroyed)
       log.error({ error, url: request.url }, 'could not handle a request')
     const { connection, ...headers } = headersOf(problem)
-    // Send a buffer. For a string, Fastify would add a charset parameter, which this content type does not allow.
+    // Send a buffer. For a string, Fastify would add a charset parameter, and this content type does not allow that parameter.
     reply
       .code(problem.status)
       .headers(request.raw.complete ? headers : { ...headers, connection })

@@ -1,6 +1,6 @@
 /**
  * Opens the port of a peer's HTTP server (SPEC W). The server itself is loaded on the first connection, to save memory on peers
- * that never get any.
+ * that never receive an HTTP connection.
  */
 import { type AddressInfo, connect, createServer, type Server, type ServerOpts } from 'node:net'
 import type { Logger } from 'pino'

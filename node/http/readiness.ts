@@ -13,7 +13,7 @@ export interface ObservedPeer {
   readonly metering: Libp2pMetrics | undefined
   /** Returns the custom counters of classes, or undefined if no class has used any. */
   counters?(): ClassCounters | undefined
-  /** Returns the reason why the peer is not taking part in its fleet, or undefined if it is. */
+  /** Returns the reason why the peer is not taking part in its fleet, or undefined if it is taking part. */
   outside(): string | undefined
   status(): Status
   injectRoot(bytes: Uint8Array): Promise<string>

@@ -1,6 +1,6 @@
 /**
- * Streams the status to dashboards as server-sent events (SPEC W8). All subscribers get the same updates, and slow subscribers
- * skip some.
+ * Streams the status to dashboards as server-sent events (SPEC W8). All subscribers get the same updates, but slow subscribers
+ * skip some updates.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -10,7 +10,10 @@ import type { Status } from '../operator/status.ts'
 import type { ObservedPeer } from './readiness.ts'
 
 const MAX_SUBSCRIBERS = 32
-/** The pause between updates is at least this many times the time that an update took. That caps CPU use at 2% for any fleet size. */
+/**
+ * The pause between updates is at least the duration of an update multiplied by this factor. This limits CPU use to 2% for any
+ * fleet size.
+ */
 const PAUSE_FACTOR = 50
 const HEARTBEAT_MS = 15_000
 

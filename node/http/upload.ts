@@ -18,7 +18,7 @@ import type { ObservedPeer } from './readiness.ts'
 export type Upload = (request: IncomingMessage) => Promise<string>
 
 const MAX_BYTES = MAX_BUNDLE_BYTES + 1024 * 1024
-/** Slower clients are disconnected. */
+/** Clients that upload more slowly than this rate are disconnected. */
 const MIN_BYTES_PER_SECOND = 32 * 1024
 
 /** @param delayMs how far a client may fall behind the minimum transfer rate */

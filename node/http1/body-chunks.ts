@@ -1,6 +1,6 @@
 /**
- * Splits an HTTP body into pieces that fit into calls (SPEC Y9). Small chunks are combined, but are delayed only briefly for
- * that purpose.
+ * Splits an HTTP body into pieces that fit into calls (SPEC Y9). Small chunks are combined into one piece, but a chunk waits
+ * only briefly for further chunks.
  */
 import { allowedBytes, MAX_PIECE_BYTES, MIN_PIECE_BYTES, WaitingBytes } from './body-memory.ts'
 import type { Body, Headers } from './message.ts'
@@ -16,8 +16,8 @@ export interface BodyChunk {
 /** A piece waits up to 5 ms for each additional chunk. The total wait is limited to 50 ms, because a source may never pause. */
 const [CHUNK_WAIT_MS, MAX_WAIT_MS] = [5, 50]
 /**
- * A piece is sized so that the reader can consume it in this time, judging by the previous piece. A slow reader of large pieces
- * would otherwise be mistaken for a disconnected client.
+ * A piece is sized so that the reader can consume it in this time. The reader's speed is estimated from the previous piece. A
+ * slow reader of large pieces would otherwise be mistaken for a disconnected client.
  */
 const READER_MS = 1_000
 

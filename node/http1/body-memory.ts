@@ -5,8 +5,8 @@
  */
 
 /**
- * The budget for all bodies together, although each body is always allowed MIN_PIECE_BYTES. It is smaller than the total size
- * of the calls that a hosted process accepts at once.
+ * The budget for all bodies together, although each body is always allowed MIN_PIECE_BYTES. The budget is smaller than the
+ * total size of the calls that a hosted process accepts at once.
  */
 const MAX_BYTES = 24 * 1024 * 1024
 /** The fraction of the remaining budget that one body may use. */

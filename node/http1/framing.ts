@@ -1,7 +1,7 @@
 /**
  * Parses the framing of HTTP/1 messages (RFC 9112, SPEC Y8): where the head and the body end, and which headers are hop-by-hop.
  * Requests are parsed strictly, because an ambiguous request could be used to smuggle a second request. Responses are parsed as
- * leniently as nginx parses them, because clients that talk to the service directly accept them too.
+ * leniently as nginx parses them, because clients that connect to the service directly also accept irregular responses.
  */
 import { type Headers, tokensIn, trimSpace } from './message.ts'
 
@@ -152,7 +152,10 @@ function note(fields: Fields, name: string, value: string): boolean {
   }
 }
 
-/** Names that `connection` cannot remove, because they frame the message, are required, or are handled separately. */
+/**
+ * Headers that are not removed even if the `connection` header lists them, because they frame the message, are required, or are
+ * handled separately.
+ */
 const NEVER_NAMED = new Set(['', 'close', 'keep-alive', 'upgrade', 'te', 'host', 'content-length', 'transfer-encoding'])
 
 /** Removes headers from the text of a head in a single pass. @param names The header names, in lower case. */
@@ -288,7 +291,7 @@ export interface ResponseHead {
   reason: string
   /** The status line and headers, without hop-by-hop headers and without the final empty line. */
   text: string
-  /** Whether the response is allowed to have a body. A length of 0 does not tell this. */
+  /** Whether the response is allowed to have a body. This cannot be inferred from a length of 0. */
   hasBody: boolean
   /** The length of the body, if it was declared. */
   length: number | undefined

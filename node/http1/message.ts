@@ -58,7 +58,8 @@ const isSpace = (code: number): boolean => code === 32 || code === 9
 
 /**
  * Removes the spaces and tabs around a field value (RFC 9110, 5.5). `String.trim` would also remove 0xA0, which is the last
- * byte of many UTF-8 characters. Removing it could also make us read a coding as `chunked` when the service does not.
+ * byte of many UTF-8 characters. Removing that byte could also make us read a transfer coding as `chunked` when the service
+ * reads it differently.
  */
 export function trimSpace(text: string): string {
   let [from, end] = [0, text.length]
@@ -76,8 +77,8 @@ const HOP_HEADERS: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Returns the headers to forward, omitting hop-by-hop headers and any that `Connection` lists. A response to HEAD keeps its
- * `content-length`.
+ * Returns the headers to forward. Hop-by-hop headers and the headers that `Connection` lists are omitted. A response to HEAD
+ * keeps its `content-length`.
  */
 export function endToEndHeaders(headers: Headers, method = ''): Headers {
   let named: string[] = []
@@ -133,7 +134,7 @@ export const bytesOf = (body: Body): Uint8Array | undefined =>
 
 /**
  * Returns the `Content-Length` header for a request. If there is no body, the header is omitted for the methods listed below.
- * Services expect it for all other methods.
+ * Services expect the header for all other methods.
  */
 export function lengthOf(method: string, body: Body | null): Headers {
   if (body === null && ['GET', 'HEAD', 'DELETE', 'OPTIONS'].includes(method)) return []

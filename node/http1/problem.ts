@@ -40,8 +40,8 @@ export const headersOf = ({
 })
 
 /**
- * Serializes a problem. Clients read the error's name from `title`, which requires our own problem type. With the type
- * `about:blank`, the title has to be the status text.
+ * Serializes a problem. Clients read the error's name from `title`, so we need our own problem type. With the default type
+ * `about:blank`, the title would have to be the status text.
  */
 export function bodyText({ title, ...rest }: Problem): string {
   const kind =
@@ -117,7 +117,7 @@ export function serviceProblemOf(error: unknown): Problem {
   return problem.title === 'ApplicationError' ? { ...problem, status: 500 } : problem
 }
 
-/** Methods are case-sensitive, but the class `Request` turns these into upper case, or throws. */
+/** HTTP methods are case-sensitive, but the class `Request` either converts these methods to upper case or throws an error for them. */
 const NORMALIZED_METHOD = /^(?:connect|delete|get|head|options|post|put|trace|track)$/i
 
 /** Returns a problem if the request cannot be passed to a simulation object or to another peer. */

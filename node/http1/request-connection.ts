@@ -108,8 +108,9 @@ export class RequestConnection {
   }
 
   /**
-   * Handles a half-close. The client may still be waiting for its response, or it may be gone. To find out, we send interim
-   * responses. A waiting client ignores them. If the client is gone, the connection is closed and the next write fails.
+   * Handles a half-close. The client may still be waiting for its response, or it may have disconnected. To find out which, we
+   * send interim responses, which a waiting client ignores. If the client has disconnected, the connection is closed and the
+   * next write fails.
    */
   #onEnd(): void {
     if (this.#client === null) return void this.#socket.destroySoon()

@@ -205,7 +205,7 @@ export class ServiceConnection {
 
   #free(): void {
     const isFree = this.#keepsAlive && this.#owner.free !== undefined
-    // Create the error only when it is needed, because that costs more than the rest of this function.
+    // Create the error only when it is needed, because creating an error costs more than the rest of this function.
     if (this.#sending !== null) this.#stopSending(new Error('the service stopped reading the body'))
     if (isFree) this.#owner.free!()
     else this.#socket.destroy()

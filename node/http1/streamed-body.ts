@@ -53,8 +53,8 @@ export class StreamedBody implements Body {
   read(): Uint8Array | null | Promise<Uint8Array | null> {
     const piece = this.#pieces.shift()
     if (piece !== undefined) {
-      // Check the limit before subtracting this piece, since the reader still holds it. When memory is scarce, the socket stays
-      // paused until the next read.
+      // Check the limit before subtracting this piece, since the reader still holds the piece. When memory is scarce, the
+      // socket stays paused until the next read.
       if (!this.#isOver && this.#waiting.count < allowedBytes()) this.#socket.resume()
       this.#waiting.count -= piece.length
       return piece

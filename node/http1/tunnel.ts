@@ -32,7 +32,7 @@ export type Step =
   | { step: 'cancel'; id: string }
   /** Sent by the host before the object stops. The call returns when all running requests have finished. */
   | { step: 'drain' }
-  /** Sent by the host when it gives up waiting. The call returns the ids of the interrupted requests. */
+  /** Sent by the host when it stops waiting for running requests. The call returns the ids of the interrupted requests. */
   | { step: 'cut' }
   /**
    * Sent by the host and by simulation objects in its process to ask whether the step `answer` is supported. Earlier releases
@@ -58,8 +58,8 @@ export type Caller = (step: Step, peer: string | null) => Promise<Value>
 export type Answer = (request: HttpRequest) => Promise<HttpResponse>
 
 /**
- * How long `open` waits for the first piece of the response body, and the maximum size of that piece. It is small because the
- * client's speed is not known yet.
+ * How long `open` waits for the first piece of the response body, and the maximum size of that piece. The piece is small
+ * because the client's speed is not known yet.
  */
 const [HEAD_MS, HEAD_BYTES] = [20, 64 * 1024]
 /** A `read` call returns an empty piece after this long without data, and the reader then calls again. */
@@ -74,7 +74,7 @@ const lengthOf = (body: Body | null): { length?: number } => (body?.length === u
 export async function forward(request: HttpRequest, call: Caller, origin: Origin = {}): Promise<HttpResponse> {
   const { method, target, headers, body } = request
   const signal = signalOf(request)
-  // The id must be unguessable, because any caller of the object who knows it could read the response.
+  // The id must be unguessable, because any caller of the object who knows the id could read the response.
   const id = randomUUID()
   const sent = new BodyChunks(body)
   // The first piece stays in memory until the response arrives, so a large body starts with an empty piece.
@@ -87,7 +87,7 @@ export async function forward(request: HttpRequest, call: Caller, origin: Origin
     sent.cancel(error)
     throw error
   }
-  // All pieces must go to the same peer.
+  // All pieces must be sent to the same peer.
   const { peer } = first.more
     ? ((await call({ step: 'begin', id, ...origin }, null).catch(failed)) as { peer: string })
     : { peer: null }
@@ -130,15 +130,15 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
       first = null
       if (begin !== null) return begin
       if (isOver) return null
-      // Make exactly one call per read, even if it returns no data. An adapter may call its delegate only while its own
-      // reader's call is running.
+      // Make exactly one call per read, even if the call returns no data. An adapter may call its delegate only while a call
+      // from the adapter's own reader is running.
       const piece = (await call({ step: 'read', id }, peer)) as unknown as BodyChunk
       isOver = !piece.more
       rest.trailers = piece.trailers
       return isOver && piece.body.length === 0 ? null : piece.body
     },
     cancel() {
-      // A failure is reported by the call that reads.
+      // A failure is reported by the `read` call.
       if (!isOver) call({ step: 'cancel', id }, peer).catch(() => undefined)
     }
   }
@@ -182,7 +182,7 @@ export class HttpTunnels {
   readonly #unanswered = new Map<string, { disconnected: AbortController; isInner: boolean }>()
   /** Event streams, which are closed when the object stops. */
   readonly #endless = new Map<string, BodyChunks>()
-  /** Set while the object is stopping. Several links of the version chain may wait for it. */
+  /** Set while the object is stopping. Several links of the version chain may wait for this promise. */
   #drained: PromiseWithResolvers<undefined> | undefined
   /** The ids of client requests that were interrupted because the object stopped. */
   readonly #cutRequests = new Set<string>()
@@ -275,11 +275,11 @@ export class HttpTunnels {
       const { status, reason } = response
       pieces = new BodyChunks(response.body)
       const first = response.body === null ? EMPTY_BODY : await pieces.next(HEAD_MS, HEAD_BYTES)
-      // If the client has gone, nobody will read the rest of the response.
+      // If the client has disconnected, nobody will read the rest of the response.
       const isLeft = signal.aborted || (exchange !== undefined && this.#open.get(id) !== exchange)
       if (first.more && isLeft) throw new Error('the client has disconnected')
       if (first.more) (exchange ?? this.#begin(id, { isSent: true, isInner })).answer = pieces
-      // Create the error only when it is needed, because that costs more than the rest of this function.
+      // Create the error only when it is needed, because creating an error costs more than the rest of this function.
       else if (exchange !== undefined) this.#end(id, new Error('the response has ended'))
       if (first.more && isEndless(response.headers)) this.#endless.set(id, pieces)
       if (this.#drained !== undefined) this.#endless.get(id)?.cancel(new Error('the object is stopping'))

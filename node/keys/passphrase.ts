@@ -1,6 +1,6 @@
 /**
- * Reads the passphrase of an encrypted key from a file, the environment, or the terminal (SPEC C21). It is never accepted on
- * the command line, which every user of the host can read.
+ * Reads the passphrase of an encrypted key from a file, the environment, or the terminal (SPEC C21). The passphrase is never
+ * accepted on the command line, because every user of the host can read a command line.
  */
 import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline/promises'

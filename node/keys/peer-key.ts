@@ -46,7 +46,7 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
   const seed = randomBytes(SEED_BYTES)
   // The write is durable, because an operator may admit this peer before anything else is written to the directory.
   writeAtomically(path, `${seed.toString('hex')}\n`, { mode: 0o600, keepsExisting: true })
-  // If two processes created a key at the same time, both use the one that was linked first.
+  // If two processes created a key at the same time, both use the key whose file was hard-linked into place first.
   return createPeerKey((await readSeed(path)) ?? seed)
 }
 
@@ -79,7 +79,7 @@ async function readSeed(path: string): Promise<Uint8Array | undefined> {
   if (!/^[0-9a-f]{64}$/.test(hex)) {
     throw new Refusal('DamagedStore', `${path} is not a peer key: 64 hex digits are expected`, { fix: RESTORE })
   }
-  // If other users can read the key, its permissions are corrected instead of refusing to start.
+  // If other users can read the key, the peer corrects the permissions instead of refusing to start.
   await chmod(path, 0o600)
   return Uint8Array.from(Buffer.from(hex, 'hex'))
 }

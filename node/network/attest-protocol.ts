@@ -1,6 +1,7 @@
 /**
  * The `attest` protocol (SPEC I6, I7), with which a process proves that it is alive. A request is sent directly or forwarded by
- * another peer. Comparing two such proofs shows whether two connections lead to different processes that share one identity.
+ * another peer. Comparing the proofs from two connections shows whether the connections lead to different processes that share
+ * one identity.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -28,7 +29,7 @@ export const ATTEST = 'attest'
 const MAX_FRAME_BYTES = 2 * MAX_ATTESTATION_BYTES + 1024
 /** The maximum number of wires served concurrently. An inquiry uses a wire for about a second. */
 const MAX_WIRES = 16
-/** Limits on the number of requests per wire and on its lifetime. An inquiry sends four requests. */
+/** Limits on the number of requests per wire and on the lifetime of a wire. An inquiry sends four requests. */
 const MAX_REQUESTS = 16
 const WIRE_MS = 30_000
 const ANSWER_MS = 5_000

@@ -125,7 +125,7 @@ function describeCause(cause: DialCause, where: string, answering: string | null
 function classifyError(error: unknown): DialCause {
   const { name, code } = error as NodeJS.ErrnoException
   if (error instanceof Refusal && error.code === 'WrongFleet') return 'other-fleet'
-  // Noise is the first protocol to be negotiated, so a program that is not a peer fails here.
+  // The Noise encryption protocol is negotiated first, so a program that is not a peer fails at this step.
   if (name === 'EncryptionFailedError') return OTHER_KEY.test(errorMessage(error)) ? 'other-peer' : 'no-peer'
   if (name === 'HandshakeTimeoutError') return 'no-peer'
   if (name === 'TimeoutError') return 'silent'

@@ -193,7 +193,7 @@ class PeerDial {
 
   /**
    * Finishes the dial because the peer has connected to us. Handshakes in progress continue, since the peer may have cancelled
-   * its own dial in favour of ours.
+   * its own dial in favour of our dial.
    */
   connected(): void {
     if (this.#isOver) return

@@ -53,8 +53,8 @@ export interface OwnDuplicatesInit {
 }
 
 /**
- * Responds to attestation requests and searches for other processes with this peer's identity. A search starts only when a
- * record appears that has this peer's key but was not signed by this process. Searches continue for as long as a duplicate is
+ * Responds to attestation requests and searches for other processes with this peer's identity. A search starts only when this
+ * process sees a record that it did not sign but that has this peer's key. Searches continue for as long as a duplicate is
  * known.
  */
 export class OwnDuplicates {
@@ -65,7 +65,7 @@ export class OwnDuplicates {
   #status: DuplicateStatus = { role: 'undecided', others: [] }
   /** Last known addresses of other processes. */
   #elsewhere: readonly string[] = []
-  /** Addresses that have yet to be dialled, taken from records that this process did not sign. */
+  /** Addresses that have not been dialled yet. They come from records that this process did not sign. */
   #suspected: string[] = []
   #suspectAt = 0
   #searchAt = 0
@@ -154,8 +154,8 @@ export class OwnDuplicates {
     if (this.#searching !== undefined || this.#closing.signal.aborted) return
     const now = performance.now()
     const { role, others } = this.#status
-    // Only one of the two processes searches. Normally that is the stopped process, since it is idle. This process also
-    // searches if the duplicate's release cannot.
+    // Only one of the two processes searches. Normally the stopped process searches, since it is idle. This process also
+    // searches if the duplicate runs a release that cannot search.
     const isSearcher = role === 'stopped' || others.some(({ process }) => process === null)
     if (this.#suspected.length > 0 && this.#suspectAt <= now) {
       this.#suspectAt = now + SUSPECT_MS
@@ -258,7 +258,10 @@ function ignoreRefusal(error: unknown): undefined {
 /** Per-peer limits on the open sessions that are tracked for comparison, and on queued comparisons. */
 const MAX_SESSIONS = 4
 const MAX_WAITING = 8
-/** The longest time that a new session's messages wait for the comparison. A dead connection would never respond. */
+/**
+ * The maximum time for which a new session's messages wait for the comparison. A limit is needed because a dead connection
+ * never responds.
+ */
 const HOLD_MS = 1_000
 /** How many times a comparison is attempted if a session does not respond, and the delay between attempts. */
 const MAX_ATTEMPTS = 3
@@ -276,7 +279,7 @@ export interface PeerDuplicatesInit {
 
 /**
  * Compares the sessions of a peer that has two connections to this peer. Usually the older connection is about to close. If
- * both lead to live processes, the inquiry also tells each process about the other.
+ * both connections lead to live processes, the inquiry also tells each process about the other process.
  */
 export class PeerDuplicates {
   readonly #init: PeerDuplicatesInit
@@ -292,8 +295,8 @@ export class PeerDuplicates {
 
   /**
    * Registers a new session. Returns undefined if the peer has no other open session. Otherwise returns a promise that resolves
-   * within HOLD_MS with whether to accept the session's messages. They are rejected if the session's process has stopped in
-   * favour of a duplicate.
+   * within HOLD_MS. Its value says whether to accept the session's messages. The messages are rejected if the session's process
+   * has stopped in favour of a duplicate.
    */
   onSession(wire: Wire): Promise<boolean> | undefined {
     const { peer } = wire

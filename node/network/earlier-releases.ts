@@ -22,7 +22,10 @@ export const sendsWholePieces = (version: OverlayVersion): boolean => version ==
 /** Caches conversions, so that a message sent to many neighbours is converted only once. */
 const converted = new WeakMap<Message, Message>()
 
-/** Returns the message as a peer of that version can read it, or undefined if the version has no such message. */
+/**
+ * Converts a message to a form that a peer with the given protocol version can read. Returns undefined if that version does not
+ * have this kind of message.
+ */
 export function inVersion(message: Message, version: OverlayVersion): Message | undefined {
   if (version === OWN_VERSION) return message
   if (message.kind === 'seek' || message.kind === 'queued' || message.kind === 'withdraw') return undefined
@@ -37,7 +40,10 @@ interface Asked {
   ask(chain: readonly Uint8Array[]): Promise<Uint8Array | undefined>
 }
 
-/** Proves that `newer` and `earlier` are different processes: the same process attests both before and after the other one fails to. */
+/**
+ * Proves that `newer` and `earlier` are different processes. It asks `newer`, then `earlier`, and then `newer` again. The proof
+ * holds if `earlier` cannot attest and both attestations from `newer` come from the same process.
+ */
 export async function attestNextToEarlierRelease(
   peer: string,
   form: AttestationForm,

@@ -38,8 +38,8 @@ const RESULTS: Record<Verdict, TopicValidatorResult> = {
 export const gossipTopics = (fleet: string): string[] => TOPICS.map((topic) => protocolOf(fleet, topic))
 
 /**
- * The score of a peer that is not admitted. It lies between gossipsub's thresholds, so that we accept the peer's messages but
- * send it none.
+ * The score of a peer that is not admitted. The score lies between gossipsub's thresholds, so that we accept the peer's
+ * messages but send no messages to the peer.
  */
 const NOT_ADMITTED_SCORE = -60
 
@@ -73,8 +73,9 @@ export function gossipOptions({ topics, admits }: GossipInit): Partial<Gossipsub
     allowedTopics: topics,
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: (message) => createHash('sha256').update(message.topic).update(message.data).digest(),
-    // Entries are rare and small, and a peer has few neighbours. We therefore put nearly all neighbours in the mesh and
-    // advertise message ids to the rest for ten heartbeats. Duplicates cost less than a round of anti-entropy.
+    // Entries are rare and small, and a peer has few neighbours. We therefore put nearly all neighbours in the mesh, and
+    // advertise message ids to the remaining neighbours for ten heartbeats. Duplicate messages cost less than a round of
+    // anti-entropy.
     D: 8,
     Dlo: 6,
     Dhi: 16,
@@ -120,8 +121,8 @@ type Components = GossipSubComponents & { events: TypedEventTarget<Libp2pEvents>
 
 /**
  * Creates a gossipsub service whose heartbeat slows down while there are no recent messages or changes of neighbours (SPEC
- * N28). The heartbeat maintains the mesh and advertises recent messages. At its normal rate of once a second, it would cause
- * most of an idle peer's wakeups.
+ * N28). The heartbeat maintains the mesh and advertises recent messages. At its normal rate of once a second, the heartbeat
+ * would cause most of an idle peer's wakeups.
  */
 export function restingGossipsub(options: Partial<GossipsubOpts>): (components: Components) => GossipSub {
   const create = gossipsub({
@@ -219,7 +220,7 @@ export class GossipsubGossip implements Gossip {
     }
   }
 
-  /** Gossipsub drops messages while no peer is subscribed, so they are queued here until one is. */
+  /** Gossipsub drops messages while no peer is subscribed, so messages are queued here until a peer subscribes. */
   publish(topic: GossipTopic, bytes: Uint8Array): void {
     const id = createHash('sha256').update(topic).update(bytes).digest('hex')
     this.#outbox.delete(id)

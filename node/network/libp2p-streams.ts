@@ -181,9 +181,9 @@ export function muxer(): ReturnType<typeof yamux> {
 /**
  * Aborts a connection whose peer stops responding to pings.
  *
- * Both ends ping immediately, because yamux grows a stream's window only once it knows the round-trip time. Until then,
- * high-latency connections are slow. Afterwards the dialling end pings regularly, while the accepting end pings only after an
- * interval without incoming data. This matters because pings cause most wakeups of idle peers.
+ * Both ends ping immediately, because yamux grows a stream's window only once it knows the round-trip time. High-latency
+ * connections are slow until the window has grown. After the first ping, the dialling end pings regularly, while the accepting
+ * end pings only after an interval without incoming data. Fewer pings matter because pings cause most wakeups of idle peers.
  */
 export function keepAlive(
   muxer: Pick<Muxer, 'ping' | 'onData' | 'status'>,
@@ -209,12 +209,15 @@ export function keepAlive(
   connection.addEventListener('close', end)
 }
 
-/** Buffers below this size are left to the garbage collector. Messages below this size are left to noise, which decrypts them in place. */
+/**
+ * Buffers below this size are not freed explicitly, but by the garbage collector. Messages below this size are handled by the
+ * Noise library, which decrypts them in place.
+ */
 const FREED_BYTES = 16 * 1024
 
 /**
- * Whether the bytes are large and occupy their entire buffer. This holds for the large buffers that noise or a socket allocates
- * for a single message or read.
+ * Whether the bytes are large and occupy their entire buffer. This is true of the large buffers that the Noise library
+ * allocates for a single message, or that a socket allocates for a single read.
  */
 const ownsLargeBuffer = ({ buffer, byteLength }: Uint8Array): boolean =>
   byteLength >= FREED_BYTES && byteLength === buffer.byteLength
@@ -223,8 +226,8 @@ const ownsLargeBuffer = ({ buffer, byteLength }: Uint8Array): boolean =>
 const free = (buffer: ArrayBufferLike): void => void (buffer as ArrayBuffer).transfer(0)
 
 /**
- * How many bytes a socket may queue before it applies backpressure. The default is a single noise message, and every drain
- * notifies all streams of the connection.
+ * How many bytes a socket may queue before it applies backpressure. The default is the size of a single Noise message, and
+ * every drain notifies all streams of the connection.
  */
 const QUEUED_BYTES = 1024 * 1024
 
@@ -266,7 +269,7 @@ function freeSpent(connection: { sendData(bytes: Bytes): unknown }): void {
   }
 }
 
-/** The internals of a noise connection that split received data into messages and decrypt them. */
+/** The internals with which the Noise library splits a connection's received data into messages and decrypts them. */
 interface Decoding {
   decoder?: { lengthDecoder(received: { byteLength: number; getUint16(at: number): number }): number }
   handshake: { decrypt(message: Bytes): Bytes }
@@ -276,8 +279,8 @@ interface Decoding {
 const NO_LENGTH = new RangeError('the length of a message is not complete')
 
 /**
- * Makes the decoder throw a preallocated error. By default, noise creates a new error whenever it runs out of input, and
- * capturing the stack trace costs more than decrypting a call.
+ * Makes the decoder throw a preallocated error. By default, the Noise library creates a new error whenever it runs out of
+ * input, and capturing the stack trace costs more than decrypting a call.
  */
 function preallocateLengthError({ decoder }: Decoding): void {
   if (decoder === undefined) return
@@ -288,11 +291,12 @@ function preallocateLengthError({ decoder }: Decoding): void {
 }
 
 /**
- * Decrypts large messages without copying them. noise copies every message first, although only its cipher for small messages
- * needs the copy.
+ * Decrypts large messages without copying them. The Noise library copies every message first, although only its cipher for
+ * small messages needs the copy.
  *
- * A socket buffer is freed after the large message that ends in it, unless the buffer may still hold live data. That data is
- * either a small message, which is decrypted in place, or the end of the handshake, which precedes the first message.
+ * If a large message ends in a socket buffer, that buffer is freed after the message has been decrypted. The buffer is kept if
+ * it may still hold live data. Live data is either a small message, which is decrypted in place, or the end of the handshake,
+ * which precedes the first message.
  */
 function decryptWithoutCopy(connection: Decoding): void {
   const decrypt = connection.decrypt.bind(connection)
@@ -314,8 +318,8 @@ function decryptWithoutCopy(connection: Decoding): void {
 type Secured = Promise<{ connection: unknown }>
 
 /**
- * Creates a noise encrypter that coalesces socket writes. We hook in here because noise is the first component to see every
- * inbound and outbound connection.
+ * Creates a Noise encrypter that coalesces socket writes. The encrypter is the place to do this, because it is the first
+ * component to see every inbound and outbound connection.
  */
 export function coalescingNoise(): ReturnType<typeof noise> {
   const create = noise()
@@ -344,12 +348,12 @@ interface WindowUpdates {
   recvWindowCapacity: number
   sendWindowUpdate(): void
 }
-/** The yamux stream state from which window updates no longer carry other flags. */
+/** The state of a yamux stream in which window updates stop carrying other flags. */
 const ESTABLISHED = 3
 
 /**
- * Sends a window update once half of the window has been used, instead of after every frame. That is early enough for the
- * sender not to stall.
+ * Sends a window update once half of the window has been used, instead of after every frame. The update still arrives early
+ * enough to keep the sender from stalling.
  */
 function updateWindowByHalves(stream: Stream): void {
   const updates = stream as unknown as WindowUpdates

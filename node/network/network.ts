@@ -30,7 +30,7 @@ export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' |
   mdns?: boolean
   /** Limits on the traffic that this peer relays for others (SPEC N24). By default the peer does not act as a relay. */
   relay?: RelayLimits
-  /** How often connections are checked, in milliseconds. A connection found unused three times in a row is closed. @default 15000 */
+  /** How often connections are checked, in milliseconds. A connection is closed if three checks in a row find it unused. @default 15000 */
   sweepMs?: number
 }
 
@@ -242,8 +242,8 @@ export class Network implements Wires {
   }
 
   /**
-   * Closes the session. With `blame`, all connections to the peer are aborted, even if calls are in flight. Without it, nothing
-   * is closed while other protocols use the connections.
+   * Closes the session. With `blame`, all connections to the peer are aborted, even if calls are in flight. Without `blame`,
+   * nothing is closed while other protocols use the connections.
    */
   disconnect(peer: string, reason: string, blame = false): void {
     const session = this.#sessions.get(peer)
@@ -320,7 +320,7 @@ export class Network implements Wires {
     await this.#transport.close()
   }
 
-  /** A withdrawn process must not dial, because other peers would mistake it for the process that replaces it. */
+  /** A withdrawn process must not dial, because other peers would mistake it for its replacement. */
   #checkNotWithdrawn(peer: string): void {
     if (this.#isWithdrawn) throw unreachable(peer, 'this process has withdrawn from its fleet')
   }
@@ -465,7 +465,7 @@ export class Network implements Wires {
     this.#handlers?.addresses(addresses)
   }
 
-  /** Closes the connections of peers that use no protocol, and of members that gossipsub has dropped. */
+  /** Closes the connections to peers that use no protocol, and the connections to members that gossipsub has dropped. */
   #closeUnused(): void {
     this.#reportAddresses()
     this.relays?.tick()

@@ -1,6 +1,7 @@
 /**
  * The control protocol (SPEC N15), which carries operators' requests. The operator's machine does not have to be a peer.
- * Requests on a wire are handled in order. The number of wires, the size of a request and the time to send it are all limited.
+ * Requests on a wire are handled in order. There are limits on the number of wires, on the size of a request, and on the time
+ * that a client may take to send a request.
  */
 
 import { z } from 'zod'
@@ -328,7 +329,7 @@ export class Control extends RequestWire<Reply> {
     return items
   }
 
-  /** Fetches the entry of an upgrade. The caller must verify it, and likewise any bundle piece that it fetches. */
+  /** Fetches the entry of an upgrade. The caller must verify the entry, and must also verify any bundle piece that it fetches. */
   async entry(hash: string): Promise<Uint8Array> {
     return expected(await this.#request({ op: 'entry', hash }), 'bytes').bytes
   }

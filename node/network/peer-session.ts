@@ -14,8 +14,8 @@ import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
 
 /**
- * The session with a slow peer is closed when its queue would exceed this size. After the peer reconnects, anti-entropy sends
- * what it missed.
+ * The session with a slow peer is closed when its queue would exceed this size. After the peer reconnects, anti-entropy resends
+ * the data that the peer missed.
  */
 export const MAX_QUEUED_BYTES = 64 * 1024 * 1024
 const frames = new WeakMap<Message, [Uint8Array]>()
@@ -172,7 +172,7 @@ export class Outbound {
     for (const bytes of frame) if (wire?.open) this.#isWritable = wire.send(bytes)
   }
 
-  /** Sends a part of the next piece. Returns false if there is none, or it has to wait. */
+  /** Sends a part of the next piece. Returns false if there is no piece to send, or if the piece has to wait. */
   #sendPart(): boolean {
     const piece = this.#pieces[0]
     if (piece === undefined) return false

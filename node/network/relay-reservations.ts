@@ -1,6 +1,7 @@
 /**
  * Manages the relays through which other peers reach this peer (SPEC N24). A peer that cannot be dialled reserves a slot on
- * members that it is connected to, and announces their addresses in its annex. libp2p opens the relayed connections.
+ * members that it is connected to, and announces the addresses of those members in its annex. libp2p opens the relayed
+ * connections.
  */
 import { circuitRelayTransport, RELAY_V2_HOP_CODEC } from '@libp2p/circuit-relay-v2'
 import type { Connection, PeerId, Transport } from '@libp2p/interface'
@@ -9,7 +10,10 @@ import { isPrivate } from './addresses.ts'
 
 type Components = Parameters<ReturnType<typeof circuitRelayTransport>>[0]
 
-/** libp2p's list of the relays that hold a reservation for this peer. It removes a relay when its connection closes. */
+/**
+ * libp2p's list of the relays that hold a reservation for this peer. libp2p removes a relay from the list when the connection
+ * to that relay closes.
+ */
 interface ReservationStore {
   addRelay(peer: PeerId, type: 'configured'): Promise<{ details: { reservation: { addrs: Uint8Array[] } } }>
   hasReservation(peer: PeerId): boolean
@@ -142,7 +146,7 @@ export class RelayClient {
 
   /**
    * Returns the relays that this peer has dialled at a public address. The list is empty if this peer has a public address
-   * itself, since it can then be dialled directly.
+   * itself, since other peers can then dial it directly.
    */
   #candidates(): PeerId[] {
     if (this.#init!.addresses().some((address) => !isPrivate(multiaddr(address)))) return []
@@ -208,8 +212,8 @@ export class RelayClient {
   }
 
   /**
-   * Restricts the components that libp2p's transport can use. Unrestricted, it would request a reservation from every relay and
-   * accept relayed connections from relays that hold no reservation for us.
+   * Restricts the components that libp2p's transport can use. Without the restriction, the transport would request a
+   * reservation from every relay. It would also accept relayed connections from relays that hold no reservation for this peer.
    */
   #restricted(components: Components): Components {
     const { peerId, peerStore, connectionManager, transportManager, randomWalk, events, logger } = components

@@ -49,7 +49,7 @@ interface End {
 
 /** The longest delay that a timer supports. We use it so that reservations do not expire. */
 const FOREVER_MS = 2 ** 31 - 1
-/** The maximum number of relayed connections from one peer, and likewise to one peer. */
+/** The maximum number of relayed connections from one peer. The same limit applies to the relayed connections to one peer. */
 const MAX_CIRCUITS_PER_PEER = 128
 
 /** Wraps libp2p's relay server to serve only admitted peers, enforce `RelayLimits` and count the relayed traffic. */
@@ -190,7 +190,7 @@ const BURST_MS = 250
 /** A rate limit that all relayed connections share. */
 export class ByteRateLimit {
   readonly #bytesPerMs: number
-  /** The time at which the bytes relayed so far will be back within the rate limit, in `performance.now()` time. */
+  /** The time at which the traffic relayed so far will no longer exceed the rate limit, on the clock of `performance.now()`. */
   #clearAt = 0
 
   constructor(bytesPerSecond: number) {

@@ -71,7 +71,10 @@ export class Relays {
     )
   }
 
-  /** Asks a connected peer to act as a relay for this peer, which others cannot dial. Resolves with whether it agreed. */
+  /**
+   * Asks a connected peer to act as a relay for this peer, because other peers cannot dial this peer. Resolves with whether the
+   * connected peer agreed.
+   */
   reserve(peer: string): Promise<boolean> {
     return this.#client.reserve(peer)
   }
@@ -198,8 +201,8 @@ class DirectDialer {
     const isGossiping = left.some(({ streams }) =>
       streams.some(({ direction, protocol }) => direction === 'outbound' && protocol.startsWith('/meshsub/'))
     )
-    // Running identify makes libp2p report the peer to gossipsub again. A failure closes the connection, which is handled by
-    // the close event.
+    // Running libp2p's identify protocol makes libp2p report the peer to gossipsub again. If identify fails, the connection is
+    // closed, and the close event handles the failure.
     const other = left.find(({ direct }) => direct) ?? left[0]
     if (other !== undefined && !isGossiping) this.#node.services.identify.identify(other).catch(() => other.status)
   }

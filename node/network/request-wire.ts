@@ -85,7 +85,7 @@ export class RequestWire<Reply> {
   }
 }
 
-/** The serving end. It resolves when the wire has closed. A malformed request, or an error of `respond`, aborts this wire only. */
+/** The serving end. It resolves when the wire has closed. A malformed request, or an error thrown by `respond`, aborts only this wire. */
 export async function serveRequests(
   wire: Wire,
   maxRequestBytes: number,

@@ -9,7 +9,7 @@ const DELAY_MS = 100
 /** The initial and minimum size of the window. */
 const MIN_WINDOW_BYTES = 16 * 1024
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024
-/** The number of parts in a full window. Within this process, a message waits behind at most one part. */
+/** The number of parts into which the whole window is divided. Within this process, a message waits behind at most one part. */
 const PARTS = 4
 /** A lower bound on measured durations, which may be shorter than the clock's resolution. */
 const LEAST_MS = 0.05

@@ -1,6 +1,7 @@
 /**
- * The ticket protocol (SPEC A20), by which operators list the tickets that a peer knows and deliver new ones. It has a name of its own,
- * because earlier releases refuse unknown requests of the control protocol. A wire carries one request and one reply.
+ * The ticket protocol (SPEC A20), which operators use to list the tickets that a peer knows and to deliver new tickets. It is
+ * separate from the control protocol, because earlier releases refuse control requests that they do not know. A wire carries
+ * one request and one reply.
  */
 import { z } from 'zod'
 import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
@@ -17,7 +18,7 @@ const MAX_WIRES = 16
 const MAX_REQUEST_BYTES = 3 * MAX_TICKET_BYTES
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
-/** A wire is closed after this time. It allows for a peer that has to dial another one before it replies. */
+/** A wire is closed after this time. The time is long enough for a peer to dial another peer before it replies. */
 const WIRE_MS = 45_000
 
 const ticket = z.string().max(MAX_TICKET_BYTES)
@@ -33,7 +34,7 @@ const listSchema = z.object({
   tickets: z.array(ticket),
   revoked: z.array(z.object({ peer: peerIdSchema, upTo: count }))
 })
-/** The ticket that its holder uses after the delivery. */
+/** The ticket that the holder uses after the delivery. */
 const receiptSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 const refusalSchema = z.object({ refused: z.string().max(40), text: z.string().max(MAX_TEXT) })
 
@@ -44,7 +45,10 @@ export interface TicketHandlers {
   /** @throws Refusal NotAdmitted */
   admit(peer: string, credential: string): void
   list(): TicketList
-  /** Resolves when the ticket is durable at its holder. @param forward whether a ticket of another member may be passed on */
+  /**
+   * Resolves when the ticket's holder has stored it durably.
+   * @param forward whether a ticket that belongs to another member may be forwarded
+   */
   deliver(ticket: string, forward: boolean): Promise<TicketReceipt>
   /** Called with errors other than Refusal. */
   fault(error: unknown): void
@@ -79,7 +83,7 @@ export async function serveTickets(wires: Wires, handlers: TicketHandlers): Prom
     const slot: SlotHolder = { holder: wire.peer, value: () => openedAt, evict: () => wire.abort('others are waiting') }
     slots.acquire(slot)
     respond(wire, handlers)
-      // Timeouts and lost connections only end this wire.
+      // A timeout or a lost connection affects only this wire.
       .catch((error: Error) => wire.abort(error.message))
       .finally(() => slots.release(slot))
   })

@@ -1,6 +1,6 @@
 /**
- * Implements `Transport` with libp2p, using TCP, noise and yamux (SPEC N1, N2). The limits are high enough to run a whole fleet
- * on one host.
+ * Implements `Transport` with libp2p, using TCP, Noise encryption and yamux multiplexing (SPEC N1, N2). The limits are high
+ * enough to run a whole fleet on one host.
  */
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { type Identify, identify } from '@libp2p/identify'
@@ -62,7 +62,7 @@ interface Services {
 }
 export type Node = Libp2p<Services & Record<string, unknown>>
 
-/** The parts of libp2p's components that the factories of services use. */
+/** The parts of libp2p's components that the service factories use. */
 interface Components extends AddressComponents {
   transportManager: AddressComponents['transportManager'] & {
     dial(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection>
@@ -71,8 +71,8 @@ interface Components extends AddressComponents {
 }
 
 /**
- * Creates the dialer. Only /dnsaddr addresses go through the connection manager, which is needed to resolve them. Other
- * addresses bypass it because it dials sequentially.
+ * Creates the dialer. Only /dnsaddr addresses are dialled through the connection manager, which is needed to resolve them.
+ * Other addresses bypass the connection manager, because it dials addresses one after another.
  */
 const createDialer = ({ transportManager, connectionManager }: Components): Dialer =>
   new Dialer(async (address, signal) => {

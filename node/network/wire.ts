@@ -26,7 +26,10 @@ export interface Wire {
   send(bytes: Uint8Array): boolean
   /** Starts delivering data, including any that has already arrived. It must be called only once. */
   listen(handlers: WireHandlers): void
-  /** Marks the buffer of these bytes to be freed once its last byte has been sent. Call this before sending that byte. */
+  /**
+   * Marks the buffer of these bytes, so that the buffer is freed once its last byte has been sent. Call this before sending the
+   * last byte.
+   */
   spend?(bytes: Uint8Array): void
   /** Frees a received chunk that the receiver has copied and no longer needs. */
   release?(chunk: Uint8Array): void
@@ -44,7 +47,7 @@ export interface Wire {
   beside(protocol: string, signal?: AbortSignal): Promise<Wire | undefined>
 }
 
-/** The most that a paused wire buffers. libp2p would abort a stream whose read buffer exceeds 4 MiB. */
+/** The maximum number of bytes that a paused wire buffers. libp2p would abort a stream whose read buffer exceeds 4 MiB. */
 export const WIRE_WINDOW_BYTES = 2 * 1024 * 1024
 
 export interface TransportEvents {

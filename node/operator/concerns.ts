@@ -99,7 +99,10 @@ function findUnreachablePeers(status: Known): Found[] {
 /** A peer normally connects to other peers within this many milliseconds of starting. */
 const JOINING_MS = 60_000
 
-/** Reports a queried peer that knows no other peer although its group has more members. Its status then covers only itself. */
+/**
+ * Reports that the queried peer knows no other peer, although its group has more members. In that case its status covers only
+ * the queried peer itself.
+ */
 function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   const group = peers[0]?.group
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []

@@ -18,7 +18,7 @@ interface Wait extends ObjectRecord {
   kind: string | undefined
 }
 
-/** If any member could grant a permit, the permit request lists the members that it is waiting for within this time. */
+/** If any member could grant a permit, then within this time the permit request lists the members that it is waiting for. */
 const ASKING_MS = 60_000
 
 export const findDecisions = (status: Known): Found[] => [...findPendingDecisions(status), ...findServerWaits(status)]
@@ -32,7 +32,7 @@ const waitsIn = ({ peers }: Known): Wait[] =>
 
 const countPeers = (waits: readonly Wait[]): string => formatCount(new Set(waits.map(({ peer }) => peer)).size, 'peer')
 
-/** Returns true if only an operator can end the object's wait, because neither time nor another peer will. */
+/** Returns true if only an operator can end the object's wait. Such a wait ends neither with time nor through an action of another peer. */
 function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known): boolean {
   if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
@@ -43,7 +43,10 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
   return since !== undefined && Date.parse(at) - since * 1000 >= ASKING_MS
 }
 
-/** Builds the fix locally. The reason comes from another peer and cannot be trusted, and operators run the commands that they read. */
+/**
+ * Builds the fix locally. The reason for the wait comes from another peer and cannot be trusted, and operators run the commands
+ * that a fix suggests.
+ */
 function fixForHold({ kind, group }: Wait, { rosters }: Known): string {
   if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'
   if (kind === 'unknown') return 'install a newer release of upstart-peer there'

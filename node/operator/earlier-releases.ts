@@ -12,8 +12,8 @@ export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>
 
 /**
  * Removes misleading times from a reason. Earlier releases state the time that was left when the wait began, and never update
- * it. They also mention the schedule's deadline after a canary has failed, although the guards then stop the roll-out
- * regardless.
+ * it. They also mention the schedule's deadline after a canary has failed, although the guards stop the roll-out regardless of
+ * that deadline.
  */
 export function lastingReason(reason: string): string {
   const whole = reason.replace(/\banother \w+ of (\w+)/, 'for $1')

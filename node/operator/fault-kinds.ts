@@ -18,7 +18,10 @@ export interface FaultAdvice {
   object: string | null
   /** Whether client requests fail because of the fault. */
   affectsClients: boolean
-  /** Whether the fault is a likely cause when that object fails on this host. The version is then not blamed. */
+  /**
+   * Whether the fault is a likely cause of the affected object's failures on this host. If so, the failures are not blamed on
+   * the version.
+   */
   explainsFailures: boolean
   /** Whether the faulty peer's own status already lists the problem in full, as a settings problem or an alarm. */
   isListedLocally: boolean

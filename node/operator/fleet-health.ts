@@ -26,7 +26,7 @@ export const MANY_RESTARTS = 3
 /** An object is unhealthy if at least this percentage of its calls fail. */
 const MANY_FAILED = 10
 
-/** A peer has shown that a version can handle calls once it has served this many. */
+/** Once a peer has served this many calls, it has shown that its version can handle calls. */
 const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
@@ -40,7 +40,8 @@ export function caseOf(
   // Fall back to the annex, because the record has no reason while the object is serving between crashes.
   const why = reason !== '' ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  // For a serving object, the reason describes its failing calls, unless `why` shows that it describes a waiting upgrade.
+  // For a serving object, the reason describes the object's failing calls, unless `why` shows that the reason is about a
+  // waiting upgrade.
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
   if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
@@ -134,7 +135,7 @@ function versionHealth(
 ): VersionHealth {
   const hosting = peers.filter(({ objects }) => objects[object] !== undefined)
   const installed = hosting.filter(({ objects }) => objects[object]!.version === version)
-  // Exclude unreachable peers, because the last record of a dead host still says that it is serving.
+  // Exclude unreachable peers, because the last record of a host that is down still says that the host is serving.
   const running = installed.filter(({ missed }) => !missed)
   const isExplained = (peer: string): boolean => problems.some((one) => explains(one, peer, object))
   const cases = running
@@ -171,13 +172,14 @@ function versionHealth(
   }
 }
 
-/** Cases that a problem of the host explains come last, so that they never hide another case. */
+/** Cases that are explained by a host problem come last, so that they never hide another case. */
 const rankOf = ({ symptom, isExplained }: Case): number =>
   SYMPTOMS.indexOf(symptom) + (isExplained === true ? SYMPTOMS.length : 0)
 
 /**
- * Estimates where a fault lies (SPEC C53). A healthy peer counts in the version's favour only if it did what the unhealthy peer
- * fails at. Every healthy peer has started the version, but an idle peer proves nothing about how the version handles calls.
+ * Estimates where a fault lies (SPEC C53). A healthy peer is evidence that the version works only if it has succeeded at the
+ * activity at which the unhealthy peer fails. Every healthy peer has started the version, but an idle peer proves nothing about
+ * how the version handles calls.
  */
 function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
   const [first, second] = affected
@@ -190,7 +192,7 @@ function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerSta
   return affected.every(workedBefore) ? 'changed' : 'version'
 }
 
-/** A peer on which a version is unhealthy or was rolled back, and whose host reports no problem that would explain it. */
+/** A peer on which a version is unhealthy or was rolled back. The peer's host reports no problem that would explain the failure. */
 interface Affected {
   peer: PeerStatus
   /** Whether the version fails to start there. */
@@ -206,6 +208,6 @@ function totalOf(counts: readonly { calls: number; failed: number }[]): VersionH
   return { calls: sum('calls'), failed: sum('failed') }
 }
 
-/** Whether a problem is a likely cause when this object fails on this peer. */
+/** Whether a problem is a likely cause of this object's failures on this peer. */
 export const explains = (problem: HostProblem, peer: string, object: string): boolean =>
   problem.explainsFailures && problem.peer === peer && (problem.object ?? object) === object

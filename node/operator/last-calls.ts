@@ -3,15 +3,16 @@ import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { MAX_OLD_CALLS } from '../../src/overlay/protocol/annex.ts'
 
-/** A reported time that is more than this far in the future must come from a wrong clock, and is ignored. */
+/** If a reported time is more than this far ahead of the current time, it must come from a wrong clock and is ignored. */
 const MAX_SKEW_MS = 24 * HOUR_MS
 
 /**
- * Returns the start of the last hour in which this version or an older one was called, as Unix time in milliseconds. Returns 0
- * if no call is known.
+ * Returns the start of the last hour in which this version or an older version was called, as Unix time in milliseconds.
+ * Returns 0 if no call is known.
  *
- * The census covers the newest versions, and the peers' annexes cover older versions. If annexes are missing or full, the
- * census's oldest version is included too. The result may then be too late, but it is never too early.
+ * The census covers the newest versions, and the peers' annexes cover older versions. If annexes are missing or have reached
+ * their size limit, the oldest version in the census is included too. In that case the result may be later than the real last
+ * call, but it is never earlier.
  */
 export function lastCallAt(peer: Peer, object: string, version: number): number {
   const { census, log } = peer

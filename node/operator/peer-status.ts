@@ -7,7 +7,7 @@ import { lastingReason } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
-/** Returns true if a peer is not expected to return. It has left, or it is disconnected and was excluded or told to leave. */
+/** Returns true if a peer is not expected to return. Either the peer has left, or it is disconnected and was excluded or told to leave. */
 export const isGone = ({
   left,
   excluded,
@@ -41,7 +41,7 @@ export function exclusionOf(peer: string, rosters: Status['rosters']): string {
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock of its host (chrony, systemd-timesyncd)'
 
-/** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include it. */
+/** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include the remaining time. */
 const withTimeLeft = (reason: string, now: number): string =>
   reason.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?!, in )/g, (moment) => {
     const leftMs = Date.parse(moment) - now

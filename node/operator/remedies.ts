@@ -51,7 +51,10 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
   return { version: known.version, fault, newest: log.at(-1)!.version, isOfHost: known.origin === 'host' }
 }
 
-/** Never suggests hastening, which would spread the fault. The faulty version blocks later versions, and aborting it aborts them too. */
+/**
+ * Never suggests `upstart hasten`, which would spread the fault. The faulty version blocks later versions, and aborting the
+ * faulty version also aborts the later versions.
+ */
 function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): string {
   if (isOfHost)
     return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); see its fix: upstart status`

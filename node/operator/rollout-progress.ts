@@ -27,7 +27,10 @@ export class Pace {
     this.#samples = [...kept, { at: now, version, run }].slice(-MAX_SAMPLES)
   }
 
-  /** Returns true if the count is likely to keep growing, because it last changed within three times the average interval. */
+  /**
+   * Returns true if the count is likely to keep growing. That is the case if the time since its last change is within three
+   * times the average interval between changes.
+   */
   isGrowing(now: number): boolean {
     const [first, last] = [this.#samples[0], this.#samples.at(-1)]
     if (first === undefined || last === undefined || last.run <= first.run) return false
@@ -35,7 +38,7 @@ export class Pace {
     return now - last.at <= 3 * Math.max(stepMs, LEAST_STEP_MS)
   }
 
-  /** Returns the peers upgraded per minute over the last hour at most, or null if the count did not grow. */
+  /** Returns the number of peers that upgraded per minute, measured over at most the last hour. Returns null if the count did not grow. */
   perMinute(now: number): number | null {
     const recent = this.#samples.filter((one) => one.at >= now - WINDOW_MS)
     const [first, last] = [recent[0], recent.at(-1)]
@@ -47,7 +50,7 @@ export class Pace {
 /** The phases that show that a roll-out is making progress. */
 const MOVING = ['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating']
 
-/** The kinds of waits that end for one peer after another, so that the past rate still predicts the future. */
+/** The kinds of waits that peers finish one after another. During these waits, the past rate still predicts the future rate. */
 const STEADY = new Set(['permit', 'turn', 'gradual', 'random'])
 
 /** Computes the tally of peers by version, and keeps the rate and the timeline up to date as a side effect. */
@@ -138,7 +141,7 @@ function tallied(
     if (reading !== undefined && reading.run + reading.simulate + reading.failed > 0) counted.set(one.version, reading)
   }
   for (const record of records) {
-    // Count unreachable peers separately, because the last record of a dead host still says that it is serving.
+    // Count unreachable peers separately, because the last record of a host that is down still says that the host is serving.
     const isDead = isUnreachable(record.peer)
     for (const { version, what } of countsOf(record, log).filter((one) => one.object === object)) {
       const tally = at(version)

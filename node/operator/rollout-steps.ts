@@ -103,7 +103,8 @@ function placed(
     const reason = reasons.get(kind) ?? ''
     const standing = standings[at]
     if (standing == null) return [place({ text, peers: null, reason }, reason === '' && isDecided, HALTS.has(kind))]
-    // All waves use the same kind of wait, so only the start of the next wave shows that the wait for this wave is over.
+    // All waves use the same kind of wait. The only sign that this wave's wait is over is therefore that the next wave has
+    // started.
     const isOver = reason === '' || (steps[at + 1]?.kind === kind && standings[at + 1]?.hasBegun === true)
     const { known, run, isMet, isHalted } = standing
     const soak = describeSoak(soakMs, cohort?.minimumCalls)

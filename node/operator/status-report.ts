@@ -192,7 +192,7 @@ function rootStatus(peer: Peer): RootStatus {
   const { trust } = roots
   const { version, hash, expires } = trust.root
   const status = { version, hash, expires: new Date(expires).toISOString() }
-  // Nothing can have lapsed, and no key was replaced, before the first rotation.
+  // Before the first rotation of the root, no entry or statement can have become invalid, and no key can have been replaced.
   if (version === 1) return { ...status, lapsed: [], replaced: [] }
   const chain = trust.roots.map(parsed)
   const lapsed = new Set(roots.lapsed())
@@ -333,7 +333,7 @@ function ticketNumberOf({ roots }: Peer, { ticket }: PeerRecord): number | null 
   return opened === undefined || opened instanceof Refusal ? null : opened.number
 }
 
-/** A peer without an address is never dialled, so there is no recorded failure and one is synthesized. */
+/** A peer without an address is never dialled, so it has no recorded failure. A failure is synthesized for it instead. */
 const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): FailedAddress | undefined =>
   record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
 

@@ -169,8 +169,8 @@ export interface LoggedUpgrade {
    */
   rollback?: boolean
   /**
-   * The operator commands in effect for this version. `retire` is listed only if callers may not run its adapters either. Peers
-   * of earlier releases omit this field.
+   * The operator commands in effect for this version. `retire` is listed only if the retirement also forbids callers to run the
+   * version's adapters. Peers of earlier releases omit this field.
    */
   ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
   /** The classes that run as servers. Peers of earlier releases omit this field. */
@@ -218,7 +218,10 @@ export interface RootStatus {
   version: number
   hash: string
   expires: string
-  /** The hashes of stored entries and statements that no root vouches for any more, except those dropped on purpose (SPEC T14). */
+  /**
+   * The hashes of stored entries and statements that no root vouches for any more. Items that were dropped on purpose are not
+   * listed (SPEC T14).
+   */
   lapsed: string[]
   /**
    * In a private fleet, the ids of key holders who no longer have a role but whose tickets were not revoked. Peers of earlier
@@ -268,7 +271,10 @@ export interface VersionHealth {
    * releases omit this field.
    */
   unreachable?: number
-  /** The likely origin of the fault. Omitted if no peer has a fault or has rolled back, and by earlier releases. */
+  /**
+   * The likely origin of the fault. It is omitted if no peer has a fault and no peer has rolled back. Peers of earlier releases
+   * omit this field.
+   */
   origin?: Origin
   /** The number of known peers that rolled back from this version and have not moved past it since. */
   failed: number
@@ -422,8 +428,8 @@ export interface Status {
   /** Everything that needs an operator's attention, most severe first. Peers of earlier releases omit this field. */
   concerns?: Concern[]
   /**
-   * The blind spots of `concerns`. The fleet is known to be healthy only if both lists are empty. Peers of earlier releases
-   * omit this field.
+   * The parts of the fleet that `concerns` cannot cover. The fleet is known to be healthy only if both lists are empty. Peers
+   * of earlier releases omit this field.
    */
   unobserved?: Unobserved[]
   /** The health of each version of each object across all known peers. Peers of earlier releases omit this field. */

@@ -18,24 +18,30 @@ export type { Figures, HaltCause, TrafficReport }
 export interface VersionTraffic {
   object: string
   version: number
-  /** The number of known peers that run the version, and how many of them report traffic. Peers of earlier releases do not. */
+  /**
+   * The number of known peers that run the version, and how many of them report traffic. Peers of earlier releases do not
+   * report traffic.
+   */
   peers: number
   reporting: number
   /** A lower bound for the number of calls since these peers started running the version. */
   served: number
   perSecond: number
-  /** The failure rate and `p50Ms` are averages, weighted by the peers' request rates. `p99Ms` is that of the slowest peer. */
+  /** The failure rate and `p50Ms` are averages, weighted by the peers' request rates. `p99Ms` is the value of the slowest peer. */
   recent: Figures
-  /** The figures of the same peers before they upgraded, or null if none of them had any calls then. */
+  /** The figures of the same peers before they upgraded, or null if none of them had any calls before the upgrade. */
   baseline: Figures | null
 }
 
-/** The canaries that run a version. If the schedule has several waves or domains, these are the peers of the latest one to have started. */
+/**
+ * The canaries that run a version. If the schedule has several waves or domains, the canaries are the peers of the wave or
+ * domain that started last.
+ */
 export interface CanaryStatus {
   object: string
   version: number
   peers: string[]
-  /** A lower bound for the calls that they have served at this version. Zero means that they have reported none. */
+  /** A lower bound for the number of calls that the canaries have served at this version. Zero means that they have reported no calls. */
   served: number
   /** How many of the peers do not report their calls. */
   unreported: number
@@ -54,9 +60,9 @@ export interface HaltStatus {
   blamesVersion: boolean
   /** The finding as a sentence without its full stop. */
   text: string
-  /** Some of the peers on which the version is performing badly. */
+  /** Some of the peers on which the guard has found the version to be unhealthy. */
   peers: string[]
-  /** The number of known peers that it holds back. */
+  /** The number of known peers that the guard holds back. */
   waiting: number
 }
 
@@ -126,8 +132,8 @@ function versionTraffic(peer: Peer, object: string, version: number, records: re
 }
 
 /**
- * Merges the figures of several peers. They cover periods of different lengths, so they are weighted by request rate, and by
- * number of calls only if no rate is known.
+ * Merges the figures of several peers. The figures cover periods of different lengths, so they are weighted by request rate.
+ * They are weighted by the number of calls only if no rate is known.
  */
 function combine(all: readonly (Figures & { perSecond?: number | undefined })[]): Figures {
   const mean = (some: typeof all, pick: (one: Figures) => number): number => {

@@ -79,7 +79,7 @@ function haltConcern(status: Known, lineage: LineageHealth, health: VersionHealt
   ]
 }
 
-/** @param peer a peer on which the version is performing badly */
+/** @param peer a peer on which the version is unhealthy */
 function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth, peer: string | undefined): string {
   const { object } = lineage
   const { version, origin = 'version' } = health
@@ -98,12 +98,16 @@ function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth,
   return fixes[origin]
 }
 
-/** Returns true if calls are failing or slow in both this version and another. If a guard has halted the version, its verdict is used. */
+/**
+ * Returns true if calls are failing or slow both in this version and in another version. If a guard has halted this version,
+ * the guard's verdict is used.
+ */
 function isShared(status: Known, { object, versions }: LineageHealth, health: VersionHealth): boolean {
   const halt = haltOf(status, object, health.version)
   if (halt !== undefined) return halt.cause === 'shared-errors' || halt.cause === 'shared-latency'
   const suffers = (one: VersionHealth): boolean => unexplained(one).some(({ symptom }) => OF_CALLS.has(symptom))
-  // Ignore aborted versions. After a rollback, the peers that still run the faulty version say nothing about other versions.
+  // Ignore aborted versions. After a rollback, the peers that still run the faulty version are no evidence about other
+  // versions.
   const isInForce = ({ version }: VersionHealth): boolean =>
     status.log.some((one) => one.version === version && !one.aborted)
   const suffering = versions.filter((one) => suffers(one) && isInForce(one))

@@ -32,7 +32,7 @@ export interface Gateway {
   close(timeoutMs: number): Promise<void>
 }
 
-/** The limit is generous, because clients pile up while an object is overloaded, and connections above the limit are reset. */
+/** The limit is high, because waiting clients accumulate while an object is overloaded, and connections above the limit are reset. */
 const MAX_CONNECTIONS = 8192
 const HEADERS_MS = 10_000
 /** The delay between attempts to open a port that is in use. */
@@ -105,7 +105,7 @@ export async function openGateway(
     update(addresses) {
       const before = updating
       const updated = before.then(() => update(addresses, always))
-      // A failure is reported by the caller, which receives it through the returned promise.
+      // The failure is reported by the caller, which receives the error through the returned promise.
       updating = updated.catch(() => undefined)
       return updated
     },
@@ -156,7 +156,7 @@ class PinnedListener implements Listed {
   readonly #endpoint: Endpoint
   readonly #log: Logger
   #retry: NodeJS.Timeout | undefined
-  /** Additional servers that feed the same endpoint, such as the IPv6 side of `localhost`. */
+  /** Additional servers that pass their connections to the same endpoint, such as the server for the IPv6 address of `localhost`. */
   #others: Server[] = []
   #isClosed = false
   #clients = 0

@@ -33,7 +33,10 @@ export class MemoryBudget {
     return (bytes) => set(response.destroyed ? 0 : bytes)
   }
 
-  /** Returns a function that sets how many bytes a request currently uses. The caller must finally call it with 0. */
+  /**
+   * Returns a function that sets how many bytes a request currently uses. When the request is finished, the caller must call
+   * the function with 0.
+   */
   openAccount(): (bytes: number) => void {
     let usedBytes = 0
     return (bytes) => {

@@ -32,8 +32,8 @@ export interface Service {
   /** True if the service never closes an idle keep-alive connection. */
   readonly leavesOpen?: boolean
   /**
-   * Registers a request, so that a drain waits for it before stopping the process.
-   * @returns the watch that counts the request, or undefined if it is not counted
+   * Registers a request, so that a drain waits for the request before it stops the process.
+   * @returns the watch that counts the request, or undefined if the request is not counted
    */
   begin(request: PassedRequest, now: number): RequestWatch | undefined
   end(request: PassedRequest): void
@@ -58,7 +58,10 @@ export type Route =
 
 export type SettledRoute = Exclude<Route, { by: 'waiting' }>
 
-/** Observes the unframed bodies of a request and its response. The buffers are reused, so a tap must copy what it keeps. */
+/**
+ * Observes the bodies of a request and its response, without their framing. The buffers are reused, so a tap must copy any data
+ * that it keeps.
+ */
 export interface Tap {
   readonly sent: (data: Buffer) => void
   readonly received: (data: Buffer) => void
@@ -135,7 +138,7 @@ const EMPTY = Buffer.alloc(0)
 /** The maximum number of pipelined bytes to read before the current request has been completed. */
 const MAX_UNREAD_BYTES = MAX_HEAD_BYTES
 const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
-/** An idle upstream connection is reused only within this time, which is shorter than common keep-alive timeouts. */
+/** An idle upstream connection is reused only within this time. The time is shorter than common keep-alive timeouts. */
 const REUSE_MS = 1_000
 /** Timeouts for a request head, for further input from a refused client, and for an idle client. */
 const [HEAD_MS, REFUSED_MS, IDLE_MS] = [10_000, 10_000, 300_000]
@@ -260,7 +263,7 @@ export class ProxyConnection implements PassedRequest {
     }
   }
 
-  /** Handles unexpected exceptions. If one escaped from an event handler, it would crash the peer and disconnect all clients. */
+  /** Handles unexpected exceptions. An exception that escaped from an event handler would crash the peer and disconnect all clients. */
   readonly #onFault = (error: unknown): void => {
     this.#listener.onFault(error)
     this.#reset()
@@ -282,7 +285,8 @@ export class ProxyConnection implements PassedRequest {
   readonly #onEnd = (): void => {
     this.#hasEnded = true
     if (this.#state.is === 'passing') {
-      // A client that merely half-closes does so right after its request, so a late close means that it has given up.
+      // A client that merely half-closes its connection does so right after sending its request. A later close therefore means
+      // that the client has stopped waiting.
       this.#noteAbandoned(this.#state)
       this.#passEnd(this.#state)
     } else if (!this.isBusy) this.#client.end()
@@ -407,7 +411,8 @@ export class ProxyConnection implements PassedRequest {
     this.#pauses = new ClientPauses(now)
     const kept = this.#kept
     const isRepeatable = head.body.isOver && SAFE_METHODS.has(head.method)
-    // A service may close an idle connection at any time, and it would then be unknown whether it had read the new request.
+    // A service may close an idle connection at any time. It would then be unknown whether the service had read the new
+    // request.
     const isReusable = isRepeatable || service.leavesOpen === true
     if (kept !== null && kept.service === service && isReusable && now - kept.usedAt < REUSE_MS) {
       exchange.isRepeatable = isRepeatable
@@ -440,7 +445,7 @@ export class ProxyConnection implements PassedRequest {
     socket.on('error', ignore)
     socket.on('drain', () => {
       this.#isServiceFull = false
-      // The service has caught up, so any stall from now on is the client's.
+      // The service has caught up, so any stall from now on is caused by the client.
       this.#pauses.restart(performance.now())
       this.#applyBackpressure()
     })
@@ -661,7 +666,10 @@ export class ProxyConnection implements PassedRequest {
     this.#reset()
   }
 
-  /** Resets the connection, because an HTTP/1.0 client would take a normal close for a complete response. Unix sockets cannot be reset. */
+  /**
+   * Resets the connection, because after a normal close an HTTP/1.0 client would assume that the response is complete. Unix
+   * sockets cannot be reset.
+   */
   #reset(): void {
     if (this.#client.remoteAddress === undefined) this.#client.destroy()
     else this.#client.resetAndDestroy()

@@ -69,7 +69,7 @@ export class ProxyServer implements ProxyListener {
     if (REFUSED_METHODS.has(method))
       return { status: 501, title: 'Usage', detail: `${method} is not supported by this proxy` }
     const { pinned, names } = this.#init
-    // Only loopback listeners check the header, because the names by which other hosts reach a service are unknown.
+    // Only loopback listeners check the header, because the peer does not know which names other hosts use to reach a service.
     if (host === this.#knownHost || host === '' || !isOwnHost(pinned.place)) return undefined
     const name = host.replace(/:\d+$/, '').toLowerCase()
     const problem = names.includes(name) ? undefined : originProblem({ headers: { host } }, pinned.place, 'proxy')

@@ -1,6 +1,6 @@
 /**
- * Passes HTTP requests to an object by calls of its method `http` (SPEC Y8, Y9), usually because another peer hosts the object. For the
- * listener this is a service like any other, so requests are parsed and checked by the same code on every path.
+ * Passes HTTP requests to an object by calling its `http` method (SPEC Y8, Y9), usually because another peer hosts the object.
+ * The listener treats these calls like any other service, so requests are parsed and checked by the same code on every path.
  */
 import type { Logger } from 'pino'
 import type { Value } from '../../../src/versions/author-api.ts'
@@ -51,7 +51,7 @@ export class CalledService implements Service {
     return near
   }
 
-  /** The peer that hosts the object counts the request, and waits for it before the object stops. */
+  /** The peer that hosts the object counts the request, and waits for the request to finish before it stops the object. */
   begin(): undefined {}
   end(): void {}
 

@@ -25,7 +25,7 @@ const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_RESPONSE_BYTES] = [64 * 1024 * 1024, 
 const MAX_WAITING_BYTES = 8 * 1024 * 1024
 /** The memory limit for the bodies of all running requests and responses. Requests that do not fit are not recorded. */
 const MAX_RUNNING_BYTES = 32 * 1024 * 1024
-/** The maximum number of remembered response values that a client might later send as credentials. */
+/** The maximum number of values from responses to remember. A client might later send these values as credentials. */
 const MAX_GIVEN = 10_000
 const [LEAST_TOKEN, LONGEST_TOKEN] = [8, 8 * 1024]
 /** The maximum JSON nesting depth to search for tokens. A limit is needed because a service may echo any client input. */
@@ -182,7 +182,7 @@ interface Room {
   bytes: number
 }
 
-/** Collects a body in memory, and gives up if it exceeds its own limit or the shared budget. */
+/** Collects a body in memory. It stops collecting if the body exceeds the limit for one body or the shared budget. */
 class Collected {
   readonly #most: number
   readonly #room: Room

@@ -1,4 +1,7 @@
-/** Lays out the fleet map. Each group gets a field whose area is proportional to its size, and each member gets a spot in that field. */
+/**
+ * Lays out the fleet map. Each group gets a rectangle, called a field, whose area is proportional to the size of the group.
+ * Each member is drawn as a spot in its group's field.
+ */
 import { hierarchy, treemap } from 'd3-hierarchy'
 
 export interface Spot {

@@ -130,7 +130,7 @@ const NOTHING: Live = { status: null, history: null, samples: [], isConnected: f
 const RECONNECT_MS = 3_000
 const MAX_SAMPLES = 2_000
 
-/** Unicode bidirectional control characters, with which a string from another peer could reorder the surrounding text. */
+/** Unicode bidirectional control characters. A string from another peer could use them to reorder the surrounding text. */
 const DIRECTING = /[\u202a-\u202e\u2066-\u2069]/g
 const parse = (text: string): unknown =>
   JSON.parse(text, (_, value) => (typeof value === 'string' ? value.replace(DIRECTING, '\ufffd') : value))

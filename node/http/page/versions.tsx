@@ -75,7 +75,10 @@ interface FigureProps {
   figure: keyof TrafficTexts
 }
 
-/** Shows a measurement, followed by its value on the same peers before their upgrade. It is red if it has halted the roll-out. */
+/**
+ * Shows a measurement, followed by its value on the same peers before their upgrade. The measurement is shown in red if it has
+ * halted the roll-out.
+ */
 function Figure({ status, object, version, figure }: FigureProps) {
   const traffic = trafficOf(status, object).find((one) => one.version === version)
   if (traffic === undefined) return <td>-</td>

@@ -1,10 +1,10 @@
-/** Finds wrong clocks by comparing each peer's clock with the time that the majority shows (SPEC J4). */
+/** Finds wrong clocks by comparing each peer's clock with the time on which most clocks agree (SPEC J4). */
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { CLOCK_FIX, nameOf } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { bad, type Finding, good, poor } from './finding.ts'
 
-/** If a clock is off by more than this, time-based schedules wait. */
+/** If a clock is wrong by more than this, time-based schedules wait. */
 const BAD_MS = 5 * 60_000
 const POOR_MS = 30_000
 

@@ -5,7 +5,7 @@ import { KEPT_STATE } from '../../daemon/kept-states.ts'
 export interface Finding {
   /** The subject, in one or two words. */
   about: string
-  /** `poor` means that it works but needs attention. `bad` means that it does not work, or will stop working soon. */
+  /** `poor` means that the subject works but needs attention. `bad` means that the subject does not work, or will stop working soon. */
   grade: 'good' | 'poor' | 'bad'
   text: string
   /** The suggested fix, or null if the grade is `good`. */

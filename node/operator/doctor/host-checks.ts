@@ -20,12 +20,15 @@ import { serverFindings } from './server-checks.ts'
 
 const GIB = 2 ** 30
 const SYNCS = 16
-/** A slower fsync is reported, because every acknowledged write waits for one. */
+/** An fsync that takes longer than this is reported, because every acknowledged write waits for an fsync. */
 const SLOW_SYNC_MS = 50
 /** SQLITE_BUSY, which means that another process holds the lock. */
 const BUSY = 5
 
-/** @param asked a peer whose live status the caller already has. If it owns this directory, its older report on disk is skipped. */
+/**
+ * @param asked a peer whose live status the caller already has. If that peer owns this directory, its report on disk is older
+ * than the live status and is skipped.
+ */
 export async function hostFindings(data: string, asked?: string): Promise<Finding[]> {
   // The trailing "/." makes the check fail if the path is a regular file.
   if (!existsSync(`${data}/.`))
@@ -48,7 +51,7 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
 
 function checkPermissions(data: string): Finding {
   try {
-    // Root may check peers that run as other users.
+    // The root user may check peers that run as other users.
     ownDirectory(data, process.getuid?.() === 0 ? statSync(data).uid : undefined)
     return good('rights', `only its user can read ${data}`)
   } catch (error) {

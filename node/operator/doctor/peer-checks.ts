@@ -26,7 +26,7 @@ const ANNOUNCING = new Set(['no-address', 'loopback', 'shared-address'])
 export interface Asked {
   own: Clock
   neighbours: readonly Clock[]
-  /** The statuses of members that the peer cannot reach, but that responded to this command. */
+  /** The statuses of members that responded to this command although the peer cannot reach them. */
   found?: readonly Status[]
   /** The release of this program. */
   release: string
@@ -125,7 +125,7 @@ function checkDialable({ addresses, peers, problems }: Status): Finding | null {
   return bad('reach', `${text}, so that peers on other hosts cannot dial it`, fix)
 }
 
-/** Reports the members that other peers cannot reach, which makes their group wait (SPEC J12). */
+/** Reports the members that other peers cannot reach. An unreachable member makes its group wait (SPEC J12). */
 function reportUnreachedMembers(unreached: readonly UnreachedMember[]): Finding[] {
   const alike = Map.groupBy(unreached, ({ peer, cause, text }) => (ANNOUNCING.has(cause) ? text : peer))
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {

@@ -12,7 +12,7 @@ import type { PeerStatus, Status, Unreached } from '../status.ts'
 
 export interface UnreachedMember {
   peer: string
-  /** Peers that cannot reach it. */
+  /** The peers that cannot reach the member. */
   missedBy: string[]
   /** Whether some peer or this command is connected to the member, which proves that it is running. */
   isReached: boolean
@@ -94,7 +94,7 @@ function hasEnoughWitnesses(statuses: readonly Status[], known: number): boolean
   return known <= 2 || statuses.filter(({ neighbours }) => neighbours.length > 0).length > 1
 }
 
-/** Explains why a member is unreachable although it is running, so the fault must be in its addresses or the network. */
+/** Explains why a running member is unreachable. Since the member is running, the fault must be in its addresses or in the network. */
 function explainReached(
   { peer, addresses }: PeerStatus,
   others: readonly PeerStatus[],

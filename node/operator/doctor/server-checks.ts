@@ -27,7 +27,7 @@ export async function serverFindings(data: string): Promise<Finding[]> {
 }
 
 /**
- * Checks the waiting objects in a peer's status, which does not say which objects are servers. Objects that are down are
+ * Checks the waiting objects in a peer's status. The status does not say which objects are servers. Objects that are down are
  * reported as fleet concerns.
  */
 export const waitFindings = ({ objects }: Status): Finding[] =>
@@ -46,7 +46,10 @@ function checkReadiness(name: string, member: Member): Finding[] {
   return [poor(name, text, 'stop no other member until it is ready; "upstart ready --data DIR" waits for that')]
 }
 
-/** Reports what blocks the next version on this host until an operator acts, such as a missing `--allow` or a port that is in use. */
+/**
+ * Reports obstacles that block the next version on this host until an operator acts, such as a missing `--allow` or a port that
+ * is in use.
+ */
 function checkObstacles(name: string, member: Member): Finding[] {
   const { target, phase, reason, why } = member
   const [ofServer] = fixForServer(member) ?? []
