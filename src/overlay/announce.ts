@@ -5,7 +5,7 @@ import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 
-/** Pushes the changes that group members act on to them at once. Other changes are sent in the next round, which may start early. */
+/** Immediately pushes a change to the group members if they act on it. Other changes are sent in the next round, which may start early. */
 export function announce(peer: Components, now: number): void {
   const { context, gossip, membership } = peer
   const { ownRecord, census, antiEntropy, view } = gossip
@@ -13,7 +13,7 @@ export function announce(peer: Components, now: number): void {
   const present = contentOf(peer)
   const hadChanged = ownRecord.hasChanged
   const change = ownRecord.update(present, now)
-  // The census also counts changes that have not been signed yet, so it must be updated when such a change is reverted.
+  // The census also counts changes that have not been signed yet, so it must be updated when an unsigned change is reverted.
   if (change !== undefined || hadChanged)
     antiEntropy.scheduleWithin(census.setOwn(countsOf(present, context.log), now), now)
   if (change === undefined) return

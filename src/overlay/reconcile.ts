@@ -44,7 +44,7 @@ const readsOthers = ({ context, host }: Components): boolean => context.group !=
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
- * affects those later in the list, so most events need only one pass.
+ * affects the components that follow it in the list, so most events need only one pass.
  */
 const COMPONENTS: readonly Component[] = [
   {

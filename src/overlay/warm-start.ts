@@ -11,7 +11,7 @@ import type { MessageOf } from './protocol/messages.ts'
 /** What a peer would have learned about its fleet. Records exist only after all peers have started, so `View.fill` adds them later. */
 export interface Acquaintance {
   readonly neighbours: readonly string[]
-  /** The bundles that this peer and all its neighbours have completely. */
+  /** The bundles of which this peer and all its neighbours have complete copies. */
   readonly bundles: readonly string[]
   /** The spare contacts from which lost neighbours are replaced. */
   readonly contacts: readonly Contact[]

@@ -70,7 +70,10 @@ export function evaluateWaves(
   return awaitCohorts(cohorts, rules, evaluation)
 }
 
-/** Returns the members of the first wave: a fixed number of the lowest places, or all places below a fraction, but at least one peer. */
+/**
+ * Returns the members of the first wave. They are either a fixed number of peers with the lowest places, or all peers with a
+ * place below a fraction. The wave always has at least one peer.
+ */
 export function firstWave(first: FirstWave, panel: Pick<Panel, 'judged'>): Panel['judged'] {
   const lowest = panel.judged.slice(0, MAX_JUDGED)
   if ('count' in first) return lowest.slice(0, first.count)
@@ -78,7 +81,10 @@ export function firstWave(first: FirstWave, panel: Pick<Panel, 'judged'>): Panel
   return below.length > 0 ? below : lowest.slice(0, 1)
 }
 
-/** A peer that is in the first wave only because it knows of no lower place waits until its knowledge has settled. */
+/**
+ * A peer may be in the first wave only because it does not yet know of any peer with a lower place. In that case it waits until
+ * its knowledge has settled.
+ */
 function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, settledMs: number | undefined): Verdict {
   if (settledMs !== undefined && settledMs >= SETTLE_MS) return { go: true, progress }
   const leftMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
@@ -136,7 +142,7 @@ const waitForUnknown = (domain: string, { progress }: Evaluation): Verdict => ({
   unsure: true
 })
 
-/** Whether most known peers run the version. A peer that joins then need not wait for a domain that has since been removed. */
+/** Whether most known peers run the version. If so, a newly joined peer need not wait for a domain that has since been removed. */
 function isMostlyDone(peers: PeerSample): boolean {
   const { known, run } = peers.countBetween(0, 1)
   return 2 * run > known

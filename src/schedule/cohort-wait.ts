@@ -37,7 +37,10 @@ export interface CohortRules {
   readonly soakMs: number
   /** The number of calls that the last cohort must have served in total, and a lookup for each peer's published number. */
   readonly minimum?: { readonly calls: number; served(peer: string): number } | undefined
-  /** Whether to wait indefinitely for peers that know of the upgrade. The wait for other peers is subject to `PATIENCE_MS`. */
+  /**
+   * Whether to wait indefinitely for peers that know of the upgrade. The wait for peers that do not know of it is limited by
+   * `PATIENCE_MS`.
+   */
   readonly waitsForInformed: boolean
   /** Counts the other peers in this peer's own cohort. If most of them run the version, this peer skips the soak. */
   ownCohort?(): { known: number; run: number }
@@ -99,7 +102,8 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   const running = last.judged.filter((one) => one.state === 'runs')
   if (minimum === undefined || running.reduce((sum, { peer }) => sum + minimum.served(peer), 0) >= minimum.calls)
     return { go: true, progress }
-  // The current count is left to the status command, because a reason is not republished when only a number in it changes.
+  // The reason omits the current count, because a reason is not republished when only a number in it changes. The status
+  // command shows the count.
   return waits(
     progress,
     `${awaited}; waits until they have served ${formatCount(minimum.calls, 'call')}`,
@@ -129,7 +133,7 @@ const countNeeded = ({ judged }: Cohort, { success }: CohortRules): number =>
 const describe = (cohort: Cohort, { version }: CohortRules): string =>
   `${cohort.name}: ${countRunning(cohort)} of ${cohort.judged.length} run version ${version}`
 
-/** Omits the other peer's deadline, because readers would take it for this peer's deadline. */
+/** Omits the other peer's deadline, because readers would mistake it for this peer's deadline. */
 const nameAndReason = ({ peer, reason }: Candidate, what: string): string =>
   `${peersInReason(peer)} ${what}${reason === '' ? '' : `: ${withoutDeadline(reason)}`}`
 

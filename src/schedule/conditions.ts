@@ -1,6 +1,7 @@
 /**
- * Evaluates the condition of a schedule to a verdict: go, or wait for a reason (SPEC S2 to S14, S25 to S27, S44). The
- * evaluation is a pure function. The caller passes the progress in and stores the new progress, so soak times survive restarts.
+ * Evaluates the condition of a schedule to a verdict, which is either to proceed or to wait for a stated reason (SPEC S2 to
+ * S14, S25 to S27, S44). The evaluation is a pure function. The caller passes the progress in and stores the new progress, so
+ * soak times survive restarts.
  */
 
 import {
@@ -184,7 +185,7 @@ function evaluateByClock(
   return wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs)
 }
 
-/** Time accumulates between consecutive evaluations that both found the node quiet, so a restart of the peer loses little of it. */
+/** Time accumulates between two consecutive evaluations if the node was quiet at both, so little time is lost when the peer restarts. */
 function evaluateQuiet(
   { loadBelow, forMs }: Extract<Condition, { kind: 'quiet' }>,
   evaluation: Evaluation,
@@ -273,7 +274,10 @@ function evaluateAll(children: readonly Condition[], evaluation: Evaluation, fac
   return verdict
 }
 
-/** Combines two verdicts that must both hold. The result has the reason of the first that waits, and the earlier of their times. */
+/**
+ * Combines two verdicts that must both hold. The result has the reason of the first verdict that waits, and the earlier of the
+ * two verdicts' times.
+ */
 function both(first: Verdict, second: Verdict): Verdict {
   const { progress } = second
   if (first.go) {

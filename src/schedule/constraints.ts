@@ -12,7 +12,7 @@ import type { Condition, Constraint } from './schedule.ts'
 import { type Evaluation, earlier, type Progress, type Verdict, wait } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
-  /** Returns how the upgrade is doing on other peers. Any one piece of evidence is enough to halt it. */
+  /** Returns the evidence on the upgrade's health on other peers. Any one piece of evidence is enough to halt the upgrade. */
   evidence(): readonly Evidence[]
   /** Counts the other members in the newest roster of this peer's group, or returns undefined if there is no roster. */
   groupMembers(): { group: string; serving: number; down: number } | undefined

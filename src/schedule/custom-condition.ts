@@ -1,6 +1,6 @@
 /**
- * The `custom` condition, for which code from the bundle decides whether to go or to wait (SPEC S60 to S63). The code runs in a
- * separate process, and the core only sees its last result or failure.
+ * The `custom` condition, in which code from the bundle decides whether to proceed or to wait (SPEC S60 to S63). The code runs
+ * in a separate process, and the core only sees its last result or failure.
  */
 import { z } from 'zod'
 import type { ScheduleAnswer } from './custom-api.ts'

@@ -1,7 +1,7 @@
 /**
- * Parses the schedules in signed entries leniently (SPEC S45). A kind that only a later release knows must not keep an entry
- * out of the upgrade log, or peers of different releases would have different logs. Such a kind is read as `unknown`, and the
- * peer does not upgrade.
+ * Parses the schedules in signed entries leniently (SPEC S45). An entry must be accepted into the upgrade log even if it uses a
+ * kind of condition or constraint that only a later release knows. Otherwise peers of different releases would have different
+ * upgrade logs. The unrecognized kind is read as `unknown`, and the peer does not upgrade.
  */
 import { z } from 'zod'
 import {

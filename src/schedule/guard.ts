@@ -22,7 +22,7 @@ import {
   pool
 } from './traffic-comparison.ts'
 
-/** How the version is doing on other peers. */
+/** The health of the version on other peers. */
 export interface Evidence {
   /** The source of the evidence as messages name it, such as 'known peers'. */
   readonly of: string
@@ -62,7 +62,7 @@ export interface ComparedCalls {
 export interface PeerTraffic {
   readonly peer: string
   readonly recent: Figures
-  /** The peer's usual figures at its version. They are present only while it is doing worse than usual. */
+  /** The peer's usual figures at its version. They are present only while its current figures are worse than usual. */
   readonly usual?: Figures | undefined
   readonly baseline?: Figures | undefined
   /** The description of its failures from its record, or an empty string. */
@@ -98,9 +98,9 @@ export interface Halt {
   readonly cause: HaltCause
   /** The finding, with one of the peers as an example. */
   readonly sentence: string
-  /** Some of the peers on which the version does badly. */
+  /** Some of the peers on which the version has problems. */
   readonly peers: readonly string[]
-  /** Whether a peer is exempt from the halt, because the replaced version that it runs now is doing no better. */
+  /** Whether a peer is exempt from the halt, because it runs the replaced version and that version is no healthier than the new version. */
   spares(peer: Repaired): boolean
 }
 
@@ -110,7 +110,7 @@ type Example = Pick<Culprit, 'peer' | 'reason'>
 const BLAMING: ReadonlySet<HaltCause> = new Set(['rolled-back', 'unhealthy', 'errors', 'latency'])
 export const blamesVersion = (cause: HaltCause): boolean => BLAMING.has(cause)
 
-/** A problem counts as shared if this fraction of the old version's peers has it. One bad host among many is not enough. */
+/** A problem counts as shared if it affects this fraction of the peers on the old version. One bad host among many is not enough. */
 const SHARED_BY = 0.25
 const MAX_PEERS = 8
 
@@ -191,7 +191,7 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
   return halt('shared-errors', shared, examples, spares)
 }
 
-/** Each peer is compared with itself: its rate before the upgrade gives the number of failures that is expected since. */
+/** Each peer is compared with itself. Its failure rate before the upgrade determines how many failures are expected after the upgrade. */
 function worseThanBaseline(evidence: Evidence, limits: Worse): Comparison | undefined {
   const { calls, failed, expected, before: callsBefore } = evidence.calls
   if (calls < limits.calls || callsBefore < limits.calls) return undefined
@@ -223,15 +223,18 @@ function mostCallsFail({ upgraded = [], behind = [] }: Evidence, limits: Worse):
   return isUsual ? undefined : { now, before: undefined, when: '', examples }
 }
 
-/** Returns the peers on the old version that have the same problem, or an empty list if they are too few to explain it. */
+/**
+ * Returns the peers on the old version that have the same problem, or an empty list if there are too few of them to explain the
+ * problem.
+ */
 function peersWithErrors(
   behind: readonly PeerTraffic[],
   now: CallCounts,
   before: CallCounts,
   limits: Worse
 ): readonly PeerTraffic[] {
-  // After an hour, a peer treats a high failure rate as usual. The second test catches it, since it fails as often as the new
-  // version.
+  // After an hour, a peer treats a high failure rate as usual. The second test still finds that peer, because its calls fail as
+  // often as calls on the new version.
   const suffering = behind.filter(
     ({ recent, usual }) =>
       (usual !== undefined && failsMore(recent, usual)) ||

@@ -1,6 +1,6 @@
 /**
- * Produces warnings about a schedule before it is used: the problems that it cannot detect, and labels that no peer has (SPEC
- * S47, S48).
+ * Produces warnings about a schedule before it is used (SPEC S47, S48). The warnings list the problems that the schedule cannot
+ * detect, and labels that no peer has.
  */
 import { didYouMean } from '../did-you-mean.ts'
 import { formatDuration } from './duration.ts'

@@ -4,7 +4,10 @@
  */
 import type { Filter, ReadinessScope } from './schedule.ts'
 
-/** Only this many members of a panel are judged, those with the lowest places. That gives enough evidence at a constant cost. */
+/**
+ * Only this many members of a panel are judged, namely the members with the lowest places. That gives enough evidence at a
+ * constant cost.
+ */
 export const MAX_JUDGED = 64
 /** A panel is trusted once its members have been the same for this long, because gossip needs a few rounds. */
 export const SETTLE_MS = 15_000
@@ -24,7 +27,7 @@ export interface Candidate {
   /** The peer's pseudorandom position in the order of the upgrade, from 0 to 1. */
   readonly place: number
   readonly state: VersionState
-  /** The reason from its record why it is waiting or has failed. */
+  /** The reason why the peer is waiting or has failed, taken from its record. */
   readonly reason: string
 }
 

@@ -27,7 +27,7 @@ export function rollbackSchedule(written: Schedule, undone: Schedule | undefined
 
 /**
  * Adds the guard of the default schedule, unless the author has set a limit on failures. Earlier releases packed rollbacks
- * without any guard, so `undo` also applies this to the rollbacks that it reads.
+ * without any guard, so `undo` also applies this function to the rollbacks that it reads.
  */
 export function withGuard(schedule: Schedule): Schedule {
   const { when, constraints } = schedule

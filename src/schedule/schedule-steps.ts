@@ -19,7 +19,7 @@ export interface ScheduleStep {
   /** The kind of the condition, as it appears in the records of waiting peers. `rest` stands for all peers that no earlier step covers. */
   kind: Condition['kind'] | 'rest'
   text: string
-  /** The peers that upgrade in this step and that the next step waits for, or null if the step is not a set of peers. */
+  /** The peers that upgrade in this step, which the next step waits for. It is null if the step is not a set of peers. */
   cohort: Cohort | null
   /** How long those peers must run the version before the next step. */
   soakMs: number

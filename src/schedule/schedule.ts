@@ -66,7 +66,10 @@ export type Constraint =
   /** The limits at which the rollout halts. At least one must be given. */
   | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse; slower?: Slower }
   | ServerConstraint
-  /** Marks the rollback of a server, which brings back the code of version `to`. Each member checks that its version allows that (SPEC X8). */
+  /**
+   * Marks the rollback of a server, which restores the code of version `to`. Each member checks that its current version allows
+   * the downgrade (SPEC X8).
+   */
   | { kind: 'downgrade'; to: number }
   | Unknown
 
@@ -415,7 +418,10 @@ export function dependsOnPeers(condition: Condition): boolean {
 
 const TIMES: ReadonlySet<Condition['kind']> = new Set(['after', 'gradual', 'random', 'sequence', 'all'])
 
-/** Whether there are two alternatives and the second is only a timer, as in `deadline`. The peer is then waiting for the first. */
+/**
+ * Whether there are two alternatives and the second is only a timer, as in `deadline`. In that case, the peer is waiting for
+ * the first alternative.
+ */
 export const hasDeadline = ([, second, ...more]: readonly Condition[]): boolean =>
   second !== undefined && more.length === 0 && [...conditionsOf(second)].every(({ kind }) => TIMES.has(kind))
 

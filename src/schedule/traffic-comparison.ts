@@ -14,7 +14,7 @@ export interface CallCounts {
 export interface Figures extends CallCounts {
   readonly p50Ms?: number | undefined
   readonly p99Ms?: number | undefined
-  /** A lower bound for the p99, which allows for sampling error in these calls and in the calls that they are compared with. */
+  /** A lower bound for the p99. It allows for sampling error, both in these calls and in the calls that they are compared with. */
   readonly p99FloorMs?: number | undefined
 }
 
@@ -25,15 +25,15 @@ export const DEFAULT_SLOWER: Slower = { factorPercent: 200, differenceMs: 20, ca
 export const LEAST_BASELINE_CALLS = 32
 /** This many failures count as evidence regardless of the number of calls, provided that they are the majority. */
 export const DECISIVE_FAILURES = 10
-/** Equal rates differ by this many standard deviations, in one direction, about once in 30,000 comparisons. */
+/** Two equal rates appear to differ by this many standard deviations, in one direction, about once in 30,000 comparisons. */
 const SIGNIFICANT = 4
 
 export const failureRate = ({ calls, failed }: CallCounts): number => (calls === 0 ? 0 : failed / calls)
 
 /**
- * Returns how many standard deviations the failure rate of `a` lies above that of `b`, which is negative if it lies below. This
- * is the signed root of the likelihood ratio test (G-test). The usual normal approximation overrates two or three failures
- * among few calls.
+ * Returns by how many standard deviations the failure rate of `a` exceeds the failure rate of `b`. The result is negative if
+ * the rate of `a` is lower. This is the signed root of the likelihood ratio test (G-test). The usual normal approximation
+ * overrates two or three failures among few calls.
  */
 export function deviation(a: CallCounts, b: CallCounts): number {
   if (a.calls === 0 || b.calls === 0) return 0
@@ -55,7 +55,7 @@ export function exceedsLimits(now: CallCounts, before: CallCounts, limits = DEFA
   return isMultiple && (rate - baseline) * 1e6 > limits.differencePerMillion
 }
 
-/** Whether more calls fail than before, by both limits and by more than chance. */
+/** Whether the failure rate has risen by more than both limits, and by more than chance would explain. */
 export const failsMore = (now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean =>
   exceedsLimits(now, before, limits) && deviation(now, before) > SIGNIFICANT
 
@@ -65,7 +65,7 @@ export const mostlyFails = ({ calls, failed }: CallCounts): boolean => failed >=
 export const isConclusive = ({ calls, failed }: CallCounts): boolean =>
   calls >= DEFAULT_WORSE.calls || failed >= DECISIVE_FAILURES
 
-/** Whether the p99 exceeds both limits, by more than chance. */
+/** Whether the p99 exceeds both limits, by more than chance would explain. */
 export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER): boolean {
   if (now.p99FloorMs === undefined || before.p99Ms === undefined) return false
   if (now.calls < limits.calls || before.calls < limits.calls) return false
@@ -76,7 +76,10 @@ export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER)
 const SLOW_MEDIAN: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
 const SLOW_P99: Slower = { factorPercent: 300, differenceMs: 2_000, calls: 100 }
 
-/** Whether calls are slow enough to tell an operator. The median reveals that even if a few slow calls had inflated the earlier p99. */
+/**
+ * Whether calls are slow enough to report to an operator. The median reveals a slowdown even if a few slow calls had inflated
+ * the earlier p99.
+ */
 export function isMuchSlower(now: Figures, before: Figures): boolean {
   if (Math.min(now.calls, before.calls) < SLOW_MEDIAN.calls || before.p50Ms === undefined) return false
   return (now.p50Ms ?? 0) > latencyLimitMs(before.p50Ms, SLOW_MEDIAN) || isSlower(now, before, SLOW_P99)

@@ -1,5 +1,5 @@
 /**
- * The result of evaluating a condition or a constraint (SPEC S2). A verdict says whether to go or to wait, for how long that
+ * The result of evaluating a condition or a constraint (SPEC S2). A verdict says whether to proceed or to wait, how long that
  * result is valid, and what progress has accumulated.
  */
 import type { Condition, Constraint } from './schedule.ts'
@@ -85,8 +85,8 @@ export const earlier = (a: number | undefined, b: number | undefined): number | 
   a === undefined ? b : b === undefined ? a : Math.min(a, b)
 
 /**
- * Adds the time since the last evaluation to `key`, if `mark` shows that the same timer was running then. The total is capped
- * at `limitMs`, so that the progress stops changing and causes no further writes.
+ * Adds the time since the last evaluation to `key`, if `mark` shows that the same timer was running at the last evaluation. The
+ * total is capped at `limitMs`, so that the progress stops changing and causes no further writes.
  */
 export function countTime(
   { progress, passedMs }: Pick<Evaluation, 'progress' | 'passedMs'>,

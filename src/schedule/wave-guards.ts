@@ -1,6 +1,6 @@
 /**
  * Adds a guard to schedules with waves (SPEC S50). A wave observes at most 64 peers of each earlier wave, so in a large fleet
- * most failures would go unnoticed. A guard counts all of them.
+ * most failures would be missed. A guard counts all failures.
  */
 import { branchOf, type Condition, type Constraint, MILLION, type Schedule } from './schedule.ts'
 
@@ -9,7 +9,7 @@ type Waves = Extract<Condition, { kind: 'waves' }>
 /** The maximum number of constraints in a schedule. */
 const MAX_CONSTRAINTS = 8
 
-/** Separates the waves that every peer must follow from the waves that an `any` can bypass or a `not` inverts. */
+/** Separates the waves that every peer must follow from the optional waves, which are inside an `any` or a `not`. */
 function wavesIn(condition: Condition, classes: readonly string[]): { followed: Waves[]; other: Waves[] } {
   switch (condition.kind) {
     case 'waves':
@@ -46,7 +46,7 @@ export function withWaveGuard(schedule: Schedule, classes: readonly string[]): S
   return { when, constraints: [...constraints, guard] }
 }
 
-/** Whether a schedule has waves whose failures no guard counts. */
+/** Whether a schedule has waves, but no guard that counts their failures. */
 export function hasUnguardedWaves(schedule: Schedule, classes: readonly string[] = []): boolean {
   const { followed, other } = wavesIn(schedule.when, classes)
   return followed.length + other.length > 0 && !isGuarded(schedule)

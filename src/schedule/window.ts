@@ -6,7 +6,10 @@ interface WindowTimes {
   readonly timezone: string
 }
 
-/** A parsed cron expression, with its matches before and after the last queried time. They serve all queries until the next match. */
+/**
+ * A parsed cron expression, with its matches before and after the last queried time. These two matches are reused for all
+ * queries until the next match.
+ */
 interface Runs {
   cron: Cron
   /** The previous and the next match in Unix milliseconds. A value is infinite if there is no such match. */

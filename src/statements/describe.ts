@@ -56,7 +56,7 @@ const HOLD = 'on hold'
  */
 export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOLD}: ${note}`)
 
-/** Whether `upstart hold` made the pause, so that `upstart release` ends it and `upstart resume` leaves it alone. */
+/** Whether `upstart hold` made the pause. If so, `upstart release` lifts the pause, and `upstart resume` does not. */
 export const isHold = ({ of, note }: Pause): boolean =>
   (of?.peer ?? of?.labels) !== undefined && (note === HOLD || note.startsWith(`${HOLD}: `))
 

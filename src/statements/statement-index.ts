@@ -172,7 +172,10 @@ export class StatementIndex {
     return (this.#about.get(what)?.values() ?? NONE) as Iterable<readonly StatementOf<W>[]>
   }
 
-  /** Returns all statements with the same identity as the given one, including that one. The list is empty if there is no conflict. */
+  /**
+   * Returns all statements with the same identity as the given statement, including the statement itself. The list is empty if
+   * there is no conflict.
+   */
   equivocations(statement: Statement): readonly Statement[] {
     return this.#equivocal.has(statement) ? this.#identities.get(identityOf(statement))! : NONE
   }

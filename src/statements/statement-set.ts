@@ -1,7 +1,7 @@
 /**
- * The operator statements that one peer has, and the answers that follow from them (SPEC T7 to T9). The set only grows, and no
- * answer depends on the order in which statements arrived. The peer stores one bit per statement; the statements themselves are
- * in an index that all peers of a process share.
+ * The operator statements that one peer has, with queries over them (SPEC T7 to T9). The set only grows, and no query result
+ * depends on the order in which statements arrived. The peer stores one bit per statement. The statements themselves are in an
+ * index that all peers of a process share.
  */
 
 import type { Statement, StatementBody } from './statement.ts'
@@ -53,8 +53,8 @@ export class StatementSet {
   }
 
   /**
-   * Adds the statements that were stored before a restart. Peers that share the index and start from the same list verify it
-   * only once, which matters because a fleet with many groups has thousands of statements.
+   * Adds the statements that were stored before a restart. If several peers share the index and start from the same list, the
+   * list is verified only once. This matters because a fleet with many groups has thousands of statements.
    */
   restore(stored: readonly (readonly [key: string, bytes: unknown])[], open: (bytes: Uint8Array) => Statement): void {
     const isFirst = this.size === 0
@@ -102,8 +102,8 @@ export class StatementSet {
   }
 
   /**
-   * A quick test for statements of a kind. False is definite, but true may only mean that another peer of this process has such
-   * a statement.
+   * A quick test for statements of a kind. False means that this peer has none. True may only mean that another peer of this
+   * process has a statement of this kind.
    */
   mayHave(what: StatementKind): boolean {
     return this.#known.hasAny(what)

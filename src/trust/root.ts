@@ -18,8 +18,8 @@ export const ROTATION_FIELD = 'x-upstart-rotation'
 /** This field marks the root of an open fleet, which admits peers without tickets. */
 const OPEN_FIELD = 'x-upstart-open'
 /**
- * The most entries that one root can vouch for, and likewise the most statements. Both lists must fit into 64 KiB with the keys
- * and roles.
+ * The maximum number of entries that one root can vouch for. The same limit applies to statements. Both lists must fit into 64
+ * KiB with the keys and roles.
  */
 export const MAX_VOUCHED = 384
 const MAX_ROOT_VERSION = 1_000_000
@@ -137,7 +137,7 @@ export function parseRoot(bytes: Uint8Array): ParsedRoot {
   }
 }
 
-/** @throws Refusal if a signature is invalid, or if none of these roots gives its key the role. */
+/** @throws Refusal if a signature is invalid, or if its key does not have the role in any of these roots. */
 export function checkSignatures(
   roots: readonly ParsedRoot[],
   role: RoleName,
@@ -177,8 +177,9 @@ export function countSignatures(
 }
 
 /**
- * Checks that enough keys of the role have signed, and that no other key has. If the number of signatures equals the threshold,
- * meeting the threshold already proves each of them, so they are not verified a second time.
+ * Checks that enough keys of the role have signed, and that no other key has signed. If the number of signatures equals the
+ * threshold, meeting the threshold already proves that every signature is valid, so the signatures are not verified a second
+ * time.
  */
 export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string): void {
   const found = Object.keys(metadata.signatures).length

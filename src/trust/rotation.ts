@@ -22,7 +22,7 @@ const MARK = '0'.repeat(16)
 
 /** Returns the mark with which a root deliberately invalidates the entry or statement with this hash. */
 export const lapseMarkOf = (hash: string): string => MARK + hash.slice(0, 64 - MARK.length)
-/** The mark with which a root invalidates everything that its own keys have not signed. */
+/** The mark with which a root invalidates every document that is not signed by keys from that root. */
 export const LAPSE_ALL = lapseMarkOf('0'.repeat(64))
 
 export const isMark = (hash: string): boolean => hash.startsWith(MARK)

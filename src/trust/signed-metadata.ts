@@ -142,7 +142,7 @@ export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
   return envelope(parsed.data, parsed.data.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
-/** Parses an entry for signing. A release signs an entry only if it understands all of it. */
+/** Parses an entry for signing. A release of upstart-peer signs an entry only if it understands the whole entry. */
 function parseToSign(bytes: Uint8Array): Envelope<Manifest> {
   const found = parseEntry(bytes)
   checkKnownKinds(found.content)
@@ -192,7 +192,7 @@ const PARSERS: Record<DocumentKind, (bytes: Uint8Array) => Envelope<unknown>> = 
   ticket: parseTicket
 }
 
-/** Tells the kind of a document from its custom field, without validating the document. */
+/** Determines the kind of a document from its custom field, without validating the document. */
 export function documentKind(bytes: Uint8Array): DocumentKind {
   const value = decode(bytes, MAX_ENTRY_BYTES, 'file') as { signed?: Record<string, unknown> } | null
   if (value?.signed?.[UPGRADE_FIELD] !== undefined) return 'entry'

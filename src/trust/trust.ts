@@ -55,7 +55,7 @@ export interface Trust {
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
   /**
-   * Whether a document may be accepted and forwarded. That is so if the newest root accepts its signatures, or if a root
+   * Whether a document may be accepted and forwarded. That is the case if the newest root accepts its signatures, or if a root
    * vouches for it.
    */
   covers(topic: 'entry' | 'statement', bytes: Uint8Array): boolean
@@ -66,8 +66,8 @@ export interface Trust {
   /** Whether an entry can no longer be injected, because the entry or the newest root has expired. */
   expired(bytes: Uint8Array, now: number): boolean
   /**
-   * Counts the valid signatures, and returns the count with the role's threshold. It throws for an invalid signature, but not
-   * for too few.
+   * Counts the valid signatures, and returns the count with the role's threshold. It throws if a signature is invalid, but not
+   * if there are too few signatures.
    */
   signatures(role: RoleName, envelope: Envelope<unknown>): { present: number; threshold: number }
 }
@@ -230,7 +230,8 @@ class RootChain implements Trust {
     const refusal = refusalBy(this.root, roles, metadata, what)
     if (refusal === undefined) return true
     if (this.#vouched.has(hash)) {
-      // The hash does not cover the signatures, so they are checked here to keep invalid ones from spreading with the document.
+      // The hash does not cover the signatures. They are checked here, so that invalid signatures do not spread with the
+      // document.
       const held = roles.find((role) => Object.keys(metadata.signatures).some((id) => this.#held(role).includes(id)))
       checkSignatures(this.roots, held ?? roles[0]!, metadata, what)
       return true

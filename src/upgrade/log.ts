@@ -228,15 +228,18 @@ export class UpgradeLog {
     }
   }
 
-  /** Returns the entries that extend the head. That is either its only child, or the path through a fork to the entry that resolved it. */
+  /**
+   * Returns the entries that extend the head. They are either the head's only child, or the path through a fork to the entry
+   * that resolved the fork.
+   */
   #next(): Entry[] {
     const children = this.#state.children.get(this.head.hash) ?? []
     return children.length === 1 ? [children[0]!] : this.#throughFork(children)
   }
 
   /**
-   * Returns the path to the entry that resolves a fork by replacing all of its branches. If several such entries exist and none
-   * replaces the others, the fork remains unresolved.
+   * Returns the path to the entry that resolves a fork by replacing all of its branches. If several entries replace all
+   * branches and none of them replaces the others, the fork remains unresolved.
    */
   #throughFork(branches: readonly Entry[]): Entry[] {
     if (branches.length === 0) return []

@@ -42,7 +42,10 @@ export const simulationSchema = z.strictObject({
   module: pathSchema,
   interface: interfaceSchema,
   intercepts: z.array(nameSchema).max(MAX_METHODS),
-  /** Whether the adapter translates calls further down the chain into its own version, so that an adapter above it can intercept them. */
+  /**
+   * Whether the adapter translates calls that are made further down the chain into calls of the adapter's version, so that an
+   * adapter above it can intercept them.
+   */
   effects: z.boolean().optional()
 })
 

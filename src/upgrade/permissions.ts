@@ -29,7 +29,7 @@ export const OUTSIDE_NETWORK = 'outside-network'
 export type NetworkAccess = boolean | 'outside'
 
 function networkIn(allowed: readonly string[]): NetworkAccess {
-  // If both are given, the narrower permission wins.
+  // If both `NETWORK` and `OUTSIDE_NETWORK` are allowed, the narrower permission applies.
   if (allowed.includes(OUTSIDE_NETWORK)) return 'outside'
   return allowed.includes(NETWORK)
 }

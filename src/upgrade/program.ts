@@ -14,7 +14,7 @@ import type { ServerProgram } from './server-recipe.ts'
 
 const LISTEN = "expected 'socket', 'port' or a port number"
 
-/** The maximum for `writesWithin`. It has to fit within the 5 s that peers of every release give a program to stop. */
+/** The maximum for `writesWithin`. Peers of every release give a program 5 s to stop, and this time has to fit within that limit. */
 const MAX_LATE_MS = 3_000
 const LATE =
   "expected a duration of at most 3s, like '1500ms'; a service that writes later than that must flush its data on SIGTERM"

@@ -1,6 +1,7 @@
 /**
- * Validates upgrades that replace other upgrades, after an abort or to resolve a fork (SPEC R1 to R3). Using only its upgrade
- * log, every peer checks that such an entry has an upgrade path from each version that a node may be running.
+ * Validates upgrades that replace other upgrades, after an abort or to resolve a fork (SPEC R1 to R3). Every peer checks that
+ * the replacing entry has an upgrade path from each version that a node may be running. The check uses only the peer's upgrade
+ * log.
  */
 import { Refusal } from '../errors.ts'
 import type { Entry } from './manifest.ts'
@@ -49,7 +50,7 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
   }
 }
 
-/** Checks that the descendants of a replaced entry are replaced too. A descendant that itself replaces that entry is exempt. */
+/** Checks that the descendants of a replaced entry are replaced too. A descendant is exempt if it already replaces the same entry. */
 function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ancestry): void {
   const above: Entry[] = []
   for (let one = ancestry.get(entry.parent); one !== undefined; one = ancestry.get(one.parent)) {

@@ -1,6 +1,6 @@
 /**
- * Validates the schedules of an upgrade when it is packed and when it is injected (SPEC S45, S46). The classes that they refer
- * to must exist, and peers must not end up waiting for each other.
+ * Validates the schedules of an upgrade when it is packed and when it is injected (SPEC S45, S46). The classes that the
+ * schedules refer to must exist, and the schedules must not make peers wait for each other.
  */
 import { Refusal } from '../errors.ts'
 import { describeUnknown } from '../schedule/forward-compatibility.ts'

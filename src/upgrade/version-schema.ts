@@ -145,8 +145,8 @@ export class Schema {
   }
 
   /**
-   * Returns the earlier versions that past simulation objects can serve, in ascending order. The list goes back as far as the
-   * most recent upgrade that has no past simulation object.
+   * Returns the earlier versions that past simulation objects can serve, in ascending order. The list extends back to the most
+   * recent upgrade that has no past simulation object.
    */
   past(lineage: string, version: number): number[] {
     const versions = this.versions(lineage)

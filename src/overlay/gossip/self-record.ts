@@ -14,7 +14,7 @@ import { gotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
 
 export const SNAPSHOT_FORMAT = 1
-/** If the clock is set by fewer seconds than this, the times in the record are not adjusted. */
+/** If the clock is changed by fewer seconds than this, the times in the record are not adjusted. */
 const MIN_CLOCK_STEP_S = 60
 
 /** The initial and the maximum back-off between two refutations. */
@@ -40,7 +40,7 @@ export class SelfRecord {
   /** This is 0 until the first `boot`, and no record is signed before then. */
   #incarnation: number
   #counter = 0
-  /** The content of the last record of this incarnation, and of the next one if anything changed. */
+  /** The content of the last record of this incarnation, and the content of the next record if anything has changed. */
   #signed: RecordContent | undefined
   #pending: RecordContent | undefined
   /** The content of the last annex of this incarnation. */
@@ -94,8 +94,9 @@ export class SelfRecord {
   }
 
   /**
-   * Handles a record with this peer's key that this process did not sign. It comes from a run whose disk was lost, or from
-   * another live process. A live process refutes too, so both back off exponentially instead of outbidding each other forever.
+   * Handles a record that is signed with this peer's key, but not by this process. The record comes from a run whose disk was
+   * lost, or from another live process. Another live process also refutes this process's records, so both back off
+   * exponentially instead of raising their incarnations forever.
    */
   onForeignRecord(incarnation: number, now: number): void {
     this.#foreignIncarnation = Math.max(this.#foreignIncarnation, incarnation)
@@ -186,7 +187,7 @@ export class SelfRecord {
     return bytes
   }
 
-  /** Signs an annex without a record (SPEC D40). The next record brings the peer's regular annex, which supersedes this annex. */
+  /** Signs an annex without a record (SPEC D40). The next record is sent with the peer's regular annex, which supersedes this annex. */
   sealAnnexAlone(fields: AnnexFields): Uint8Array | undefined {
     if (this.#signed === undefined) return undefined
     this.#counter += 1
@@ -214,7 +215,7 @@ const OF_MANY: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'aft
 
 /** Says which peers need a changed record soon. The other peers receive it through anti-entropy. */
 export interface RecordChange {
-  /** The peer's group acts on changes to permits and to whether a member serves. */
+  /** The peer's group acts on permit changes, and on a member that starts or stops serving. */
   forGroup: boolean
   /** Failures and addresses concern every peer. */
   forAll: boolean
