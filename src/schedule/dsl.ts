@@ -225,7 +225,7 @@ export function byClass(classes: Record<string, Condition>, otherwise: Condition
 
 /**
  * A condition that is written in code. `module` is a file next to upgrade.ts whose default export is a ScheduleFunction. Each
- * node runs it in a separate process for at most ten seconds. It can only decide whether to go or to wait.
+ * node runs it in a separate process for at most ten seconds. It can only decide whether to upgrade or to wait.
  */
 export function custom(module: `./${string}`): Condition {
   return checked({ kind: 'custom', module }, 'custom')
@@ -358,7 +358,7 @@ export interface SlowerThanBaseline {
 }
 
 /**
- * Halts the upgrade on the nodes that have not started it, for as long as it is doing badly on other nodes.
+ * Halts the upgrade on the nodes that have not started it, for as long as other nodes exceed one of these limits:
  *
  * - `failedAbove`: More than this fraction of the known peers that tried the version have rolled back.
  * - `unhealthyAbove`: More than this fraction of the peers that run it are not serving, or crash repeatedly.
