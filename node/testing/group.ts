@@ -68,7 +68,7 @@ export interface LoggedLine {
   fields: Readonly<Record<string, Value>>
 }
 
-/** One peer of a test group. Its methods accept the name that a class has in any of its versions. */
+/** One peer of a test group. Its methods accept a class name from any version of the class. */
 export interface TestPeer {
   readonly peer: string
   /**

@@ -1,6 +1,6 @@
 /**
- * The child process that runs generated calls (SPEC Q42). `chain-check.ts` starts it for one class, and kills it once it has
- * sent its report.
+ * The child process that runs generated calls (SPEC Q42). `chain-check.ts` starts the process for one class, and kills the
+ * process after receiving its report.
  */
 import fs from 'node:fs'
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
@@ -101,8 +101,8 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
 
 process.once('message', async (work: ChainWork) => {
   const send = (message: ChainMessage) => void process.send!(message)
-  // Save the compile cache now. The process is killed at the end, so the code under check, whose paths change with every run,
-  // is never cached.
+  // Save the compile cache now, before the code under check is loaded. That code should not be cached, because its paths change
+  // with every run. The process is killed at the end, so the cache is not saved again.
   flushCompileCache()
   if (work.histories <= FEW_HISTORIES)
     for (const flag of ['--no-turbofan', '--no-maglev-inlining']) setFlagsFromString(flag)

@@ -156,7 +156,8 @@ export class ChainCode {
    */
   #identityOf(planned: PlannedVersion): string {
     const [earlier] = versionsLike(this.#classOf(planned))
-    // Replaced versions are skipped, because a version that reintroduces one with `again` contains corrected code.
+    // Replaced versions are skipped, because a version that reintroduces a replaced version with `again` contains corrected
+    // code.
     const original = this.#plan.versions.find(({ version, isReplaced }) => version === earlier && !isReplaced)
     if (original !== undefined && original !== planned) return this.#identityOf(original)
     const path = join(planned.directory, planned.upgrade.object)
@@ -206,8 +207,8 @@ export class ChainCode {
 }
 
 /**
- * Returns whether a method of a simulation object is derived from a form, and therefore runs the class of its own version. A
- * hand-written subclass of a derived simulation object may override some methods.
+ * Returns whether a method of a simulation object is derived from a form. A derived method runs the original class of the
+ * simulated version. A hand-written subclass of a derived simulation object may override some methods.
  */
 function isDerived(Class: object | null, method: string): boolean {
   for (let one: any = Class; one?.prototype !== undefined; one = Object.getPrototypeOf(one))

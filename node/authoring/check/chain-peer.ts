@@ -28,7 +28,7 @@ export interface PeerSurroundings {
 const { setTimeout: realTimeout } = globalThis
 /** A step that is still running after this long is assumed to be waiting for something that the check never provides. */
 const STEP_TIMEOUT_MS = 2_000
-/** When a call waits for a timer of up to this length, the timer fires immediately. */
+/** If a call is waiting for a timer whose delay is at most this long, the timer fires immediately. */
 const HURRIED_MS = 1_000
 /** After this many rounds of firing timers early, the clock starts to advance, so that a call that keeps retrying reaches its deadline. */
 const HURRIED_ROUNDS = 10

@@ -106,7 +106,7 @@ interface OldObject {
   inForce: ClassInForce
 }
 
-/** Unpacks the code of the class from the newest earlier upgrade file that has it. */
+/** Unpacks the code of the class. Of the earlier upgrade files that contain the class, the newest is used. */
 async function oldObject(
   name: string,
   version: number,

@@ -140,8 +140,8 @@ const arities = (code: { prototype?: Record<string, unknown> }, names: readonly 
   )
 
 /**
- * Returns a note that lists the methods that the specification does not model. Without it, an author who added a method only to
- * the class would assume that it had been checked.
+ * Returns a note that lists the methods missing from the specification. Without the note, an author who added a method only to
+ * the class would assume that the method had been checked.
  */
 function notModelled({ from, to, old, new: next, internal }: ClassPlan, spec: Specification): string[] {
   const sides = [

@@ -10,13 +10,13 @@ import promises from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { CodeProcess, GroupClock } from '../../../src/spec/group-stage.ts'
 
-/** Every history starts at this time, so that a history that depends on the hour or the day can be replayed. */
+/** Every history starts at this time, so that a history can be replayed even if it depends on the hour or the day. */
 const START_TIME_MS = Date.parse('2026-07-01T07:00:00Z')
 /** If one call reads the clock more often than this, the clock starts to advance, so that a busy-wait loop terminates. */
 const MAX_READS = 1_000
 /**
- * The number of timers that fire at their exact time while the clock advances once. Without a limit, a one-second interval
- * would fire millions of times in a simulated month.
+ * The maximum number of timers that fire at their exact time during one advance of the clock. Without a limit, a one-second
+ * interval would fire millions of times in a simulated month.
  */
 const EXACT_RUNS = 64
 /** Beyond that limit, each interval or newly set timer skips this fraction of the remaining time. */
@@ -151,7 +151,7 @@ export function detachTimers(): void {
 const machineDelay = (ms: number | undefined): number | undefined =>
   isDetached && present !== undefined ? NEVER_MS : ms
 
-/** Replaces Node's timer functions. Each simulated timer is backed by a real timer, because a call may be waiting for it. */
+/** Replaces Node's timer functions. Each simulated timer is backed by a real timer, because a call may be waiting for the timer to fire. */
 export function interceptTimers(): void {
   const { setTimeout, setInterval, clearTimeout, clearInterval } = timers
   const once = (callback: Callback, ms?: number, ...args: unknown[]) => {

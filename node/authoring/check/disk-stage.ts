@@ -120,7 +120,7 @@ class DiskSubject implements Subject {
     this.#calls += 1
     const call = { version, method, args: passed(args) as Value[], callId: `call-${this.#calls}`, held: false }
     const process = this.#process
-    // If the simulated process was killed, the caller died with it and does not retry.
+    // If the simulated process was killed, the caller was killed too and does not retry.
     const mayRetry = () => this.#process === process && isIdempotent(this.#code, version, method)
     return passed(await withRetries(mayRetry, () => process.run(async () => await this.#running.call(call))))
   }

@@ -1,6 +1,6 @@
 /**
- * Simulates a process of the code under check inside the checker's own process (SPEC Q23). The check can suspend a call or kill
- * the simulated process before each file change and in the middle of each write.
+ * Simulates a process that runs the code under check (SPEC Q23). The simulation runs inside the checker's own process. The
+ * check can suspend a call or kill the simulated process before each file change and in the middle of each write.
  *
  * AsyncLocalStorage attributes each change to the process that makes it. Changes by native code, such as a database that the
  * object opens itself, are not intercepted.
@@ -53,7 +53,7 @@ export class SimulatedProcess {
     if (this.#isKilled) return await never()
     await this.#hooks.point?.()
     if (this.#isKilled) return await never()
-    // Leave the async context, so that operations that Node makes internally for this change are not intercepted again.
+    // Leave the async context, so that Node's internal operations for this change are not intercepted again.
     const running = processes.exit(perform)
     this.#pending.add(running)
     try {
@@ -107,7 +107,7 @@ function interceptFileChanges(): void {
 function replace(operations: Operations, name: string, by: (original: Operation) => Operation): void {
   const original = operations[name]!
   const replaced = by(original)
-  // `promisify` needs the symbols of the original.
+  // `promisify` needs the symbol properties of the original function.
   for (const symbol of Object.getOwnPropertySymbols(original))
     Object.defineProperty(replaced, symbol, Object.getOwnPropertyDescriptor(original, symbol)!)
   operations[name] = replaced

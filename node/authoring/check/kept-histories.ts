@@ -1,6 +1,6 @@
 /**
- * Saves failing histories next to the author's sources (SPEC Q33). The next check runs them first, and `--replay` replays one
- * of them. Their directory is ignored by git, because they are only meant for local use.
+ * Saves failing histories next to the author's sources (SPEC Q33). The next check runs the saved histories first, and
+ * `--replay` replays one of them. Their directory is ignored by git, because the histories are only meant for local use.
  */
 
 import { createHash } from 'node:crypto'

@@ -27,7 +27,7 @@ export class ProcessStage implements Stage {
   readonly name = 'in processes'
   readonly #code: LinkedCode
   readonly #directory: string
-  /** All histories share one host, and therefore its cache of compiled code. */
+  /** All histories share one host, so they also share the host's cache of compiled code. */
   readonly #host: ProcessHost
   readonly #outward: Outward
 

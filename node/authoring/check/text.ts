@@ -72,7 +72,7 @@ function passLine(pass: PassReport, stage: string): string {
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`
 }
 
-/** Describes how far the least thorough pass went. A successful check guarantees no more than that. */
+/** Describes the coverage of the least thorough pass. A successful check guarantees only that much coverage. */
 export function extentText(reports: readonly ClassReport[]): string | null {
   const passes = reports.flatMap(({ check }) => check?.passes ?? [])
   const weakest = passes
@@ -175,7 +175,7 @@ function violationLines({ rule, lines: all, expected, text, remedy }: Violation,
   ]
 }
 
-/** Returns the index of the first line in the run of consecutive calls to the same method that includes line `at`. */
+/** Finds the run of consecutive calls to the same method that includes line `at`, and returns the index of the run's first line. */
 function runOf(lines: readonly Line[], at: number): number {
   const nameAt = (at: number) => {
     const step = lines[at]?.step

@@ -1,7 +1,7 @@
 /**
- * Identifies the call that makes a check hang (SPEC Q11). Code in an infinite loop cannot report itself, so a worker thread
- * watches it and kills the process. Code that awaits a promise that never settles makes the process exit by itself. In both
- * cases the name of the call is written to a file.
+ * Identifies the call that makes a check hang (SPEC Q11). Code in an infinite loop cannot report the problem, so a worker
+ * thread monitors the code and kills the process. If the code awaits a promise that never settles, the process exits by itself.
+ * In both cases the name of the call is written to a file.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { flushCompileCache } from 'node:module'

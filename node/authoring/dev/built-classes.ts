@@ -20,8 +20,8 @@ export interface BuiltClass {
   /** The past simulation objects and then the object, in ascending order of version. */
   links: LinkPlan[]
   /**
-   * The number of links at the end of the list that the author wrote and that must start. The class runs even if an earlier
-   * link fails to start.
+   * The number of links, counted from the end of the list, that must start. These links are written by the author. The class
+   * runs even if an earlier link fails to start.
    */
   required: number
 }
@@ -64,7 +64,8 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
 
 /**
  * Builds the classes into a subdirectory of `work` that is named after the hash of the build.
- * @param paths the upgrade files of earlier versions. If they are given, the adapters are the same as `pack` would generate.
+ * @param paths the upgrade files of earlier versions. If they are given, the adapters are the same as those that `pack` would
+ * generate.
  */
 export async function buildClasses(source: string, work: string, paths: readonly string[] = []): Promise<BuiltClasses> {
   const upgrade = await findUpgrade(source)

@@ -31,12 +31,13 @@ export interface DevInit {
   data: string | undefined
   /** Real state to start from. A copy of it is upgraded first. @default none */
   state?: { directory: string; parents: readonly string[] } | undefined
-  /** The upgrade files of earlier versions, whose callers are then served too. @default `state.parents` */
+  /** The upgrade files of earlier versions. If they are given, callers of those versions are served too. @default `state.parents` */
   parents?: readonly string[] | undefined
   /** The port for calls to the first class. Further classes get consecutive ports. @default 4400, or any free port */
   port: number | undefined
   /**
-   * The debugger port of the first class. Further classes get consecutive ports. Every user of the host can connect to them.
+   * The debugger port of the first class. Further classes get consecutive ports. Every user of the host can connect to these
+   * ports.
    * @default no debugger
    */
   inspector: number | undefined
@@ -87,8 +88,8 @@ export async function dev(init: DevInit): Promise<void> {
       async () => {
         try {
           const isStarted = await Promise.race([session.start().then(() => true), interrupted.then(() => false)])
-          // Startup may hang, for example in a migration, so do not wait for it. Exiting kills its processes and removes its
-          // files.
+          // Startup may hang, for example in a migration, so do not wait for it. Exiting kills the processes and removes the
+          // files that startup has created.
           if (!isStarted) process.exit(0)
           await interrupted
         } finally {
@@ -183,7 +184,7 @@ class Session {
           }
         )
     }
-    // These ports come last, so that the ports of the classes do not depend on how many older versions there are.
+    // These ports are assigned last, so that the ports of the classes do not depend on how many older versions there are.
     for (const running of this.#running.values()) await this.#open(running, running.versions)
     if (!isFirst) this.#init.say('reloaded')
   }

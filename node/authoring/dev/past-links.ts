@@ -23,8 +23,8 @@ export async function readParents(paths: readonly string[]): Promise<Parent[]> {
 }
 
 /**
- * Returns the source of the past adapter for when no upgrade files are given. The adapter runs the former class that the form
- * names. An inherited form is ignored, because it does not describe the previous version.
+ * Returns the source of the past adapter that is used when no upgrade files are given. The adapter runs the former class, which
+ * the form specifies. An inherited form is ignored, because it does not describe the previous version.
  */
 export const sourcePastText = (object: string): string => `import Class from '${object}'
 import { pastOf } from 'upstart-peer/forms'

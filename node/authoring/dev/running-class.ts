@@ -28,7 +28,7 @@ export const PEER = 'dev'
 
 /**
  * Supervises the process of one object. It restarts the process when the code changes or the process exits, always with the
- * same state directory. The old process stops before the new one starts, and calls wait in between.
+ * same state directory. The old process stops before the new process starts, and calls wait until the new process is running.
  */
 export class RunningClass {
   readonly name: string
@@ -52,7 +52,8 @@ export class RunningClass {
     this.#init = init
     this.#built = built
     this.#links = built.links
-    // Authors run their own code here, and may want to debug it or let it reach other programs, so it is not sandboxed.
+    // The process is not sandboxed, because authors run their own code here, and they may want to debug the code or let it
+    // connect to other programs.
     const debugged = inspector === undefined ? {} : { inspector }
     this.#host = new ProcessHost({ directory: join(work, built.name), sandbox: 'none', ...debugged })
     this.#process = this.#start(built)
@@ -121,7 +122,10 @@ export class RunningClass {
     void this.#host.close()
   }
 
-  /** Starts the object. If that fails, it drops the oldest adapter and tries again, because the versions of old adapters may be retired. */
+  /**
+   * Starts the object. If the start fails, this method drops the oldest adapter and tries again, because the versions that old
+   * adapters serve may be retired.
+   */
   async #start({ links, required }: BuiltClass): Promise<ObjectProcess> {
     this.#starting += 1
     const reasons: string[] = []

@@ -21,7 +21,7 @@ const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'nod
 interface RelativeReads {
   /** The files that it reads, relative to the source file. */
   names: string[]
-  /** Whether it also reads files from paths that `pack` cannot work out. */
+  /** Whether the source file also reads files from paths that `pack` cannot determine. */
   isUnclear: boolean
 }
 
@@ -131,7 +131,7 @@ export interface FilesBeside {
 /**
  * Returns warnings about files that are not included.
  * @param left the omitted files, with the reason for each
- * @param shared the modules that name a directory that contains source code
+ * @param shared the modules that refer to a directory of source code
  */
 function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet<string>): string[] {
   const warnings: string[] = []

@@ -48,7 +48,8 @@ const ownPackage = (own: Own): Plugin => ({
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
-    // Examples and fixtures of this repository import its sources by path, and must get the same modules.
+    // Examples and fixtures of this repository import its sources by path. These imports must resolve to the same modules as
+    // imports by package name.
     onResolve({ filter: /^\.\.?\//, namespace: 'file' }, ({ resolveDir, path }) => {
       const inside = relative(CORE, join(resolveDir, path))
       return inside.startsWith('..') ? null : core(inside)

@@ -121,7 +121,10 @@ export async function buildUpgrade(
   return derived.length === 0 ? found : await withDerived(directory, found, derived)
 }
 
-/** For each class, by its new name: its earlier versions, newest first, and the versions that it reintroduces with `again`. */
+/**
+ * The earlier versions of each class, newest first, and the versions that the class reintroduces with `again`. The key is the
+ * new name of the class.
+ */
 type Earlier = ReadonlyMap<string, { lineage: readonly ClassInForce[]; again: readonly number[] }>
 
 async function earlierVersions(
@@ -181,9 +184,9 @@ const codeOf = ({ modules, archives }: Built): Map<string, Uint8Array> =>
   new Map([...modules].filter(([path]) => !archives.has(path)))
 
 /**
- * Generates the wrappers around the author's modules. Each class gets the methods that the next version's derived simulation
- * objects call. Programs do not, because they keep their state elsewhere. The past simulation objects of HTTP services are
- * wrapped so that they can recognize later versions with the same code.
+ * Generates the wrappers around the author's modules. Each class gets the methods that are called by the next version's derived
+ * simulation objects. Programs do not get these methods, because they keep their state elsewhere. The past simulation objects
+ * of HTTP services are wrapped so that they can recognize later versions with the same code.
  */
 function linkedTexts(
   { classes, programs }: UpgradeDefinition,

@@ -1,7 +1,7 @@
 /**
  * Generates the modules of a rollback from its plan and the packed upgrade (SPEC U14). The rollback reuses the previous
  * version's code exactly as peers have it, and swaps the roles of the upgrade's future and past simulation objects. For a class
- * with a form, callers of the rollback share their state with callers of the version that it restores.
+ * with a form, callers of the rollback and callers of the restored version share the same state.
  */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -84,7 +84,7 @@ function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts
     ...commonFields(upgrade, replaced),
     object,
     transform: undo === undefined ? null : writtenTransform(old.to, undo.module.endsWith('.undo.js'), undo, parts),
-    // Members that never left the previous version keep their data in place.
+    // Members that still run the previous version keep their data in place.
     ways: [{ from: replaced.entry.hash, transform: null }],
     future: null,
     past: null,
@@ -225,8 +225,8 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
 }
 
 /**
- * With `past: 'subtype'`, the derived simulation objects of older versions reached the state directly. After the rollback their
- * requests pass through this simulation object, so it has to forward them.
+ * With `past: 'subtype'`, the derived simulation objects of older versions accessed the state directly. After the rollback,
+ * their requests pass through the rollback's past simulation object, which therefore has to forward the requests.
  */
 function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts }: Parts): string {
   if (upgrade.past !== 'subtype' || !hasFormMethods(replaced.upgrade.interface.methods)) return past
@@ -248,7 +248,7 @@ export default class Away extends HttpSimulation {
 }
 `
 
-/** Returns the source of a simulation object that forwards the methods that its delegate has, and refuses the others. */
+/** Returns the source of a simulation object that forwards a method if the delegate has that method, and refuses all other methods. */
 function passingText(name: string, methods: Interface['methods'], served: Interface['methods']): string {
   const bodies = Object.keys(methods).map((method) =>
     Object.hasOwn(served, method)
@@ -265,8 +265,8 @@ ${bodies.join('\n')}
 }
 
 /**
- * Generates the transform function for peers that never ran the undone version. They keep their state, and hand over whatever
- * that version's future simulation object has stored for its callers.
+ * Generates the transform function for peers that never ran the undone version. These peers keep their state. They also carry
+ * over any data that the undone version's future simulation object has stored for its callers.
  */
 function handOver({ upgrade: { from, future } }: ChangedClass, { texts }: Parts): string | null {
   if (future === null) return null

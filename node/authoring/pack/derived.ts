@@ -115,8 +115,8 @@ const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
 const isDerived = (future: Statics | null): boolean => future !== null && hasFormMethods(Object(future.methods))
 
 /**
- * Returns the source of the future simulation object. `restingOn` tells it how to reach the state of an old object whose
- * interface does not list the methods for that purpose.
+ * Returns the source of the future simulation object. `restingOn` tells the simulation object how to access the state of an old
+ * object whose interface does not list the state-access methods.
  */
 function futureText({ definition: { future }, before: { upgrade, entry } }: Succession): string {
   const base = { version: entry.content.version, ...carriersOf(upgrade.interface.methods) }

@@ -1,6 +1,6 @@
 /**
- * Examines the versions before the one that an upgrade replaces (SPEC U13, C45). It finds the versions that the upgrade
- * reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
+ * Examines the versions that precede the version that is being upgraded (SPEC U13, C45). This module finds the versions that
+ * the upgrade reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
@@ -14,7 +14,7 @@ import { inspect, type Statics } from './module-exports.ts'
 /** The file suffix of a rollback's past simulation object that forwards the requests of derived simulation objects. */
 export const PASSING_PAST = '.passing-past.js'
 
-/** Lists the versions of a class, newest first, as far back as the given upgrade files reach. */
+/** Lists the versions of a class that appear in the given upgrade files, newest first. */
 export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
   const entries = new Map<string, ClassInForce['entry']>()
   for (const path of paths) {
@@ -40,8 +40,8 @@ const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, p
   await staticsIn(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
 
 /**
- * Returns `again` together with all rolled-back versions that reintroduced it or that it reintroduced. There can be several,
- * because a corrected version can be rolled back too.
+ * Returns the version `again` together with the related rolled-back versions. A version is related if it reintroduced `again`,
+ * or if `again` reintroduced it. There can be several related versions, because a corrected version can be rolled back too.
  */
 export async function editionsOf(
   again: number,

@@ -1,6 +1,6 @@
 /**
- * Detects edits to the sources of a version that has already been packed (SPEC U22). Peers run the packed code, so the edit
- * does not affect them. However, a later version that imports those sources would build on code that never ran.
+ * Detects edits to the sources of a version that has already been packed (SPEC U22). Peers run the packed code, so the edits do
+ * not affect the peers. However, a later version that imports those sources would be based on code that never ran.
  */
 import { existsSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'

@@ -70,7 +70,7 @@ export async function findFiles(directory: string, root: string, exclude: readon
 }
 
 /**
- * Reads a symlink, or returns null if the path is not one. `isKept` says whether the symlink works wherever the tree is
+ * Reads a symlink, or returns null if the path is not a symlink. `isKept` says whether the symlink works wherever the tree is
  * unpacked. If it does not, its target has to be packed instead.
  */
 async function linkAt(path: string, top: string): Promise<{ target: string; isKept: boolean } | null> {
@@ -111,8 +111,8 @@ const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
 /**
  * Creates a tar archive of the files.
  * @param below the directory to which the paths in the archive are relative
- * @param borrow returns where another archive in the bundle already has the given contents. The entry then holds only a
- * reference.
+ * @param borrow returns the location of the given contents in another archive of the bundle. If there is such a location, the
+ * entry holds only a reference to it.
  */
 export async function createTreeArchive(
   directory: string,
@@ -160,7 +160,7 @@ export function isInside(directory: string, path: string): boolean {
 export const packageOf = (path: string): string | undefined =>
   /.*(?:node_modules|site-packages)\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1]
 
-/** The size error lists at most SHOWN paths, and omits paths below the fraction LEAST of the total size. */
+/** The size error lists at most `SHOWN` paths. It omits any path whose share of the total size is less than `LEAST`. */
 const SHOWN = 5
 const LEAST = 0.01
 /** If one entry accounts for at least this fraction of a directory, the error names the entry instead of the directory. */
@@ -195,7 +195,7 @@ function listLargest(files: readonly FoundFile[]): [path: string, bytes: number]
     const [largest] = [...(entries.get(path) ?? [])].sort(bySize)
     return largest !== undefined && sizes.get(largest)! >= MOST * sizes.get(path)! ? inner(largest) : path
   }
-  // The top-level directories cannot be excluded, because the program names them, so list their entries instead.
+  // The top-level directories cannot be excluded, because the program refers to them. List their entries instead.
   const roots = [...entries.get('.')!].flatMap((root) => [...(entries.get(root) ?? [root])])
   return roots
     .sort(bySize)

@@ -84,8 +84,8 @@ export function ownText(module: string): string {
 }
 
 /**
- * Guesses whether a class uses `context.directory`. The guess only selects a scaffold and a hint. Peers decide what happens to
- * files from the files that actually exist.
+ * Guesses whether a class uses `context.directory`. The guess only selects a scaffold and a hint. Peers do not rely on the
+ * guess, because they check which files actually exist.
  * @param text the author's part of the built module
  */
 export const usesFiles = (text: string): boolean =>

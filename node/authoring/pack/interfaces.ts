@@ -1,6 +1,6 @@
 /**
- * Checks the interfaces of a class upgrade against those of the previous version (SPEC U10). Bugs that do not show in the
- * interfaces are left to `upstart check`.
+ * Checks the interfaces of a class upgrade against the interfaces of the previous version (SPEC U10). Finding bugs that are not
+ * visible in the interfaces is the job of `upstart check`.
  */
 import { z } from 'zod'
 import { explain } from '../../../src/canonical-json.ts'
@@ -126,7 +126,7 @@ export function forwardingWarnings(
 
 /**
  * Returns warnings about missing interceptions. A simulation object with its own state has to intercept the calls that bypass
- * it, because they may change what it must return.
+ * it, because those calls may change the results that it must return.
  */
 export function interceptionWarnings(
   which: string,
@@ -149,7 +149,8 @@ export function interceptionWarnings(
 
 /**
  * Checks that the simulation objects of consecutive versions can be stacked (SPEC V14). The previous version's past simulation
- * object runs on top of the new one, and the new future simulation object runs on top of the previous one.
+ * object runs on top of the new past simulation object. The new future simulation object runs on top of the previous future
+ * simulation object.
  */
 function checkStack(
   { past: module, future: next, from, to }: ClassDefinition,
@@ -196,7 +197,7 @@ export interface ClassInterfaces {
   object: Interface
   future: Simulation | null
   past: Simulation | 'subtype' | null
-  /** Classes that call the old version and that this upgrade does not change. */
+  /** The classes that call the old version but are not changed by this upgrade. */
   callers?: string[]
 }
 

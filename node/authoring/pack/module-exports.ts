@@ -37,9 +37,9 @@ export interface Statics {
   writesState?: boolean
   /** The earlier versions that this version restores or reintroduces. */
   sameAs?: readonly number[]
-  /** For a past simulation object, the methods of each adapter that it supplies for an older version, by that version. */
+  /** For a past simulation object, the methods of the adapters that it supplies for older versions. The key is the older version. */
   adapters?: Record<number, string[]>
-  /** Whether this is a derived simulation object that can run such an adapter instead of its own class. */
+  /** Whether this is a derived simulation object that can run an adapter from `adapters` instead of the simulated class. */
   takesAdapter?: boolean
   /** How the state differs from the previous version's state (see `upstart-peer/forms`). It is absent if the class has no form. */
   form?: Pick<StateForm, 'number' | 'through'> & { prefixes: string[]; laws: FormReport }
@@ -75,8 +75,8 @@ interface Reader {
 }
 
 /**
- * A child that is waiting for the next request. Packing makes two to five requests, and starting a process takes longer than
- * most of them.
+ * A child that is waiting for the next request. It is reused because packing makes two to five requests, and starting a process
+ * takes longer than most requests.
  */
 let idle: Reader | undefined
 

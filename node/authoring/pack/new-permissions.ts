@@ -1,5 +1,5 @@
 /**
- * Lists what a new version of a class permits that the previous version did not: looser access rules, and additional `needs`
+ * Lists the permissions that a new version of a class adds to the previous version: looser access rules, and additional `needs`
  * (SPEC C29). The people who sign the upgrade would not otherwise notice these changes.
  */
 import { type Access, describeCallers } from '../../../src/upgrade/access-control.ts'

@@ -1,6 +1,7 @@
 /**
- * Packs an upgrade together with its rollback (SPEC U12). The rollback is the next version: `pack` derives it, unless the author has written
- * it in the directory `undo` next to `upgrade.ts`. It is stored in the bundle, so the signatures of the upgrade cover it and every peer has it.
+ * Packs an upgrade together with its rollback (SPEC U12). The rollback is the next version. `pack` derives it, unless the
+ * author has written it in the directory `undo` next to `upgrade.ts`. The rollback is stored in the bundle, so it is covered by
+ * the signatures of the upgrade and is available on every peer.
  */
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -160,7 +161,7 @@ async function derivedFiles(
 /** The limit for the total size of the files. It leaves room for the archive's headers. */
 const MAX_CONTENT_BYTES = 0.99 * MAX_BUNDLE_BYTES
 
-/** Packs a rollback, and returns the files that store it in the upgrade's bundle. @param name what error messages call the rollback */
+/** Packs a rollback, and returns the files that store it in the upgrade's bundle. @param name the name of the rollback in error messages */
 async function packRollback(
   packIt: (init: PackOptions) => Promise<Packed>,
   upgrade: Envelope<Manifest>,
@@ -181,7 +182,7 @@ async function packRollback(
   })
 }
 
-/** Extends an error to say that it concerns the rollback, and how to pack the upgrade without one. */
+/** Extends an error message to say that the error concerns the rollback, and to explain how to pack the upgrade without a rollback. */
 function asRollbackError(source: string, error: unknown): unknown {
   if (!(error instanceof Refusal)) return error
   const fix = `this error is in the rollback that "upstart undo" uses; to pack the upgrade without a rollback, remove ${source}`

@@ -86,11 +86,11 @@ export interface Packed {
   warnings: string[]
   /** The files in the bundle, largest first. */
   contents: BuiltFile[]
-  /** Why the upgrade was packed without a rollback, if the author can change that. */
+  /** Why the upgrade was packed without a rollback. It is set only if the author can fix the cause. */
   lack?: string | undefined
 }
 
-/** Describes the classes that call the class `name` and that the upgrade does not change. */
+/** Describes the classes that call the class `name` but are not changed by the upgrade. */
 function callersOf(name: string, definitions: readonly ClassDefinition[], before: Map<string, ClassInForce>): string[] {
   const named = new Set(definitions.map(({ from }) => from))
   return [...before].flatMap(([caller, { upgrade }]) => {
@@ -160,7 +160,7 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
 }
 
 /**
- * Checks that `again` names a rolled-back version. The callers of a version that may still be running cannot be handed to
+ * Checks that `again` names a rolled-back version. If a version may still be running, its callers cannot be redirected to
  * another version.
  */
 function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void {
@@ -204,8 +204,8 @@ function checkReplaced(
 
 /**
  * Returns the interface of an object as the manifest lists it. The generated methods for derived simulation objects are listed
- * only if such a simulation object calls them. Otherwise earlier releases would reject a hand-written simulation object for
- * lacking methods that its author has never seen.
+ * only if a derived simulation object calls them. If they were always listed, earlier releases would reject a hand-written
+ * simulation object for lacking methods that its author has never seen.
  */
 function listed(own: Interface, former: Interface | undefined, past: ClassUpgrade['past']): Interface {
   const called = asCalled(own)
@@ -224,7 +224,8 @@ export function classUpgrade(
   const simulation = (module: string | null): Simulation | null => {
     if (module === null) return null
     const { statics: _, ...found } = declared.get(module)!
-    // The object's module can double as a simulation object, which then offers only the methods that the author wrote.
+    // The object's module can also be used as a simulation object. That simulation object offers only the methods that the
+    // author wrote.
     const own = module === definition.object ? withoutFormMethods(found.interface.methods) : found.interface.methods
     return { module: bundledPath(module), ...found, interface: { ...found.interface, methods: own } }
   }

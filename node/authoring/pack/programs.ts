@@ -1,6 +1,7 @@
 /**
- * Packs the external programs that an upgrade names instead of modules, and generates the wrapper modules that start them (SPEC
- * Y1). Packages, and files that a bundle cannot hold individually, go into one archive that the wrapper unpacks (SPEC Y20).
+ * Packs the external programs that an upgrade specifies instead of modules, and generates the wrapper modules that start them
+ * (SPEC Y1). Packages, and files that a bundle cannot hold individually, are stored in one archive that the wrapper unpacks
+ * (SPEC Y20).
  */
 
 import { createHash } from 'node:crypto'
@@ -204,8 +205,8 @@ function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {
 }
 
 /**
- * Returns the module for a server, which only holds the recipe that the peer runs (see `node/server`). Only a peer that was
- * downgraded to a release without servers calls the constructor.
+ * Returns the module for a server. The module holds only the recipe that the peer runs (see `node/server`). Its constructor is
+ * called only on a peer that was downgraded to a release without support for servers.
  */
 const serverText = (recipe: object): string => `export default class Server {
   static methods = {}

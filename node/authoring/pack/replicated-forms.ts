@@ -95,7 +95,7 @@ export async function formKeysOf(
     const { since } = form
     if (since === version) known = []
     else if (since !== undefined && known[at]?.since !== since) known = await declaredForms(since, at, step)
-    // A form can keep its key only if the form that it builds on has kept its key too.
+    // A form can keep its key only if the preceding form has kept its key too.
     const same = known[at - 1]?.key === keys[at - 1] ? known[at] : undefined
     if (same === undefined && since === undefined) noteRollback(step)
     const isDeclared = since !== undefined && since !== same?.since
@@ -129,8 +129,8 @@ const isEdited = (one: FormFacts, other: FormFacts): boolean =>
   withoutRenaming(one.code) !== withoutRenaming(other.code)
 
 /**
- * Reports edited conversions. Only the author knows whether they still store the same values. When a version is replaced,
- * either case is likely, so the author has to say which one applies.
+ * Reports edited conversions. Only the author knows whether they still store the same values. When a version is replaced, the
+ * edit could equally be a bug fix or a new form, so the author has to say which it is.
  */
 function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, notes }: FormStep): void {
   const { version } = former

@@ -22,8 +22,8 @@ export interface PackedUpgrade {
 
 export interface RollbackInit extends PackedUpgrade {
   /**
-   * The previous version, if this upgrade replaced it. Its rollback is used if this upgrade only corrected the code and has no
-   * rollback of its own.
+   * The previous version, if this upgrade replaced it. The previous version's rollback is used if this upgrade only corrected
+   * the code and has no rollback of its own.
    */
   replaced?: PackedUpgrade | undefined
   /** The upgrade file to write. */
@@ -53,8 +53,8 @@ async function packedRollback(
 }
 
 /**
- * Adapts the rollback of a version to the upgrade that replaced it with the same state format and methods. Peers may be running
- * either of the two versions.
+ * Adapts the rollback of a replaced version to the replacing upgrade, which has the same state format and methods. Peers may be
+ * running either of the two versions.
  */
 function inherited(
   { manifest, code }: FoundRollback,
@@ -78,7 +78,7 @@ export async function isRollback({ content }: Envelope<Manifest>, before: Packed
   return found !== undefined && isSameRollback(found.manifest, content)
 }
 
-/** Returns the upgrade's own rollback, or else the rollback that it inherits from the version that it replaced. */
+/** Returns the upgrade's own rollback, or else the rollback that is inherited from the replaced version. */
 function findRollback({
   upgrade,
   bundle,
@@ -110,8 +110,8 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
 }
 
 /**
- * Returns the entry in the file if it is the same rollback and is still valid, so that signatures that other people have
- * already added are kept.
+ * Returns the entry in the file if it is the same rollback and is still valid. Reusing the entry keeps any signatures that
+ * other people have already added.
  */
 async function signedBefore(
   path: string,

@@ -18,7 +18,7 @@ export interface ClassRollback {
   upgrade: ClassUpgrade
   /** The version of the class that the rollback restores. */
   replaced: ClassInForce
-  /** Whether either version is a server. Its rollback then has no simulation objects. */
+  /** Whether either version is a server. If so, the rollback of the class has no simulation objects. */
   isServer: boolean
 }
 
@@ -44,7 +44,10 @@ export function planRollback(
 
 export const describeRollback = (undone: number): string => `back to the code before version ${undone}`
 
-/** Whether the author of a server has written `undo: 'never'`. One such class is enough, because a rollback undoes a whole version. */
+/**
+ * Whether the author of a server has written `undo: 'never'`. A single class with this setting forbids the rollback, because a
+ * rollback undoes a whole version.
+ */
 export const forbidsRollback = (classes: readonly { schedule: Schedule }[]): boolean =>
   classes.some((one) => findServer(one)?.undo === 'never')
 
@@ -70,9 +73,9 @@ export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgra
 
 /**
  * Returns the manifest of a derived or hand-written rollback as it is stored in the upgrade's bundle. The hash of the upgrade
- * depends on this manifest, so a placeholder stands in for that hash.
+ * depends on this manifest, so the manifest contains a placeholder instead of that hash.
  * @param parents the entries before the undone upgrade
- * @param name what error messages call the rollback
+ * @param name the name of the rollback in error messages
  */
 export function finishRollback(
   rollback: Manifest,

@@ -53,8 +53,8 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
   await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
     const file = await openUpgradeFile(path)
     await unpackBundle(file.bundle(), join(work, 'back'), manifest.bundle).finally(() => file.close())
-    // Programs are only started in a sandbox. Otherwise a second copy of the author's service could have side effects, such as
-    // sending mail.
+    // Programs are only started in a sandbox. Without a sandbox, a second copy of the author's service could have side effects,
+    // such as sending mail.
     const { bwrap } = await sandboxOf('auto')
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)

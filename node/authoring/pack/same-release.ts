@@ -16,7 +16,7 @@ export function releasesOf({ object }: ClassUpgrade): number[] {
 
 /**
  * Warns about a case in which `again` cannot connect old callers directly to the new object. If the rollback's past simulation
- * object intercepts calls, it holds state for those callers that nothing else has, so it must keep serving them.
+ * object intercepts calls, it holds the only copy of some state for those callers, so it must keep serving them.
  * @param rollback the class upgrade that introduced that simulation object
  * @returns a note for the author, or undefined if the callers reach the object directly
  */

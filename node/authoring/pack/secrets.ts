@@ -26,8 +26,8 @@ export interface Secret {
 const MAX_KEY_BYTES = 64 * 1024
 
 /**
- * The first lines of PEM keys in Base64, as in Kubernetes secrets. The last bytes are cut off, because their encoding depends
- * on what follows.
+ * The first lines of PEM keys, encoded in Base64 as in Kubernetes secrets. The last bytes are omitted, because their encoding
+ * depends on the bytes that follow.
  */
 const ENCODED = ['', 'RSA ', 'EC ', 'ENCRYPTED ', 'OPENSSH ']
   .map((kind) => Buffer.from(`-----BEGIN ${kind}PRIVATE KEY-----`))
@@ -171,7 +171,7 @@ async function scanFile(directory: string, { path, outside }: FoundFile): Promis
 
 /** The files of a program that the author names explicitly. */
 export interface NamedFiles {
-  /** The files under `files`. They are included whatever they contain. */
+  /** The files listed under `files`. They are included regardless of their contents. */
   listed: ReadonlySet<string>
   /** The files that appear in the program's commands. They are included without a scan, unless they are source code. */
   run: ReadonlySet<string>
@@ -249,7 +249,7 @@ export async function keysInModules(
 /**
  * Checks that the author has explicitly allowed every private key in the modules.
  * @param shared the modules under `sharedKeys`, whose keys are meant for all peers
- * @param files the files that programs list, which are included whatever they contain
+ * @param files the files that programs list, which are included regardless of their contents
  * @returns a note for each module in `shared` that contains no key
  * @throws Refusal that lists the keys that are not allowed
  */

@@ -58,9 +58,9 @@ export function checkServerUpgrade(
 }
 
 /**
- * Checks that peers will be able to run every bundled file that the server's command or a hook names. Shell command lines are
- * not examined, because only the shell knows what they run. Each peer looks up programs of the host before it commits the
- * upgrade.
+ * Checks that peers will be able to run every bundled file that is named in the server's command or in a hook. Shell command
+ * lines are not examined, because only the shell knows what they run. Programs that are installed on the host are looked up by
+ * each peer before it commits the upgrade.
  * @param directory the directory that contains `upgrade.ts`
  * @param packed the files that are included in the bundle
  */
@@ -75,7 +75,7 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
     if (recipe.directory === undefined)
       refuse('the server has no "directory"', `put the file into ./service, and write directory: './service'`)
     const path = join(recipe.directory!, name)
-    // A symlink may point to a program of the host, which does not have to be installed on this machine.
+    // A symlink may point to a program on the peer's host. That program does not have to be installed on this machine.
     const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))
     if (link !== undefined && isAbsolute(link.target!)) continue
     const status = statSync(join(directory, path), { throwIfNoEntry: false })

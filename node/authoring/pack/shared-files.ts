@@ -46,7 +46,7 @@ export async function listLargeFiles(bundle: Uint8Array): Promise<ArchivedFile[]
   return files
 }
 
-/** An index from the contents of large files to the first place in a bundle that has them. */
+/** An index that maps the contents of each large file to the first location of those contents in a bundle. */
 export class SharedFiles {
   /** The files, grouped by length. A file is hashed only when another file of the same length is looked up. */
   readonly #byLength = new Map<number, { range: FileRange; contents: Uint8Array; digest?: string }[]>()

@@ -1,5 +1,5 @@
 /**
- * Works out which program a command starts, and whether that program is in the bundle (SPEC Y1). If the command starts a
+ * Determines which program a command starts, and whether that program is in the bundle (SPEC Y1). If the command starts a
  * program that is installed on the host, a new version does not change the code that runs. Only the shell knows for certain
  * what a command line runs, so the result is only used for advice.
  */
@@ -18,7 +18,7 @@ export const wordsOf = (text: string): string[] =>
 
 const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun|sh|bash|dash)[\d.]*$/
 const SHELL = /^(sh|bash|dash)$/
-/** Wrappers that run the program that is named after their own options. */
+/** Wrapper commands. A wrapper runs the program whose name follows the wrapper's options. */
 const WRAPPER = /^(exec|env|nice|nohup|ionice|stdbuf|systemd-socket-activate)$/
 const BEFORE_PROGRAM = /^([A-Za-z_]\w*=|-|\d+$|[\d.]+:)/
 

@@ -278,7 +278,7 @@ class ObjectRehearsal {
     const { object, version: from, directory } = this.#held
     const directories = await freshDirectory(this.#work, object)
     const stateBytes = await sizeOf(directory)
-    // A rehearsal needs one more copy than a peer.
+    // A rehearsal needs space for one more copy of the state than a peer does.
     await checkSpace(directory, directories, HOST_DEFAULTS.reserveBytes + stateBytes)
     const copy = join(directories, 'old')
     for (const path of await copyTree(directory, copy))
@@ -354,7 +354,8 @@ class ObjectRehearsal {
     this.before ??= await this.#recordBaseline(host, common, copy, links.at(-1)!.className, result.to, path)
     const former = (await chainLinks(schema, () => schema, object, { past: [], current: from, future: [] }, path))[0]!
     const current = links.at(-1)!
-    // Only running a class reveals whether it has a form. Programs never have one, and a rollback introduces no new form.
+    // The only way to find out whether a class has a form is to run its code. Programs never have a form, and a rollback
+    // introduces no new form.
     if (!this.#isRollback && !current.module!.endsWith('.object.js')) {
       this.#begin(CONVERSION)
       const module = await rehearsalModule(current.module!, former.module!)
@@ -480,7 +481,7 @@ class ObjectRehearsal {
     if (typeof stack === 'string') this.#said.push(...stack.split('\n').map((line) => `  ${line}`))
   }
 
-  /** Returns hints on every missing permission that may have made the sandboxed code fail. */
+  /** Returns a hint for each missing permission that may have caused the sandboxed code to fail. */
   async #lackingNeeds(needs: Needs | undefined): Promise<string[]> {
     const { sandbox, allowed } = this.#init
     if ((await sandboxOf(sandbox)).bwrap === null) return []

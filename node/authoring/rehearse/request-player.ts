@@ -1,7 +1,7 @@
 /**
  * Replays recorded HTTP requests against an object during a rehearsal (SPEC Q34). Requests are sent one at a time, each to the
- * version that its client used. Credentials come from a file or from earlier responses, because the copy issues its own
- * sessions and tokens.
+ * version that its client used. Credentials come from a file or from earlier responses, because the rehearsed copy of the
+ * service issues its own sessions and tokens.
  */
 import { request } from 'node:http'
 import { buffer } from 'node:stream/consumers'

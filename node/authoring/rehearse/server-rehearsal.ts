@@ -59,8 +59,8 @@ export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'b
 }
 
 /**
- * Rehearses a server, and returns the directory with the new state. `result` is filled in as far as the rehearsal gets, even if
- * a step fails.
+ * Rehearses a server, and returns the directory with the new state. Even if a step fails, `result` contains the results up to
+ * that step.
  */
 export async function rehearseServer(init: ServerRehearsalInit, result: Measured): Promise<string> {
   const { host, link, migration, copy, fresh, log, begin } = init

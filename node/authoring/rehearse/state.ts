@@ -1,6 +1,6 @@
 /**
  * Locates the state for a rehearsal and determines its version (SPEC Q20). The state is either in the data directory of a
- * stopped peer or in the attempt directory of one object. Neither is modified.
+ * stopped peer or in the attempt directory of one object. Neither directory is modified.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
@@ -97,8 +97,8 @@ async function findPeerState(
   upgrade: Envelope<Manifest>,
   parents: readonly Envelope<Manifest>[]
 ): Promise<FoundState> {
-  // Closing any descriptor of a file releases all locks that this process holds on it. So test the lock first, then copy the
-  // store, and only then take the lock that is kept.
+  // Closing any descriptor of a file releases all locks that this process holds on the file. The order is therefore: test the
+  // lock, copy the store, and then take the lock that is held during the rehearsal.
   keepStopped(data)()
   const stored = await readStoredPeer(data)
   const release = keepStopped(data)
@@ -225,8 +225,8 @@ function keepStopped(data: string): () => void {
         fix: `stop it, or pass ${COPY}`,
         cause
       })
-    // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls it back in the copy when the
-    // copy is opened.
+    // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls back the copied journal when
+    // the copy of the store is opened.
     return () => undefined
   }
   return () => database.close()

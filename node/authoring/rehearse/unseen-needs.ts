@@ -1,4 +1,4 @@
-/** Guesses from the error output of sandboxed code which files or network access it was missing (SPEC Q20). */
+/** Uses the error output of sandboxed code to guess which files or network access the code was missing (SPEC Q20). */
 import { existsSync } from 'node:fs'
 import { filePathSchema, listNeeds, NETWORK, type Needs } from '../../../src/upgrade/permissions.ts'
 

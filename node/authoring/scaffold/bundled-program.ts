@@ -52,8 +52,8 @@ export interface Bundled {
 
 /**
  * Makes the service's command start a bundled program where possible.
- * @param isRunning whether the service is running on this host, in which case the installed program is the right one for its
- * first version
+ * @param isRunning whether the service is running on this host. If it is, the installed program is the correct program for the
+ * first version.
  */
 export function bundleProgram(service: RunningService, isRunning: boolean): Bundled {
   const { command, directory, hasFiles } = service

@@ -22,7 +22,7 @@ import {
 type Formed = Running & { form: FormBase }
 
 /**
- * Returns what the next version's form builds on, or undefined if the class uses files or is replicated.
+ * Returns the facts that are needed to generate the next version's form, or undefined if the class uses files or is replicated.
  * @param methods the methods of the running class
  * @param text the built module of the running class
  */

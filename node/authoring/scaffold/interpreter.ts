@@ -11,8 +11,8 @@ const SEARCH_PATH = ['/usr/local/bin', '/usr/bin', '/bin']
 const VERSION_MS = 5000
 
 /**
- * Returns the version of an interpreter. As root, it runs the program as the service's user, because that user may be able to
- * replace the file.
+ * Returns the version of an interpreter. When called as root, this function runs the interpreter as the service's user, because
+ * that user may be able to replace the executable.
  */
 function readVersion(program: string, user?: { uid: number; gid: number }): Promise<string | undefined> {
   const options = { timeout: VERSION_MS, env: {}, cwd: '/', ...(process.getuid?.() === 0 ? user : {}) }

@@ -11,8 +11,8 @@ const unformatted = (text: string): string => text.replaceAll(/[\s;,'"]/g, '')
 const textOf = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
 
 /**
- * Returns whether a class has a usable model. The placeholder counts as long as the class still has the methods that `init`
- * generated with it.
+ * Returns whether a class has a usable model. The placeholder model is usable as long as the class still has the methods that
+ * `init` generated together with the placeholder.
  * @param directory the sources of the version that introduced this class
  */
 export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Promise<boolean> {
@@ -35,7 +35,8 @@ export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Pr
       : []
   )
   if (!methods.every((one) => Object.hasOwn(upgrade.interface.methods, one.name))) return false
-  // A later version re-exports an earlier model only if its own check used that model, so it can be trusted.
+  // A re-exported model can be trusted, because a later version re-exports an earlier model only if the later version was
+  // checked with that model.
   if (dirname(model.module.path) !== dirname(file)) return true
   const source = join(directory, object.replace(/\.js$/, '.ts'))
   const code = existsSync(source) ? unformatted(await readFile(source, 'utf8')) : undefined

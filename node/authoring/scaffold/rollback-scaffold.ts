@@ -1,7 +1,7 @@
 /**
- * Generates the sources of a rollback for a version that was packed without one (SPEC C27, U12). The rollback uses the previous
- * code, and swaps the roles of the version's simulation objects. If the format of the state has changed, the author has to add
- * the reverse migration.
+ * Generates the sources of a rollback for a version that was packed without a rollback (SPEC C27, U12). The rollback uses the
+ * previous code, and swaps the roles of the version's simulation objects. If the format of the state has changed, the author
+ * has to add the reverse migration.
  */
 import { describeRollback } from '../pack/rollback-plan.ts'
 import {
@@ -19,7 +19,10 @@ import {
   wayFile
 } from './scaffold.ts'
 
-/** Without this migration, callers of the undone version would lose what they wrote on peers that never ran it. */
+/**
+ * Some peers never ran the undone version. Without this migration, callers of that version would lose the data that they wrote
+ * on those peers.
+ */
 const handOver = (version: number): string => `import { handOver } from 'upstart-peer/forms'
 
 /** Peers that never ran version ${version} keep their state, including the data that this version's adapter stored for its callers. */

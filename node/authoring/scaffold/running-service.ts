@@ -62,8 +62,8 @@ export interface ServiceData {
 }
 
 /**
- * Drops the paths that are inside another path of the list. A second copy of such a path would go stale, and would overwrite
- * the current copy when the data is moved back.
+ * Drops each path that is inside another path of the list. A separate copy of the inner path would become stale, and would
+ * overwrite the current data when the data is moved back.
  */
 export const outermost = (paths: readonly string[]): string[] =>
   [...new Set(paths)].filter((path) => !paths.some((other) => isInside(other, path)))
@@ -101,7 +101,7 @@ function leadsTo(link: string, path: string): boolean {
   }
 }
 
-/** Lists the data outside the service's directory. The service has to be told its new location. */
+/** Lists the data outside the service's directory. The service has to be told the new location of this data. */
 export const dataElsewhere = (service: Places): ServiceData[] =>
   dataOf(service).filter(({ path }) => !isInside(service.directory, path))
 
@@ -115,7 +115,10 @@ export function placed(service: Places, text: string): string {
 /** The host directories that sandboxed programs can see. */
 const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 
-/** Lists the host files that the command or its variables name and that sandboxed code could not see, such as a configuration file. */
+/**
+ * Lists the host files that sandboxed code could not see although the command or its variables refer to them, such as a
+ * configuration file.
+ */
 export function listHostFiles(service: RunningService): string[] {
   const values = Object.values(service.environment)
   const words = [...wordsOf(service.command), ...values, ...values.flatMap(wordsOf)]

@@ -1,6 +1,7 @@
 /**
- * Generates the sources of a first or next version, which pass `check` and `pack` without edits (SPEC C27). A version that
- * replaces aborted versions also gets a transform function from every version that peers may be running (SPEC R1, R2).
+ * Generates the sources of a first or next version (SPEC C27). The generated sources pass `check` and `pack` without edits. A
+ * version that replaces aborted versions also gets a transform function from every version that peers may be running (SPEC R1,
+ * R2).
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
@@ -102,8 +103,8 @@ export const ${name} = defineType({
 `
 
 /**
- * The access rules, needs and hosts of a class. They are copied to the next version, which would otherwise be open to every
- * caller and be installed on every peer.
+ * The access rules, needs and hosts of a class. They are copied to the next version. Otherwise that version would be open to
+ * every caller and would be installed on every peer.
  */
 interface Permissions extends Pick<ClassUpgrade, 'access' | 'needs'> {
   /** The peers that host the class, if its schedule selects them by label. */
@@ -120,7 +121,7 @@ export interface Running extends Permissions {
   models: string | null
   /** The transform functions from older versions that peers may be running, if the newest version is being replaced. */
   ways: readonly Way[]
-  /** What the next version's form builds on, or undefined if the next version cannot have a form. */
+  /** The facts that are needed to generate the next version's form, or undefined if the next version cannot have a form. */
   form?: FormBase | undefined
 }
 
@@ -379,7 +380,7 @@ export interface Step {
   transform: string | null | undefined
 }
 
-/** A Step as the generated sources refer to it. */
+/** A `Step` in the representation that the generated sources use. */
 export interface Way extends Omit<Step, 'transform'> {
   /** A module that the new sources import, or a program whose files are next to them. */
   transform: string | TransformProgram | null | undefined

@@ -79,7 +79,7 @@ export interface NextServer {
   upgrade: ClassUpgrade
   recipe: ServerProgram
   hosts: Running['hosts']
-  /** The older versions that members may run, if the newest one is replaced. */
+  /** The older versions that members may be running. They are needed if the newest version is being replaced. */
   steps: readonly Step[]
 }
 
@@ -117,8 +117,8 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
     finish === undefined
       ? ''
       : `${OF_RECIPE}// The previous version had this step. Enable it if this version needs it, too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
-  // `pack` rejects the sources until the author writes this script. A null here would let the server open data in the wrong
-  // format.
+  // `pack` rejects the sources until the author writes this script. With null instead of a script, the server could open data
+  // that is in the wrong format.
   const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {

@@ -3,7 +3,7 @@
 export const quoted = (word: string): string =>
   /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`
 
-/** Escapes a string for use inside double quotes. Dollar signs are left alone. */
+/** Escapes a string for use inside double quotes. Dollar signs are not escaped. */
 const inQuotes = (text: string): string => text.replace(/[\\"`]/g, String.raw`\$&`)
 
 export interface Command {

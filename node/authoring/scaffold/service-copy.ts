@@ -52,7 +52,8 @@ export async function copyService(service: RunningService, to: string, upgrades:
     const { size } = await stat(path)
     const secret = secretIn(name, size > MAX_SECRET_BYTES ? new Uint8Array() : await readFile(path))
     if (isPublished(name)) {
-      // Copy the file even if it contains a key. Omitting it would silently break the package, whereas `pack` reports the key.
+      // Copy the file even if it contains a key. Omitting the file would silently break the package. If the file is copied,
+      // `pack` reports the key.
       if (secret?.kind === 'key') inPackages.push(name)
       return false
     }
@@ -90,7 +91,10 @@ export async function copyService(service: RunningService, to: string, upgrades:
   return notes
 }
 
-/** Warns about a Python environment whose interpreter is not the system's. Sandboxed programs can only see the system's interpreter. */
+/**
+ * Warns about a Python environment that does not use the system's interpreter. Sandboxed programs can only see the system's
+ * interpreter.
+ */
 async function environmentNotes(settings: string): Promise<string[]> {
   const home = /^home *= *(.+)$/m.exec(await readFile(settings, 'utf8'))?.[1] ?? ''
   if (/^\/(usr\/)?bin$/.test(home)) return []
@@ -99,7 +103,7 @@ async function environmentNotes(settings: string): Promise<string[]> {
   ]
 }
 
-/** Returns the data paths outside the service's directory that the service reaches through symlinks in that directory. */
+/** Returns the data paths that lie outside the service's directory but are reached through symlinks inside it. */
 export async function linkedData(service: RunningService): Promise<ReadonlySet<string>> {
   const elsewhere = dataElsewhere(service)
   const found = new Set<string>()

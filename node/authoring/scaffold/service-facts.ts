@@ -43,8 +43,8 @@ export interface ServiceFacts {
 export const NO_FACTS: ServiceFacts = { environment: {}, writes: [], notes: [] }
 
 /**
- * Returns an error handler that yields a fallback for a missing or unreadable file. Files come and go while a service runs, and
- * some belong to other users.
+ * Returns an error handler that yields a fallback for a missing or unreadable file. Files are created and deleted while a
+ * service runs, and some files belong to other users.
  */
 const unlessHidden =
   <T>(instead: T) =>
@@ -62,8 +62,8 @@ const LISTENING = '0A'
 
 /**
  * Reads the facts about a running process from /proc.
- * @param code the directory with the service's code. It defaults to the working directory of the process, unless that is the
- * root directory.
+ * @param code the directory with the service's code. It defaults to the working directory of the process, unless the working
+ * directory is the root directory.
  */
 export async function factsOfProcess(pid: number, code?: string): Promise<ServiceFacts> {
   const of = join(PROC, String(pid))
@@ -133,8 +133,8 @@ async function writtenFiles(of: string): Promise<string[]> {
 }
 
 /**
- * Lists the entries of a directory that have changed since the process started, and that the process therefore probably wrote.
- * A subdirectory counts if a file in it has changed.
+ * Lists the entries of a directory that have changed since the process started. The process probably wrote these entries. A
+ * subdirectory counts if a file in it has changed.
  */
 async function changedSince(directory: string, timeMs: number): Promise<string[]> {
   const found: string[] = []
@@ -156,13 +156,13 @@ async function isNewer(path: string, timeMs: number, depth: number): Promise<boo
   return false
 }
 
-/** Matches the variables that a login session, systemd or npm sets, which are not specific to the service. */
+/** Matches the variables that are set by a login session, systemd or npm. They are not specific to the service. */
 const SESSION_VARIABLE =
   /^(PATH|HOME|USER|LOGNAME|SHELL|TERM\w*|COLORTERM|LANG|LANGUAGE|LC_\w+|PWD|OLDPWD|SHLVL|_|MAIL|HOSTNAME|EDITOR|VISUAL|PAGER|LS_COLORS|LESS\w*|DISPLAY|WAYLAND_DISPLAY|DBUS_\w+|XDG_\w+|SSH_\w+|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|WATCHDOG_\w+|LISTEN_\w+|SYSTEMD_\w+|MEMORY_PRESSURE_\w+|MANAGERPID|\w+_DIRECTORY|npm_\w+|INIT_CWD|TMPDIR|PS1)$/
 
 /**
- * Returns the environment variables of the process that the service uses. Outside systemd, these are mainly the variables that
- * its code mentions.
+ * Returns the environment variables of the process that are used by the service. If the service does not run under systemd,
+ * these are mainly the variables that its code mentions.
  */
 async function ownVariables(
   of: string,
@@ -176,7 +176,7 @@ async function ownVariables(
     .filter((one) => one.includes('='))
     .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)] as const)
   const pairs = all.filter(([name]) => !SESSION_VARIABLE.test(name))
-  // systemd passes a service only the variables that its unit names, so keep them all.
+  // systemd passes only the variables that are listed in the unit, so keep all variables.
   if (all.some(([name, value]) => name === 'SYSTEMD_EXEC_PID' && value === String(pid)))
     return Object.fromEntries(pairs)
   const used = directory === undefined ? new Set() : await namesInCode(directory, new Set(pairs.map(([name]) => name)))
@@ -207,8 +207,8 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
 const NOT_DATA = /^\/(usr|bin|sbin|lib|lib64|etc|opt|run|dev|proc|sys|var\/(log|run))(\/|$)/
 
 /**
- * Guesses where a service keeps data that it does not have open. The candidates are the paths in its command and variables, and
- * its usual directory in /var/lib.
+ * Guesses where a service stores data in files that are not currently open. The candidates are the paths in the service's
+ * command and variables, and its usual directory in /var/lib.
  */
 export function guessData({ environment, unit }: ServiceFacts, command: string, code: string | undefined): string[] {
   const isCode = (path: string): boolean =>
@@ -277,7 +277,7 @@ async function guessPort(directory: string, command: string): Promise<number | u
   return found === null ? undefined : Number(found[1])
 }
 
-/** Replaces an npm command with the script that it runs. Hosts may not have npm, and npm hides how its child process exited. */
+/** Replaces an npm command with the script that the command runs. Hosts may not have npm, and npm hides how its child process exited. */
 export async function withoutNpm(directory: string, command: string): Promise<string> {
   const name = /^(?:npm|yarn|pnpm)\s+(?:run\s+)?([\w:-]+)\s*$/.exec(command.trim())?.[1]
   const script = name === undefined ? command : ((await findScript(directory, name)) ?? command)
@@ -289,8 +289,8 @@ export async function withoutNpm(directory: string, command: string): Promise<st
 }
 
 /**
- * Prefixes a script of a Python environment with the relative path of its interpreter. The script's shebang line has an
- * absolute path that will not exist under a peer.
+ * If the command starts a script in a Python environment, prepends the relative path of the environment's interpreter. The
+ * script's shebang line has an absolute path that will not exist under a peer.
  */
 export async function withInterpreter(directory: string, command: string): Promise<string> {
   const [script] = command.split(' ', 1)

@@ -110,7 +110,7 @@ async function rewriteCommand(service: RunningService): Promise<string[]> {
       `--writes ${missing.path}: this path is outside ${directory} and the command does not mention it, so the service cannot be pointed to a new location`,
       { fix: 'pass the path to the service in --command, as an argument or an environment variable' }
     )
-  // Drop the interpreter's directory. Peers look interpreters up by name, and use their own node.
+  // Drop the interpreter's directory. Peers look up interpreters by name, and use their own Node executable for `node`.
   const named = placed(service, given).replace(/^\/\S+/, (word) => (isInterpreter(word) ? basename(word) : word))
   const own = await withInterpreter(directory, named)
   const assigned = variablesOf(service).bundled.map(([name, value]) => {

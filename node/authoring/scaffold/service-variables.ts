@@ -1,7 +1,7 @@
 /**
  * Decides where the environment variables of an existing service are stored (SPEC C31). The bundle is sent to every peer, so it
- * holds a value only if the value is the port or a path, or if the author has approved it. The other values go into a file on
- * each host, and the bundle lists only their names.
+ * holds a value only if the value is the port or a path, or if the author has approved it. The other values are stored in a
+ * file on each host, and the bundle lists only the names of those variables.
  */
 
 import { existsSync } from 'node:fs'
@@ -32,7 +32,7 @@ const MODES = /^(production|development|test|staging)$/
 function isPublic({ port, published }: RunningService, name: string, value: string): boolean {
   if (published.has(name) || value === '' || isPath(value)) return true
   if (name === 'NODE_ENV') return MODES.test(value)
-  // The service's port is public, with or without a host in front of it.
+  // The service's port is not a secret, whether or not it is preceded by a host.
   return new RegExp(`^([\\d.]*|\\[[\\da-f:]*\\]|localhost)?:?${port}$`).test(value)
 }
 

@@ -76,7 +76,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
   // The running process reveals the service's ports and the files that it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
   const { port, ports = [], runsIn } = running
-  // Only the process shows the values that systemd has passed on from its own environment.
+  // Some values are inherited from systemd's own environment. They can be read only from the running process.
   const passed = Object.entries(running.environment).filter(([name]) =>
     wordsOf(shown.PassEnvironment ?? '').includes(name)
   )
@@ -153,14 +153,17 @@ interface UnitSettings {
   states: string[]
 }
 
-/** Decodes the C escapes that systemd allows in settings. Escaped quotes and backslashes are left for `wordsOf`. */
+/**
+ * Decodes the C escapes that systemd allows in settings. Escaped quotes and backslashes stay escaped, because `wordsOf` decodes
+ * them later.
+ */
 const decodeEscapes = (text: string): string =>
   text.replace(/\\(x[\da-f]{2}|[\s\S])/gi, (whole, one: string) => {
     const code = one.length === 3 ? Number.parseInt(one.slice(1), 16) : { n: 10, t: 9, r: 13, s: 32 }[one]
     return code === undefined ? whole : String.fromCharCode(code)
   })
 
-/** Works out the environment variables that systemd gives the service. */
+/** Computes the environment variables that systemd gives the service. */
 async function readVariables({ environment, files: patterns, unset }: UnitSettings) {
   const notes: string[] = []
   const variables = Object.fromEntries(
@@ -192,8 +195,8 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
 }
 
 /**
- * systemd splits the value of a word `$NAME` at spaces and honours the quotes in it. A shell would keep the quotes and expand patterns, so each
- * word of such a value gets a variable of its own.
+ * systemd splits the value of a word `$NAME` at spaces and honours the quotes in the value. A shell would keep the quotes and
+ * expand patterns. Each word of the value is therefore stored in a separate variable.
  */
 function splitQuotedValues(words: readonly string[], variables: Record<string, string>): string[] {
   return words.flatMap((word) => {
@@ -212,7 +215,7 @@ async function interpretSettings(settings: UnitSettings): Promise<ServiceFacts> 
   const { variables, files, notes } = await readVariables(settings)
   const writes = states.filter((name) => name !== '').map((name) => resolve(STATES, name.replace(/:.*/, '')))
   const place = directory.replace(/^[-!]/, '')
-  // Set STATE_DIRECTORY only if the code mentions it. Most services get the path of their data from their own setting.
+  // Set STATE_DIRECTORY only if the code mentions it. Most services read their data path from a service-specific setting.
   const state = new Set(['STATE_DIRECTORY'])
   if (writes.length > 0 && place.length > 1 && (await namesInCode(place, state)).size > 0)
     variables['STATE_DIRECTORY'] = writes.join(':')

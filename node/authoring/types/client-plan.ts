@@ -72,8 +72,8 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
   )
 
 /**
- * The HTTP status of each error, grouped by whether the call was certainly not executed. Clients need this table because errors
- * from the first release, and errors from the gateway itself, do not say so.
+ * The HTTP status of each error, grouped by whether the call was certainly not executed. Clients need this table because some
+ * errors do not say whether the call was executed: errors from the first release, and errors from the gateway itself.
  */
 const STATUSES = {
   __NOT_EXECUTED__: {

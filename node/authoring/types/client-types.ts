@@ -125,7 +125,10 @@ export class ClientTypes implements Extension {
     }
   }
 
-  /** Lists the kinds of all types that are nested in the given types, plus whatever their opaque parts mention. */
+  /**
+   * Lists the kinds of all types that are nested in the given types. The list includes the kinds that are mentioned in the
+   * source text of opaque types.
+   */
   #partsOf(types: readonly ValueType[]): string[] {
     const all = new Set(types)
     for (const type of all) for (const inner of [this.resolve(type), ...typesWithin(type)]) all.add(inner)

@@ -15,7 +15,7 @@ export interface DeclaredTypes {
 /** The first line of every declaration file. */
 const HEADER = '// The methods of the class, as its callers see them. Written by "upstart pack" from its sources.\n'
 
-/** The names that generated clients use themselves, and that the author's types therefore cannot keep. */
+/** The names that generated clients use for their own declarations. An author's type with one of these names has to be renamed. */
 const RESERVED = ['CallError', 'ClientOptions', 'Problem', 'Any', 'Literal', 'NotRequired', 'TypeAlias', 'TypedDict']
 
 /** Returns whether a declaration is this package's `Value` type, which is no more informative than `unknown`. */
@@ -44,8 +44,8 @@ export function declarationsOf(path: string, name: string, methods: readonly str
 }
 
 /**
- * Copies signatures and the types that they refer to out of the author's modules. Each referenced type is queued once and gets
- * a unique name. A type that cannot be copied becomes `unknown`, and is reported in `unknown`.
+ * Copies signatures from the author's modules, together with the types that the signatures refer to. Each referenced type is
+ * queued once and gets a unique name. A type that cannot be copied becomes `unknown`, and is reported in the `unknown` field.
  */
 class Writer {
   readonly unknown: DeclaredTypes['unknown'] = []
@@ -271,7 +271,7 @@ const returnedBy = (node: Node): (Node | null)[] =>
       ? []
       : childrenOf(node).flatMap(returnedBy)
 
-/** Finds a method in a class, or in those of its base classes whose sources are available. */
+/** Finds a method in a class or in its base classes. Base classes are searched only if their sources are available. */
 function findMethod(found: Found | Missing, method: string): { module: SourceModule; node: Signature } | undefined {
   if (typeof found === 'string' || 'package' in found) return undefined
   const { module, node } = found

@@ -15,7 +15,10 @@ const PLAIN: Readonly<Record<string, ValueType>> = {
 }
 /** References that are nested deeper than this become `unknown`, which also cuts off recursive types. */
 const MAX_DEPTH = 5
-/** The depth limit with an extension. Only a generic type whose arguments grow at each level reaches it. */
+/**
+ * The depth limit that applies when the reader has an `Extension`. The limit is reached only by a generic type whose arguments
+ * grow at each level.
+ */
 const MAX_EXTENDED_DEPTH = 32
 
 const DATA_MEMBERS: ReadonlySet<string> = new Set(['TSPropertySignature', 'TSIndexSignature'])

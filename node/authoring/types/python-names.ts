@@ -26,8 +26,8 @@ const STANDARD_MODULES: ReadonlySet<string> = new Set(
 )
 
 /**
- * Returns the module name for a class, without `.py`. It avoids standard modules: a client named `queue` would shadow the
- * module that `urllib` imports.
+ * Returns the module name for a class, without `.py`. It avoids the names of standard modules. For example, a client named
+ * `queue` would shadow the standard module that `urllib` imports.
  */
 export function pythonModuleName(className: string): string {
   const name = words(className, '_')

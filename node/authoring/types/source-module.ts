@@ -11,7 +11,7 @@ export interface Found {
   node: Node
 }
 
-/** Why a name has no declaration that can be copied: it comes from a package, or it is not declared at all. */
+/** Why a name has no declaration that can be copied. Either the name comes from a package, or it is not declared at all. */
 export type Missing = { package: string } | 'unknown'
 
 interface Imported {

@@ -75,8 +75,8 @@ function configurationFor(directory: string, modules: readonly string[]): object
 }
 
 /**
- * Returns whether a file belongs to a dependency. Errors there are ignored, because it was not written for the author's
- * compiler options.
+ * Returns whether a file belongs to a dependency. Errors in such a file are ignored, because the dependency was not written for
+ * the author's compiler options.
  */
 const isForeign = (path: string): boolean =>
   path.includes('/node_modules/') || ['src', 'node'].some((own) => path.startsWith(join(PACKAGE, own, '/')))

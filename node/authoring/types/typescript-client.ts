@@ -30,7 +30,7 @@ class TypeWriter {
     this.#text = module.text
     const declared = declarations.flatMap((one) => ('id' in one && one.id?.type === 'Identifier' ? [one.id.name] : []))
     const mentioned = declarations.length === module.declarations.length ? [] : module.declarations.flatMap(namesIn)
-    // A class that is called Map or Omit must not shadow the built-in type that its own signatures use.
+    // A class named Map or Omit must not shadow the built-in type of that name, which the class's signatures may use.
     const taken = new Set([...RESERVED, ...declared, ...mentioned.map(({ name }) => name)])
     this.interfaceName = takeName(className, taken)
     for (const name of declared) if (RESERVED.includes(name)) this.#renamed.set(name, takeName(name, taken))
@@ -57,7 +57,8 @@ class TypeWriter {
 
   /**
    * Returns the declaration of a parameter.
-   * @param isFollowed whether a required parameter follows. Earlier releases wrongly declared such a parameter as optional.
+   * @param isFollowed whether a required parameter follows this parameter. Earlier releases wrongly declared this parameter as
+   * optional even in that case.
    */
   #parameter({ name, isOptional, isRest, annotation }: Parameter, isFollowed: boolean): string {
     const type = annotation === undefined ? 'unknown' : this.textOf(annotation)

@@ -29,7 +29,7 @@ const MAX_REPORTED = 3
 /** The maximum number of values per prefix and version. It is small because pairs of values are tested as well. */
 const MAX_VALUES = 30
 
-/** Undefined never counts as a difference. It means that the conversion threw, which has already been reported. */
+/** Undefined never counts as a difference. It means that the conversion threw an error, and that error has already been reported. */
 const differs = (found: Value, wanted: Value): boolean =>
   found !== undefined && wanted !== undefined && !isDeepStrictEqual(found, wanted)
 

@@ -1,4 +1,7 @@
-/** The runtime support that is imported by the modules that `pack` generates for stateful classes (SPEC V15). It is included in bundles. */
+/**
+ * Runtime support for stateful classes (SPEC V15). The modules that `pack` generates for those classes import this file, so it
+ * is included in bundles.
+ */
 export { withContext } from '../../../src/versions/earlier-releases.ts'
 export { exact } from '../../../src/versions/exact-context.ts'
 export { sameRelease } from '../../../src/versions/form-methods.ts'

@@ -3,7 +3,7 @@
  * with hand-written code (SPEC V16).
  *
  * The derived simulation objects come from earlier bundles and ask the next version for its entries. A hand-written simulation
- * object has no entries to offer, so it gives them replacement adapters to run instead.
+ * object has no entries to offer. Instead, it supplies replacement adapters, which the derived simulation objects then run.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
@@ -16,8 +16,8 @@ import { type AnyClass, checkedFunction } from './linked-class.ts'
 export type Adapters = Readonly<Record<number, AnyClass>>
 
 /**
- * The key under which the adapters are stored, both on the class and on the placeholder that it returns instead of a state.
- * Bundles of other releases use this symbol, so it must not change.
+ * The key under which the adapters are stored. They are stored both on the class and on the placeholder that the class returns
+ * instead of a state. Bundles of other releases use this symbol, so it must not change.
  */
 const ADAPTERS = Symbol.for('upstart-peer/forms/adapters')
 /** Marks derived simulation objects that are able to run a replacement adapter. */
@@ -55,7 +55,7 @@ export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters:
     }
   }
   const Extended = class extends (Past as AnyClass) {
-    // `formChange` is left out, because a class with both methods would count as derived from a form.
+    // `formChange` is omitted, because a class with both `formRead` and `formChange` would count as derived from a form.
     static override methods = { ...Past.methods, formRead: FORM_METHODS.formRead }
     static [ADAPTERS] = adapters
     formRead(give: (state: object) => void): void {

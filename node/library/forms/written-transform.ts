@@ -1,7 +1,7 @@
 /**
  * Runs a hand-written transform function and maintains the side rows for it (SPEC U13). The function can neither read nor write
- * side rows. After it returns, the rows are copied or computed from its output, so that callers of other versions keep the data
- * that only their version can represent.
+ * side rows. After the function returns, the side rows are either copied, or computed from the function's output. Callers of
+ * other versions therefore keep the data that only their version can represent.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
@@ -33,7 +33,8 @@ function withoutRows(link: LinkState, derived?: () => void): LinkState {
     },
     entries: (options) => ownEntries(state, options)
   }
-  // Keep the other properties, including the directory, which a derived transform function copies if it exists.
+  // Keep the other properties. They include the directory, because a derived transform function copies the directory if there
+  // is one.
   const fields = { ...Object.getOwnPropertyDescriptors(link), state: { value: own, enumerable: true } }
   return Object.defineProperties({}, fields) as LinkState
 }
