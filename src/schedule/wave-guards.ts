@@ -9,7 +9,7 @@ type Waves = Extract<Condition, { kind: 'waves' }>
 /** The maximum number of constraints in a schedule. */
 const MAX_CONSTRAINTS = 8
 
-/** Separates the waves that every peer must follow from the optional waves, which are inside an `any` or a `not`. */
+/** Separates the waves that every peer must follow from the other waves, which can be bypassed by an `any` or are inverted by a `not`. */
 function wavesIn(condition: Condition, classes: readonly string[]): { followed: Waves[]; other: Waves[] } {
   switch (condition.kind) {
     case 'waves':
