@@ -69,8 +69,8 @@ const AFTERWARDS: Record<string, () => string[]> = {
     prints('upstart status', 'all 3 peers run version 3'),
     "upstart call Cart put ann 'apples of shop-5' --at 1 --to shop-5"
   ],
-  'The way out': () => [
-    ...commandsUnder('The way out', {}, 'deciding'),
+  'Migrating away': () => [
+    ...commandsUnder('Migrating away', {}, 'deciding'),
     prints('ssh root@shop-4 cat /srv/shop/Cart/entries.jsonl', 'apples of shop-4'),
     "ssh root@shop-4 'test ! -e /opt/upstart-peer && ! systemctl cat upstart-peer 2>/dev/null'"
   ],
