@@ -42,9 +42,11 @@ interface Reading {
   canaries: CanaryStatus[]
   /** Why a guard has halted the version, or null if it is not halted. */
   halt: HaltStatus | null
+  /** Whether a process of this version has exited recently. It may then be serving only until its next crash. */
+  hasRestarted: boolean
 }
 
-type Progress = Omit<Reading, 'canaries' | 'halt'>
+type Progress = Omit<Reading, 'canaries' | 'halt' | 'hasRestarted'>
 
 /**
  * How long an outcome must persist before it is reported, if an operator command could still change it. A recent `retry`,
@@ -74,7 +76,10 @@ export function readOutcome(status: Status, name: string): Reading {
   const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
   const halt = status.halts?.find(({ version }) => version === reading.version) ?? null
   const text = [reading.text, ...canaries.map((one) => one.text)].join('; ')
-  return { ...reading, text: namer(status.peers)(text), canaries, halt }
+  const hasRestarted = status.peers
+    .flatMap(({ health = {} }) => Object.values(health))
+    .some(({ version, restarts = 0, recovered }) => version === reading.version && restarts > 0 && recovered !== true)
+  return { ...reading, text: namer(status.peers)(text), canaries, halt, hasRestarted }
 }
 
 function determineOutcome(status: Status, name: string): Progress {
@@ -262,11 +267,11 @@ export class Settling {
   #since = 0
 
   /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
-  isFinal({ outcome }: Pick<Reading, 'outcome'>, at: number): boolean {
+  isFinal({ outcome, hasRestarted = false }: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
     if (outcome !== this.#outcome) this.#since = at
     this.#outcome = outcome
     if (outcome === undefined) return false
-    return outcome === 'done' || outcome === 'aborted' || at - this.#since >= SETTLED_MS
+    return (outcome === 'done' && !hasRestarted) || outcome === 'aborted' || at - this.#since >= SETTLED_MS
   }
 }
 

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '../../../node/cli/command-line.ts'
-import { readOutcome } from '../../../node/cli/wait.ts'
+import { readOutcome, Settling } from '../../../node/cli/wait.ts'
 import type { LoggedUpgrade, Status } from '../../../node/operator/status.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
@@ -241,5 +241,18 @@ describe('wait', () => {
       assert.match(JSON.parse(missed.out).reason, /^after 5ms 2 of 3 peers are connected$/)
       assert.equal((await wait('2', '--peers', '2')).code, 2)
     })
+  })
+})
+
+describe('success after a crash (SPEC C35)', () => {
+  it('is final only once it has lasted, because the process may be in a crash loop', () => {
+    const status = statusOf([{}], {})
+    assert.equal(new Settling().isFinal(readOutcome(status, '1'), 0), true)
+    status.peers[1]!.health = { IntSet: { version: 1, restarts: 1 } }
+    const settling = new Settling()
+    assert.deepEqual(
+      [0, 60_000].map((at) => settling.isFinal(readOutcome(status, '1'), at)),
+      [false, true]
+    )
   })
 })

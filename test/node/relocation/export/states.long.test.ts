@@ -116,7 +116,7 @@ describe('upstart leave --export, in every state of a peer', function () {
       await elsewhere.injectUpgrade(await other.pack('', join(FIXTURES, 'slow1')))
       await until('it runs there', () => peer.status().objects['Slow']?.serving === true)
       const back = ['return', '--data', join(other.directory, 'q'), '--from', at('p1.out')]
-      assert.match((await upstart(...back)).error, /the peer of \S+ runs; stop it/)
+      assert.match((await upstart(...back)).error, /the peer of \S+ is running; stop it/)
       await peer.close()
       assert.equal((await upstart(...back)).code, 0)
       peer = await start()
