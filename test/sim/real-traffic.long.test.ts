@@ -1,4 +1,4 @@
-/** The figures of docs/internals/simulation.md, "Guards in simulated rollouts" (SPEC S23, S51 to S54). */
+/** The figures of docs/internals/simulation.md, "Guards in simulated roll-outs" (SPEC S23, S51 to S54). */
 import assert from 'node:assert/strict'
 import { canary, guard } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'

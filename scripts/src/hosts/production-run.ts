@@ -49,7 +49,7 @@ const maintenanceOf = (earlierArchive: string): Record<string, string[]> => ({
 const AFTERWARDS: Record<string, () => string[]> = {
   'Change settings, and monitor the fleet': () => [
     ...section('Change settings, and monitor the fleet'),
-    'curl --fail --silent --show-error http://shop-4:7070/readyz'
+    'curl --fail --silent --show-error http://203.0.113.4:7070/readyz'
   ],
   'The pipeline': () => section('The pipeline'),
   'A lost disk': () => [

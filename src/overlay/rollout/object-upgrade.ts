@@ -46,10 +46,7 @@ const AWAIT_OTHERS: ReadonlySet<string> = new Set([
 ])
 const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not', 'notWhile'])
 
-/**
- * How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to
- * serve the call.
- */
+/** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
 const SHORT_WARMING_MS = 2_000
 
 type Done = Extract<Event, { type: 'done' }>
