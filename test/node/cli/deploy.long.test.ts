@@ -44,7 +44,7 @@ describe('upstart deploy', function () {
     await restore()
   })
 
-  it('C63: it refuses a change that callers can notice', async () => {
+  it('C63: it refuses a version that violates its specification, with or without the strict check', async () => {
     await fleet.upstart('init shop --running')
     const restore = await edit(
       'shop/v2/cart.ts',
@@ -53,7 +53,7 @@ describe('upstart deploy', function () {
     )
     assert.equal((await fleet.upstart('deploy shop', 1)).error.name, 'CheckFailed')
     assert.deepEqual([head(), existsSync(fleet.path('shop/v2.upgrade'))], [1, false])
-    assert.equal((await fleet.upstart('deploy shop --no-strict', 5)).outcome, 'needs signatures')
+    assert.equal((await fleet.upstart('deploy shop --no-strict', 1)).error.name, 'CheckFailed')
     await restore()
   })
 

@@ -120,9 +120,9 @@ export default class Hall {
 
   it('W20: names that Prometheus would refuse are named', () => {
     assert.equal(metricsFault({ sold: { help: 'Seats', labels: ['zone'] }, calls: { help: 'Calls' } }), undefined)
-    assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /names seats sold/)
+    assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /invalid name seats sold/)
     assert.match(metricsFault({ sold: {} })!, /sold needs a "help"/)
     assert.match(metricsFault({ sold: { help: 'x', labels: ['version'] } })!, /label version/)
-    assert.match(metricsFault(['sold'])!, /names 0/)
+    assert.match(metricsFault(['sold'])!, /invalid name 0/)
   })
 })
