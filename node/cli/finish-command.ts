@@ -6,7 +6,8 @@ import type { FinishOptions } from './finish.ts'
 import { milliseconds } from './options.ts'
 import { statementCommand } from './statement.ts'
 
-const DESCRIPTION = 'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible'
+const DESCRIPTION =
+  'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible'
 
 export function finishCommand(program: Command, terminal: Terminal, connect: Connect): void {
   withAction<FinishOptions>(

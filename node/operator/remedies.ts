@@ -92,7 +92,8 @@ export function remediesOf(
   const kind = about.why?.kind
   const why = `upstart explain ${peer.slice(-8)}`
   // A single peer cannot tell whether a member is down or is reachable only by others.
-  const remedies = missed && unreachable === undefined ? [`start it again; if it is already running, see the cause with: ${why}`] : []
+  const remedies =
+    missed && unreachable === undefined ? [`start it again; if it is already running, see the cause with: ${why}`] : []
   for (const one of unreachable ?? [])
     if (one.peer === peer) remedies.push(`it ${one.text}; ${one.fix}`)
     else if (about.why?.peers.includes(one.peer)) remedies.push(`${shortPeer(one.peer)} ${one.text}; ${one.fix}`)

@@ -152,7 +152,9 @@ export function checkSignatures(
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
       const newer = isKnown ? '' : ', or give newer roots of the fleet ("upstart root show --out")'
       const text = `${what}: key ${short} does not have the role "${role}" in ${nameOf(roots)}`
-      throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, { fix: `sign with a key that has this role${newer}` })
+      throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, {
+        fix: `sign with a key that has this role${newer}`
+      })
     }
     try {
       key.verifySignature(metadata)

@@ -77,7 +77,9 @@ describe('what the page makes of a status', () => {
         ['through', '']
       ]
     )
-    assert.deepEqual(rows[0]!.mends, ['start it again; if it is already running, see the cause with: upstart explain peer0'])
+    assert.deepEqual(rows[0]!.mends, [
+      'start it again; if it is already running, see the cause with: upstart explain peer0'
+    ])
   })
 
   it('W10: what was aborted needs nobody any more', () => {
