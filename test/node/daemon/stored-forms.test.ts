@@ -78,6 +78,8 @@ for (const name of releases.slice(2)) {
       await start('shop-3')
       const { after } = JSON.parse(readFileSync(release.file('shop.news.json'), 'utf8')).result
       const queue = client.object<typeof Queue>('Queue', 1, { timeoutMs: 30_000 })
+      // A member gives out positions only once it votes, which a completed write proves.
+      await queue.join('spare', 'dave')
       // A member forgets its recent changes when it restarts.
       const first = await queue.news(after)
       assert.equal(first.listAgain, true)
