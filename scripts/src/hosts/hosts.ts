@@ -46,7 +46,7 @@ export class Hosts implements Site {
 
   /** One of them changes its release and goes back. Each time doctor finds nothing to fix on any, and each confines its code. */
   async check(): Promise<void> {
-    for (const title of ['New releases of upstart-peer', 'Back to the release before']) {
+    for (const title of ['New releases of upstart-peer', 'Downgrade to the previous release']) {
       await this.machines.at(-1)!.run(...commandsUnder(title))
       for (const [at, machine] of this.machines.entries()) await this.#examine(machine, this.#addresses[at]!)
     }

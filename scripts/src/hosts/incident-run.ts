@@ -196,7 +196,7 @@ export class IncidentRun {
     this.#say(`${host.name} runs ${await host.run(CURRENT)}`)
     await this.#operator.state(peer, 'resume')
     await this.#until('one has upgraded', async () => this.#audit.seen.some(runs(2)))
-    await host.run(...commandsUnder('Back to the release before'))
+    await host.run(...commandsUnder('Downgrade to the previous release'))
     this.#say(`${host.name} runs ${await host.run(CURRENT)}`)
   }
 

@@ -4,17 +4,13 @@
  */
 
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
-import { delimiter, dirname, join, resolve } from 'node:path'
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { generateKeyFiles, readSeed } from '../../../node/keys/operator-keys.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
-import { blocksOf, commandsOf } from '../../docs/pages.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../harness/fleet.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../harness/host-network.ts'
 
-const ROOT = resolve(import.meta.dirname, '../../..')
-const PROGRAMS = [join(ROOT, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(delimiter)
 /** Between two writes: the members need the processors more. */
 const PAUSE_MS = 50
 /** The others begin where the first one is. */
@@ -103,23 +99,13 @@ describe('fleets on several hosts (network namespaces)', function () {
       assert.ok(unavailableAt[0]! + unavailableMs[0]! <= stops[index + 1]!.unavailableAt[0]!, 'two were down at once')
   }
 
-  it('set up as docs/operating.md says, only with the addresses of three hosts', async () => {
+  it('in an open fleet whose peers listen on the addresses of three hosts', async () => {
     fleet = await LiveFleet.create()
-    const { directory } = fleet
     const segment = network.segment()
     const hosts = [1, 2, 3].map((number) => network.host(`h${number}`).join(segment, `10.0.0.${number}/24`))
-    const page = blocksOf(await readFile(join(ROOT, 'docs/operating.md'), 'utf8'))
-    const commands = page
-      .flatMap(commandsOf)
-      .map(({ command }) => command.replaceAll(/127\.0\.0\.1(?=\/tcp\/410(\d))/g, '10.0.0.$1'))
-      .filter((command) => /--data p\d (--name \S+ )?--root root\.json/.test(command))
-    const known = /^export UPSTART_PEER=(.*)$/.exec(commands.shift()!)![1]!
-    const variables = [`PATH=${PROGRAMS}`, 'UPSTART_PEER_SANDBOX=none']
-    const shell = (command: string) => ['env', '-C', directory, ...variables, 'sh', '-c', command]
-    variables.push(`UPSTART_PEER=${hosts[0]!.run(...shell(`echo ${known}`)).trim()}`)
     const members = three((index) => {
-      const command = commands[index]!.replace(/ > .*$/, '')
-      return fleet!.processes.launch([...hosts[index]!.inside, ...shell(`exec ${command}`)])
+      const flags = ['--listen', `/ip4/10.0.0.${index + 1}/tcp/4001`]
+      return fleet!.spawn(`p${index}`, 'shop', fleet!.bootstrap, { inside: hosts[index]!.inside, flags })
     })
     await upgrade(await install(hosts[1]!, await members), await members)
   })
