@@ -17,6 +17,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'real-lines', command: 'scripts/bench lines --only real --speeds 1000,10000' },
   { name: 'sim', command: 'scripts/bench sim 1000 10000 100000' },
   { name: 'idle', command: 'scripts/bench idle' },
+  { name: 'restart', command: 'scripts/bench restart' },
   { name: 'crowd', command: 'scripts/bench crowd --peers 100 --processes 2 --settle 45 --idle 20' }
 ]
 /** Above this other programs use the processors, so absolute figures mean little. */

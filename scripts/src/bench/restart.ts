@@ -1,0 +1,63 @@
+/**
+ * `scripts/bench restart [--rounds N]` measures how long a service is down when its peer restarts, and how much memory the peer and
+ * the service use afterwards. The downtime lasts from the signal until the gateway responds to a call again. The baseline is the
+ * start of a bare Node process, which is measured before each restart.
+ */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { familyOf, residentOf } from '../../../node/os/processes.ts'
+import { errorCode } from '../../../src/error-codes.ts'
+import { freePort } from '../../../test/harness/daemons.ts'
+import { FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
+import { nodeStartMs } from '../demo/measure.ts'
+import { spreadOf } from './calls/alternating.ts'
+
+const { values } = parseArgs({ options: { rounds: { type: 'string', default: '7' } } })
+const port = await freePort()
+
+/** @returns The response body, or null while the gateway is closed or the object is not serving. */
+async function call(method: string): Promise<string | null> {
+  try {
+    const init = { method: 'POST', body: '[7]', headers: { connection: 'close' } }
+    const response = await fetch(`http://127.0.0.1:${port}/call/IntSet/${method}`, init)
+    return response.ok ? await response.text() : null
+  } catch (error) {
+    if (errorCode((error as Error).cause) === 'ECONNREFUSED') return null
+    throw error
+  }
+}
+
+function format(figures: readonly number[], digits = 0): string {
+  const { median, min, max } = spreadOf(figures)
+  return `${median.toFixed(digits)} (${min.toFixed(digits)} to ${max.toFixed(digits)})`
+}
+
+const fleet = await LiveFleet.create()
+try {
+  await fleet.processes.spawnAll([{ name: 'p0', group: 'g0', flags: ['--gateway', `IntSet@1=127.0.0.1:${port}`] }])
+  const daemon = fleet.daemons[0]!
+  await (await fleet.client()).injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))
+  await until('the object serves', async () => (await call('insert')) !== null)
+  console.log('| signal | downtime, ms | × the start of a Node process |\n|---|---|---|')
+  for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+    const [downMs, ratios]: [number[], number[]] = [[], []]
+    for (let round = 0; round < Number(values.rounds); round++) {
+      const bareMs = await nodeStartMs()
+      const began = performance.now()
+      await fleet.processes.stop(daemon, signal)
+      await fleet.processes.restart(daemon)
+      await until('the object serves again', async () => (await call('contains')) !== null)
+      const ms = performance.now() - began
+      assert.equal(await call('contains'), 'true', 'an acknowledged write was lost')
+      downMs.push(ms)
+      ratios.push(ms / bareMs)
+    }
+    console.log(`| ${signal} | ${format(downMs)} | ${format(ratios, 1)} |`)
+  }
+  const pid = daemon.process.pid!
+  const sizes = familyOf(pid).map((one) => `${one === pid ? 'peer' : 'child'} ${Math.round(residentOf(one) / 2 ** 20)}`)
+  console.log(`\nResident memory, MiB: ${sizes.join(', ')}`)
+} finally {
+  await fleet.close()
+}
