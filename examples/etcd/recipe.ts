@@ -2,7 +2,7 @@ import type { ServerRecipe } from 'upstart-peer'
 
 export const server: ServerRecipe = {
   directory: './service',
-  // The peer listens on the client port, so etcd gets another one.
+  // The peer listens on etcd's usual client port, so etcd uses a different port.
   command: 'ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:12379 exec ./etcd --data-dir data',
   ports: { 2379: 12379 },
   environment: { file: '/etc/etcd.env', names: ['ETCD_NAME', 'ETCD_LISTEN_PEER_URLS', 'ETCD_ADVERTISE_CLIENT_URLS'] },

@@ -1,13 +1,15 @@
 /**
- * Rights of version 1, a mode (two octal digits: what the owner may, what everyone may; 4 read, 2 write, 1 execute), and
- * of version 2, an access list: name → digit, where `owner` and `everyone` always stand.
+ * File permissions in both versions.
+ *
+ * Version 1 uses a mode of two octal digits, the first for the owner and the second for everyone (4 is read, 2 is write, 1 is
+ * execute). Version 2 uses an access list, which maps names to digits and always includes `owner` and `everyone`.
  */
 export type Mode = number
 export type AccessList = Record<string, number>
 
-/** Mode of a new file: its owner reads and writes, everyone reads. */
+/** The mode of a new file: the owner can read and write, and everyone can read. */
 export const USUAL_MODE: Mode = 0o64
-/** Largest number of names in a list. */
+/** The maximum number of names in an access list. */
 const MAX_NAMES = 64
 const NAME = /^[a-z][a-z0-9-]{0,31}$/
 
@@ -16,7 +18,7 @@ export function checkedMode(mode: Mode): Mode {
   throw new RangeError(`a mode is from 0 to ${0o77} (octal 77): what the owner may, what everyone may`)
 }
 
-/** The stored form, without names that have no rights. */
+/** Validates an access list and returns its stored form, in which `owner` and `everyone` default to 0. */
 export function checkedList(given: AccessList): AccessList {
   const names = Object.entries(given ?? {})
   const isRight = (digit: unknown) => Number.isInteger(digit) && (digit as number) >= 0 && (digit as number) <= 7
@@ -29,7 +31,7 @@ export function checkedList(given: AccessList): AccessList {
 
 export const listOf = (mode: Mode): AccessList => ({ owner: mode >> 3, everyone: mode & 7 })
 
-/** The mode with the same rights; null for a *rich* list, which has none. */
+/** Returns the equivalent mode, or null if the list is *rich*. A rich list names individual users, which a mode cannot express. */
 export function modeOf(list: AccessList): Mode | null {
   const { owner, everyone, ...others } = checkedList(list)
   return Object.keys(others).length > 0 ? null : (owner! << 3) | everyone!

@@ -1,29 +1,29 @@
 /**
- * A directory tree of files with owners and rights, kept in real files (SPEC F1, F2). Each directory has a *table*:
- * name → owner, rights, and the file with the content. Each version defines its own form of rights.
+ * A directory tree of files with owners and permissions, stored in real files (SPEC F1, F2). Each directory has a *table* that
+ * maps a file name to the owner, the permissions and the content file. Each version defines its own format for permissions.
  */
 import { mkdir, open, readdir, readFile, rename, unlink, writeFile } from 'node:fs/promises'
 import { dirname, join, posix } from 'node:path'
 
 export const TABLE = '.table'
 const NEXT_TABLE = '.table.next'
-/** A change writes the whole table of a directory. */
+/** The number of files in a directory is limited, because every change rewrites the directory's whole table. */
 export const MAX_FILES = 1_000
 const MAX_TEXT_LENGTH = 1024 * 1024
-/** At most eight names with slashes between; a name has no `~` and does not begin with a dot. */
+/** A path has at most eight names, separated by slashes. A name cannot contain `~` or start with a dot. */
 const PATH = /^[A-Za-z0-9][A-Za-z0-9._-]{0,99}(\/[A-Za-z0-9][A-Za-z0-9._-]{0,99}){0,7}$/
 const OWNER = /^[a-z][a-z0-9-]{0,31}$/
 
 export interface Entry<Rights> {
   owner: string
   rights: Rights
-  /** Number of the content's file, `<name>~<number>`; 0: the file is empty. */
+  /** The number of the content file, which is named `<name>~<number>`, or 0 if the file is empty. */
   content: number
 }
 
 export interface Table<Rights> {
   format: number
-  /** Numbers are never used twice in a directory, so what a table names never changes. */
+  /** The next content number. Numbers are never reused within a directory, so a content file never changes. */
   next: number
   files: Map<string, Entry<Rights>>
 }
@@ -40,7 +40,7 @@ export async function readTable<Rights>(directory: string, format: number): Prom
   return { ...table, files: new Map(table.files) }
 }
 
-/** Writes a temporary file, which the caller renames. */
+/** Serializes a table. */
 export function tableText<Rights>(table: Table<Rights>): string {
   return `${JSON.stringify({ ...table, files: [...table.files] })}\n`
 }
@@ -48,10 +48,10 @@ export function tableText<Rights>(table: Table<Rights>): string {
 export class Tree<Rights> {
   readonly #root: string
   readonly #format: number
-  /** Directories with names that are not durable yet, and files that no table names once they are. */
+  /** Directories with changes that are not durable yet, and content files to delete once those changes are durable. */
   readonly #changed = new Set<string>()
   readonly #dropped: string[] = []
-  /** Directories without files of interrupted changes. */
+  /** Directories in which the leftovers of interrupted changes have already been deleted. */
   readonly #swept = new Set<string>()
 
   constructor(directory: string, format: number) {
@@ -69,7 +69,7 @@ export class Tree<Rights> {
     return (await this.#table(directory)).files.get(name) ?? null
   }
 
-  /** Names of the files right in a directory; of the root for an empty path. */
+  /** Returns the names of the files directly in a directory. An empty path means the root. */
   async list(path: string): Promise<string[]> {
     const directory = path === '' ? this.#root : join(this.#root, checkedPath(path))
     return [...(await this.#table(directory)).files.keys()].sort()
@@ -82,7 +82,7 @@ export class Tree<Rights> {
     return entry.content === 0 ? '' : await readFile(join(directory, contentName(name, entry.content)), 'utf8')
   }
 
-  /** Makes an empty file; false if there is one. */
+  /** Creates an empty file. Returns false if the file already exists. */
   async create(path: string, owner: string, rights: Rights): Promise<boolean> {
     const { directory, name } = this.#place(path)
     checkOwner(owner)
@@ -105,7 +105,7 @@ export class Tree<Rights> {
     if (entry === undefined) return false
     const content = table.next
     await this.#sweep(directory, table)
-    // The content is complete and durable before a table names it (SPEC F2).
+    // The content must be complete and durable before a table refers to it (SPEC F2).
     await writeSynced(join(directory, contentName(name, content)), text)
     await sync(directory)
     table.files.set(name, { ...entry, content })
@@ -136,7 +136,7 @@ export class Tree<Rights> {
     return true
   }
 
-  /** Makes the changes since the last flush durable, then deletes files that no table names (SPEC F2). */
+  /** Makes the changes since the last flush durable, then deletes the content files that are no longer used (SPEC F2). */
   async flush(): Promise<void> {
     for (const directory of this.#changed) await sync(directory)
     this.#changed.clear()
@@ -152,7 +152,7 @@ export class Tree<Rights> {
     return readTable(directory, this.#format)
   }
 
-  /** Commits a change: the new table replaces the old one in one step. */
+  /** Commits a change by atomically replacing the table. */
   async #put(directory: string, table: Table<Rights>): Promise<void> {
     await this.#sweep(directory, table)
     const next = join(directory, NEXT_TABLE)
@@ -171,7 +171,7 @@ export class Tree<Rights> {
     for (let made = directory; made.length >= first.length; made = dirname(made)) this.#changed.add(dirname(made))
   }
 
-  /** Files of interrupted changes, which no table names. */
+  /** Deletes the content files that interrupted changes left behind. No table refers to these files. */
   async #sweep(directory: string, { files }: Table<Rights>): Promise<void> {
     if (this.#swept.has(directory)) return
     this.#swept.add(directory)

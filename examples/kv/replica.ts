@@ -1,6 +1,7 @@
 /**
- * What a member of the store adds to `upstart-peer/voting`: entries that remember the calls that changed them (SPEC K8), and no vote
- * before an empty member has filled itself (K6). Both versions use it, each with a storage of its own.
+ * The replication code that both versions share, each with its own storage. It adds two features to `upstart-peer/voting`.
+ * Entries remember the calls that changed them (SPEC K8), and an empty member does not vote until it has copied the data of the
+ * other members (SPEC K6).
  */
 import { CallError, type ObjectContext, type Value } from 'upstart-peer'
 import {
@@ -24,19 +25,19 @@ import {
   type Entry as VotedEntry
 } from 'upstart-peer/voting'
 
-/** A call that changed the entry, remembered so that a retry with its id is recognised (K8). */
+/** A call that changed the entry. It is stored so that a retry with the same id can be recognised (SPEC K8). */
 export interface Remembered {
   id: string
   /** The stamp that the call gave to the entry. */
   stamp: Ballot
-  /** Whether there was a value before it. */
+  /** Whether the key had a value before the call. */
   existed: boolean
 }
 
 export interface Entry extends VotedEntry {
-  /** null: deleted. */
+  /** The value, or null if the key was deleted. */
   value: string | null
-  /** The last changes, oldest first. */
+  /** The most recent calls that changed the entry, oldest first. */
   calls: Remembered[]
 }
 
@@ -46,14 +47,14 @@ export interface Cells<E extends Entry = Entry> extends VotedCells<E> {
   join(): void
 }
 
-/** A retry is recognised until this many later changes of the same key (K8). */
+/** A retry is recognised until the same key has been changed this many more times (SPEC K8). */
 const REMEMBERED_CALLS = 16
 
 export const hasValue = ({ value }: Entry): boolean => value !== null
 
 export const absent = <E extends Entry>(stamp: Ballot): E => ({ stamp, value: null, calls: [] }) as Entry as E
 
-/** K8: what a change did for a call before; otherwise it remembers the call with the entry that it makes. */
+/** Returns the record of the call with this id, if that call has already changed the entry (SPEC K8). */
 export function once(found: Entry | null, id: string): Remembered | undefined {
   return found?.calls.find((call) => call.id === id)
 }
@@ -87,18 +88,18 @@ export class Voter<E extends Entry = Entry> {
     return this.#open().read(cell)
   }
 
-  /** Answers before the member has joined as well: two empty members must be able to see that they are. */
+  /** Responds even before this member has joined, so that two empty members can each see that the other is empty. */
   page(query: PageQuery): Page<E> {
     return { ...this.#acceptor.page(query), joined: this.joined }
   }
 
-  /** K6: an empty member takes over what the others accepted, before it votes for the first time. */
+  /** Copies rows that other members have accepted. An empty member does this before its first vote (SPEC K6). */
   adopt(rows: [string, Row<E>][]): void {
     if (this.joined) throw new Error('only a member that does not vote yet may adopt rows')
     this.#acceptor.adopt(rows)
   }
 
-  /** K6: from here on it votes; what it may have promised before it lost its state lies below `clock`. */
+  /** Starts voting. Any promise that this member made before it lost its state is below `clock` (SPEC K6). */
   join(clock: Ballot): void {
     this.#acceptor.refuse(clock)
     this.#cells.join()
@@ -112,7 +113,7 @@ export class Voter<E extends Entry = Entry> {
   }
 }
 
-/** What a member calls to come, and to stay, up to date. */
+/** The operations that a member needs to catch up and to stay up to date. */
 export interface ReplicaPort<E extends Entry> extends CatchUpPort<E> {
   readonly joined: boolean
   adopt(rows: [string, Row<E>][]): Promise<unknown>
@@ -122,7 +123,7 @@ export interface ReplicaPort<E extends Entry> extends CatchUpPort<E> {
 
 export interface CaughtUp {
   joined: boolean
-  /** Rows that were copied or agreed on again. */
+  /** The number of rows that were copied or agreed on again. */
   rows: number
 }
 
@@ -136,7 +137,10 @@ export class Replica<E extends Entry = Entry> {
     this.#catchUp = new CatchUp(port)
   }
 
-  /** One round over all other members; throws if one of them could not be asked to the end. Never two at once. */
+  /**
+   * Runs one catch-up round with all other members, or joins the round that is already running. Throws if the data of any
+   * member could not be read completely.
+   */
   round(): Promise<CaughtUp> {
     this.#running ??= (this.#port.joined ? this.#agree() : this.#fill()).finally(() => {
       this.#running = undefined
@@ -149,8 +153,9 @@ export class Replica<E extends Entry = Entry> {
   }
 
   /**
-   * K6: an empty member asks *every* other one. The member whose place it takes, or itself before it lost its disk, may
-   * have been half of a majority, so any single other member may hold the only other copy of an acknowledged write.
+   * Copies the data of *every* other member (SPEC K6). This member may have been part of a majority before it lost its disk,
+   * and so may the member that it replaces. Any one of the other members may therefore hold the only remaining copy of an
+   * acknowledged write.
    */
   async #fill(): Promise<CaughtUp> {
     let rows = 0
@@ -166,7 +171,7 @@ export class Replica<E extends Entry = Entry> {
   }
 }
 
-/** Calls a method of every member of the group, this one first. */
+/** Calls a method on every member of the group, starting with this member. */
 export const askMembers = (
   context: ObjectContext,
   className: string,
@@ -182,7 +187,7 @@ export const askMembers = (
 export const othersOf = (context: ObjectContext): string[] =>
   context.members().flatMap((member) => (member.self ? [] : [member.peer]))
 
-/** Rounds of the object's own `catchUp`. */
+/** Creates the background loop that calls the object's `catchUp` method. */
 export function roundsOf(context: ObjectContext): Rounds {
   const roster = () => context.members().map(({ peer }) => peer)
   const watch = new RosterWatch(roster, () => Date.now())

@@ -1,4 +1,4 @@
-/** The hall for any number of browsers, with one question a second to the group for all of them. */
+/** Streams the state of the hall to any number of browsers, while polling the group only once per second. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Declared } from 'upstart-peer/node'
 import type Seats from './v1/seats.ts'
@@ -16,7 +16,7 @@ export class Hall {
     this.#group = group
   }
 
-  /** For `new EventSource('/hall')`: all seats, then those that change. */
+  /** Serves `new EventSource('/hall')`. It sends all seats first, and then each change. */
   connect(request: IncomingMessage, response: ServerResponse): void {
     response.writeHead(200, { 'content-type': 'text/event-stream' })
     response.write(event('all', Object.fromEntries(this.seats)))
@@ -24,7 +24,7 @@ export class Hall {
     request.on('close', () => this.#browsers.delete(response))
   }
 
-  /** Call it every second. */
+  /** Fetches the changes and sends them to the browsers. Call this method once per second. */
   async update(): Promise<void> {
     const news = await this.#group.news(this.#after)
     if (news.listAgain) this.seats = await this.#list()

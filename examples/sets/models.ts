@@ -1,4 +1,4 @@
-/** The types of the method's own examples, as models: what their methods mean, whatever code implements them. */
+/** Models of the example types from the Upstart paper. A model defines what methods do, independently of any implementation. */
 import { alike, defineType, oneOf } from 'upstart-peer/spec'
 
 export const element = alike(1, 2)
@@ -18,9 +18,9 @@ export const IntSet = defineType({
   })
 })
 
-/** Element → colour. */
+/** Maps each element to its colour. */
 export type Colors = Readonly<Record<number, string>>
-/** Element → flavour. */
+/** Maps each element to its flavour. */
 export type Flavors = Readonly<Record<number, string>>
 export function without<Value>(pairs: Readonly<Record<number, Value>>, x: number): Readonly<Record<number, Value>> {
   return Object.fromEntries(Object.entries(pairs).filter(([one]) => Number(one) !== x))

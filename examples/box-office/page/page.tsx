@@ -1,4 +1,4 @@
-/** The hall in a browser: a click books a free seat, or returns one of your own. */
+/** Shows the hall in a browser. Clicking a free seat books it, and clicking one of your own seats refunds it. */
 import { render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { CallError, connectBoxOffice } from './box-office.ts'
@@ -15,7 +15,7 @@ const NUMBERS = [1, 2, 3, 4, 5, 6, 7, 8]
 const REFRESH_MS = 5_000
 
 type Row = (typeof ROWS)[number]
-/** Seat → who has it. */
+/** Maps each seat to its guest, or to null if the seat is free. */
 type Guests = ReadonlyMap<string, string | null>
 
 const euros = (cents: number): string => `${(cents / 100).toFixed(2)} €`

@@ -17,7 +17,7 @@ const DOCUMENT = `<!doctype html>
 </html>
 `
 
-/** @returns its address */
+/** @returns the server's address, and a function that closes the server */
 export async function servePage(gateway: string, port: number) {
   const { outputFiles } = await build({
     entryPoints: ['page.tsx', 'page.css'].map((name) => join(import.meta.dirname, name)),

@@ -1,4 +1,4 @@
-/** Sells the seats of a show, for prices in euros. */
+/** Sells the seats of a show. Prices are in euros. */
 import type { ObjectContext } from 'upstart-peer'
 
 export type Order = { price: number }

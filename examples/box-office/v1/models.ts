@@ -1,4 +1,4 @@
-/** What is stored after each call, for "upstart check". */
+/** A model of the stored state after each call. "upstart check" compares the class with this model. */
 import { alike, defineType, oneOf } from 'upstart-peer/spec'
 import type { Order } from './box-office.ts'
 

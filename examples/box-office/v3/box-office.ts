@@ -22,7 +22,7 @@ export default class BoxOffice extends Former {
     return (this.order(seat) as Order | null)?.guest ?? null
   }
 
-  /** Asked about each entry that a caller of an older version writes. */
+  /** Validates each entry that is written by a caller of an older version. */
   valid(key: string, order: Order): boolean {
     return !key.startsWith('order/') || order.price > 0
   }

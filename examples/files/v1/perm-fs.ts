@@ -1,4 +1,4 @@
-/** PermFS of the model: files with contents, owners and modes. It keeps modes for others to obey, and enforces none. */
+/** PermFS is a file system whose files have contents, owners and modes. It stores modes but does not enforce them. */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'
 import { checkedMode, type Mode, USUAL_MODE } from '../rights.ts'
 import { Tree } from '../tree.ts'

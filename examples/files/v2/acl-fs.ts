@@ -1,4 +1,4 @@
-/** AclFS of the model: files with contents, owners and access lists. */
+/** AclFS is a file system whose files have contents, owners and access lists. */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'
 import { type AccessList, checkedList, listOf, USUAL_MODE } from '../rights.ts'
 import { Tree } from '../tree.ts'

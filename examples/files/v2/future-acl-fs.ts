@@ -1,6 +1,6 @@
 /**
- * AclFS on a PermFS. The current object must answer getMode@1, so no list without a mode may exist before the peer
- * upgrades. Every design has to refuse such lists here.
+ * The future adapter, which implements AclFS on top of a PermFS. Until the peer upgrades, its object must be able to respond to
+ * getMode@1 for every file. Any correct adapter must therefore reject access lists that have no equivalent mode.
  */
 import { adapterOf, CallError, type SimulationContext } from 'upstart-peer'
 import { type AccessList, listOf, modeOf } from '../rights.ts'

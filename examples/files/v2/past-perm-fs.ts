@@ -1,6 +1,7 @@
 /**
- * PermFS on an AclFS. A rich list has no mode, so getMode must be refused. setMode would destroy such a list, so it is
- * refused as a policy. `upstart check` reports that this second refusal can be dropped.
+ * The past adapter, which implements PermFS on top of an AclFS. A rich access list has no equivalent mode, so the adapter must
+ * reject getMode for a file with a rich list. It also rejects setMode for that file, by choice, because the call would destroy
+ * the list. `upstart check` reports that rejecting setMode is not required.
  */
 import { adapterOf, CallError, type SimulationContext } from 'upstart-peer'
 import { checkedMode, listOf, type Mode, modeOf } from '../rights.ts'
@@ -12,7 +13,7 @@ const forwards = ['create', 'write', 'remove', 'setOwner', 'read', 'list', 'getO
 export default class PastPermFS extends adapterOf(PermFS, { forwards, stateless: [...forwards, 'getMode'] }) {
   declare readonly context: SimulationContext<typeof AclFS>
 
-  /** It is not stateless, because it calls its delegate twice. */
+  /** This method is not stateless, because it calls the delegate twice. */
   async setMode(path: string, mode: Mode) {
     checkedMode(mode)
     if ((await this.getMode(path)) === null) return false

@@ -1,4 +1,7 @@
-/** PermFS → AclFS of the model: a mode grants the same rights as its list. A rich list has no mode. */
+/**
+ * The specification of the upgrade from PermFS to AclFS. A mode and its access list grant the same permissions. A rich list,
+ * which names individual users, has no equivalent mode.
+ */
 import { alike, defineSpec, defineType, type Kinds, oneOf, undetermined } from 'upstart-peer/spec'
 
 const path = alike('a', 'b')
@@ -6,7 +9,7 @@ const maker = oneOf('ann')
 const owner = oneOf('bob')
 const text = oneOf('one')
 const mode = oneOf(0o60, 0o64)
-/** What mode 60 says, what mode 64 says, and what no mode says. */
+/** The equivalents of modes 60 and 64, and a list that has no equivalent mode. */
 const list = oneOf<List>({ owner: 6 }, { owner: 6, everyone: 4 }, { owner: 6, everyone: 4, carol: 4 })
 
 type List = Readonly<Record<string, number>>
@@ -15,7 +18,7 @@ interface Common {
   readonly owner: string
   readonly text: string
 }
-/** ⊥: the list is rich, so no mode may be returned. */
+/** The mode is `undetermined` if the access list is rich. In that case getMode must not return a value. */
 type PermFile = Common & { readonly mode: number | typeof undetermined }
 type AclFile = Common & { readonly list: List }
 
@@ -33,7 +36,7 @@ const withNew = <File extends Common>(files: Files<File>, name: string, file: Fi
 const added = <Rights>(owner: string, rights: Rights) => ({ owner, text: '', ...rights })
 const there = (files: Files<unknown>, name: string) => name in files
 
-/** The parts without rights are the same in both types. */
+/** The methods that do not involve permissions are the same in both types. */
 const common = <File extends Common, Rights>({ observer, mutator }: Kinds<Files<File>>, usual: Rights) => ({
   create: mutator(
     [path, maker],
@@ -66,7 +69,7 @@ const AclFS = defineType({
   })
 })
 
-/** What a change of the one means for the other, rights left aside, is the same change. */
+/** A change that does not involve permissions has the same effect on both types. */
 const shadows = <File extends Common>(usual: object) => ({
   create: (files: Files<File>, name: string, by: string) => withNew(files, name, added(by, usual) as unknown as File),
   write: (files: Files<File>, name: string, text: string) => change(files, name, { text } as Partial<File>),

@@ -1,6 +1,6 @@
 /**
- * TF of PermFS → AclFS. The input is a private copy, so its tree becomes the new one by a rename: contents are neither
- * read nor written again, however much they hold, and only the tables are rewritten (SPEC F3).
+ * The migration from PermFS to AclFS. Its input is a private copy, so it can move the whole tree with one rename. It rewrites
+ * only the tables, and never reads or writes the contents of files (SPEC F3).
  */
 import { readdir, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** What a v1 member keeps: all rows in memory, and a log file of every change to them (SPEC K11). */
+/** The storage of a version 1 member: all rows are in memory, and every change is written to a log file (SPEC K11). */
 import { open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Ballot, compare, NO_BALLOT, type Row as VotedRow } from 'upstart-peer/voting'
@@ -9,10 +9,10 @@ export const FILE_NAME = 'kv.log'
 
 type Row = VotedRow<Entry>
 
-/** One line of the file. Later lines of the same kind, or for the same cell, replace earlier ones. */
+/** One line of the log file. A line supersedes earlier lines of the same kind or, for rows, of the same cell. */
 export type Line = { cell: string; row: Row } | { reserved: Ballot } | { joined: true }
 
-/** Rewriting pays when most lines are replaced ones. */
+/** Compaction is worthwhile only when the file is large and most of its lines have been superseded. */
 const COMPACT_ABOVE_LINES = 10_000
 const COMPACT_FACTOR = 4
 const LINES_PER_FRAME = 1000
@@ -21,7 +21,7 @@ export class FileCells implements Cells {
   reserved: Ballot = NO_BALLOT
   joined = false
   readonly #rows = new Map<string, Row>()
-  /** Cells in order, for paging. */
+  /** The cell names in sorted order, for paging. */
   readonly #order: string[] = []
   #log!: LogFile
 
@@ -99,7 +99,7 @@ export class FileCells implements Cells {
     else this.joined = true
   }
 
-  /** Where `cell` stands, or would stand; with `behind` the place after it. */
+  /** Returns the index at which `cell` is, or would be inserted. If `behind` is true, returns the index after `cell`. */
   #position(cell: string, behind: boolean): number {
     let low = 0
     let high = this.#order.length

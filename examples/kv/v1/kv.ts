@@ -1,9 +1,9 @@
 /**
- * Version 1 of the key-value store: flat keys, last written value, kept by a group of members (SPEC K).
+ * Version 1 of the replicated key-value store. Keys are flat, and the last write wins (SPEC K).
  *
- * Clients call get, put, delete and keys at any member; that member asks the group (`Register`). Members call each
- * other's prepare, accept, read and page, the acceptor's part. Everything is `concurrent`: it does its own locking, by
- * never waiting between looking at a row and changing it, so that many writes share one fsync.
+ * Clients call get, put, delete and keys on any member, which then consults the group through `Register`. Members call prepare,
+ * accept, read and page on each other; these methods implement the acceptor. All methods are `concurrent`, so that many writes
+ * can share one fsync. This is safe because no method awaits between reading a row and changing it.
  */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'
 import {
@@ -53,7 +53,7 @@ export default class KV {
     keys: observer,
     put: mutator,
     delete: mutator,
-    // Between members only:
+    // Only members call these methods:
     prepare: mutator,
     accept: mutator,
     read: observer,
@@ -101,7 +101,7 @@ export default class KV {
     this.#cells.check()
   }
 
-  /** The value of a key, or null. */
+  /** Returns the value of a key, or null if it has none. */
   async get(key: string): Promise<string | null> {
     return (await this.#register.read(checked(key)))?.value ?? null
   }
@@ -113,12 +113,12 @@ export default class KV {
     await this.#write(key, value)
   }
 
-  /** Whether there was a value. */
+  /** Deletes a key, and returns whether it had a value. */
   delete(key: string): Promise<boolean> {
     return this.#write(key, null)
   }
 
-  /** Keys that have a value, in order, at most 500 at once; go on `after` the last one. */
+  /** Returns up to 500 keys that have a value, in order. To get the next page, pass the last key as `after`. */
   async keys(query: KeyQuery = {}): Promise<string[]> {
     const pages = (pageQuery: PageQuery): Promise<Page<Entry>>[] => askMembers(this.#context, 'KV', 'page', [pageQuery])
     const found = await collect(query, pages, (cell) => this.#register.read(cell), hasValue)
@@ -155,7 +155,7 @@ export default class KV {
     })
   }
 
-  /** Nothing leaves this member before what it says is on the disk. */
+  /** Delays a response until the state that it reports is on disk. */
   async #durable<T>(answer: T): Promise<T> {
     await this.#cells.durable()
     return answer

@@ -1,6 +1,6 @@
 /**
- * An append-only file of JSON lines in frames: ⟨length, crc32, payload⟩. One frame is one group commit, and a frame is
- * written only after the fsync of the one before it: so a crash can tear only the last one (SPEC K11).
+ * An append-only file of JSON lines, grouped into frames of the form ⟨length, crc32, payload⟩. Each frame is one group commit.
+ * A frame is written only after the previous frame has been synced, so a crash can tear only the last frame (SPEC K11).
  */
 import { createReadStream } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'
@@ -9,15 +9,15 @@ import { crc32 } from 'node:zlib'
 const HEADER_BYTES = 8
 const MAX_FRAME_BYTES = 64 * 1024 * 1024
 
-/** What was read so far: the records of one frame, and where it ends. */
+/** The records of one frame, and the file offset at which the frame ends. */
 interface Frame {
   records: unknown[]
   end: number
 }
 
 /**
- * The frames of a file in order. A torn last frame ends the reading; a damaged one before the end is an error, since
- * acknowledged writes would be lost if it were passed over.
+ * Yields the frames of a file in order, and stops at a torn last frame. A damaged frame before the end is an error, because
+ * skipping it would lose acknowledged writes.
  */
 export async function* readFrames(path: string): AsyncGenerator<Frame> {
   const { size } = await stat(path)
@@ -58,7 +58,7 @@ export function frame(records: unknown[]): Buffer {
   return Buffer.concat([header, payload])
 }
 
-/** The file open for appending. Callers await `flushed()` before they answer. */
+/** A log file that is open for appending. Callers must await `flushed()` before they acknowledge a write. */
 export class LogFile {
   readonly #file: FileHandle
   #waiting: unknown[] = []
@@ -70,7 +70,7 @@ export class LogFile {
     this.#file = file
   }
 
-  /** Hands every record to `take`, cuts a torn tail off, and opens the file. Gives the bytes that were cut. */
+  /** Opens the file, passes every record to `take`, and truncates a torn tail. `cutBytes` is the size of that tail. */
   static async open(path: string, take: (record: any) => void): Promise<{ log: LogFile; cutBytes: number }> {
     const file = await open(path, 'a+')
     try {
@@ -96,15 +96,15 @@ export class LogFile {
     this.#waiting.push(record)
     if (this.#scheduled) return
     this.#scheduled = true
-    // All that is appended while the previous group is synced becomes the next group.
+    // All records that are appended while the previous group is being synced form the next group.
     this.#flush = this.#flush.then(() => this.#commit())
-    // A failure is reported by `flushed()`. Without a caller it would be an unhandled rejection.
+    // A failure is reported by `flushed()`. This handler prevents an unhandled rejection if nobody is waiting.
     this.#flush.catch((error) => {
       this.#failure = error
     })
   }
 
-  /** Resolves when everything appended before is durable. */
+  /** Resolves when all records appended so far are durable. */
   flushed(): Promise<void> {
     return this.#flush
   }

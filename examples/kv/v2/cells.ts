@@ -1,20 +1,20 @@
-/** Names of version 2: a cell is a key of a namespace; the default namespace is what version 1 had (SPEC K13). */
+/** Naming in version 2. A cell is a key within a namespace. The default namespace holds the keys of version 1 (SPEC K13). */
 import type { Entry } from '../replica.ts'
 
-/** An entry that may end by itself. Members at v1 keep and pass on `expiresAt` without knowing it (K9). */
+/** An entry that can expire. Members at version 1 store and forward `expiresAt` without interpreting it (SPEC K9). */
 export interface Entry2 extends Entry {
-  /** Unix time in milliseconds by the clock of the coordinator that wrote it. */
+  /** A Unix time in milliseconds, according to the clock of the coordinator that wrote the entry. */
   expiresAt?: number
 }
 
 export const DEFAULT_NAMESPACE = 'default'
-/** The flat space is the default namespace, which both versions share; the named one is all the others. */
+/** The flat space is the default namespace, which both versions share. The named space holds all other namespaces. */
 export type Space = 'flat' | 'named'
 
 const FLAT = `${DEFAULT_NAMESPACE}/`
 const MAX_KEY_BYTES = 512
 
-/** A namespace has no '/', so the text of a cell has one reading. */
+/** Returns the name of a cell. A namespace cannot contain '/', so the name is unambiguous. */
 export function cellOf(namespace: string, key: string): string {
   if (typeof namespace !== 'string' || !/^[A-Za-z0-9_.-]{1,64}$/.test(namespace)) {
     throw new RangeError('a namespace is 1 to 64 letters, digits, _ . -')
@@ -27,6 +27,6 @@ export function cellOf(namespace: string, key: string): string {
 
 export const spaceOf = (cell: string): Space => (cell.startsWith(FLAT) ? 'flat' : 'named')
 export const cellOfFlat = (key: string): string => FLAT + key
-/** The key that version 1 knows the cell by. */
+/** Returns the version 1 key of a cell in the default namespace. */
 export const flatKey = (cell: string): string => cell.slice(FLAT.length)
 export const keyOf = (cell: string): string => cell.slice(cell.indexOf('/') + 1)

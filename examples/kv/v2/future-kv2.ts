@@ -1,8 +1,10 @@
 /**
- * Future SO: version 2, served by a node whose object is still a KV (SPEC K14). The default namespace *is* the flat
- * keys: its votes are the object's votes, and what v1 does not know of an entry the object keeps for us (K9). So there
- * is nothing to intercept: every write gives an entry a new stamp, and the stamp is the version. Other namespaces are
- * this SO's own, kept in its state, which the TF hands on.
+ * The future adapter, which serves version 2 on a peer whose object is still a KV (SPEC K14).
+ *
+ * The default namespace consists of the object's flat keys. The object casts the votes for these keys, and preserves the fields
+ * of an entry that version 1 does not know (SPEC K9). The adapter does not need to intercept any call, because every write
+ * gives the entry a new stamp, and that stamp is the entry's version. The adapter stores all other namespaces in its own state,
+ * which the migration carries over.
  */
 import type { Called, MethodDeclarationInput, SimulationContext } from 'upstart-peer'
 import { type Ballot, NO_BALLOT, type Page, type PageQuery, type Row, type Vote } from 'upstart-peer/voting'
@@ -15,12 +17,12 @@ import { StoreCells } from './store-cells.ts'
 export default class FutureKV2 extends Namespaces {
   static methods: Record<string, MethodDeclarationInput> = {
     ...clientMethods,
-    // Concurrent, since the object's own votes are: they share its fsyncs.
+    // These methods are concurrent, like the object's voting methods, so that calls can share an fsync.
     prepare: mutator,
     accept: mutator,
     read: observer,
     page: observer,
-    // This SO's own part of them, in its own transactions.
+    // These methods change the adapter's own state, each in a transaction.
     prepareNamed: 'mutator',
     acceptNamed: 'mutator',
     adopt: 'mutator',
@@ -98,7 +100,7 @@ export default class FutureKV2 extends Namespaces {
     this.#voter.join(clock)
   }
 
-  /** The flat keys are the object's own to catch up with; what has expired among them only this SO can see. */
+  /** The object catches up on the flat keys itself. The adapter deletes expired flat keys, since version 1 has no expiry. */
   async catchUp(): Promise<CaughtUp> {
     const done = await this.#replica.round()
     await this.sweep(this.#cells.rows('', ''))

@@ -1,7 +1,7 @@
 /**
- * Version 2 of the key-value store: namespaces, expiry, and compare-and-set instead of put; kept in the host's
- * key-value store (SPEC K12 to K16). Votes are plain mutators: the host makes each one a transaction, and commits
- * those of one moment together.
+ * Version 2 of the key-value store. It adds namespaces and expiry, replaces put with compare-and-set, and keeps its data in the
+ * host's key-value store (SPEC K12 to K16). The voting methods are plain mutators: the host runs each call in a transaction,
+ * and commits simultaneous calls together.
  */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'
 import { type Ballot, NO_BALLOT, type Page, type PageQuery, type Row, type Vote } from 'upstart-peer/voting'

@@ -1,6 +1,6 @@
 /**
- * What clients of version 2 call, the same for the object and for the future SO that simulates it on a v1 node: any of
- * them coordinates, and asks the members of its group at version 2 (SPEC K13 to K16).
+ * The client methods of version 2, shared by the object and by the future adapter that runs on version 1 peers. Any member can
+ * coordinate a call. It calls the other members of its group at version 2 (SPEC K13 to K16).
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from 'upstart-peer'
 import {
@@ -20,7 +20,7 @@ import { cellOf, type Entry2, keyOf, type Space, spaceOf } from './cells.ts'
 const MAX_VALUE_LENGTH = 64 * 1024
 const MAX_TTL_MS = 366 * 24 * 3600 * 1000
 
-/** The version of a value: the stamp of the write that made it. Equal versions mean the same write. */
+/** A value and its version, which is the stamp of the write that stored it. Equal versions mean the same write. */
 export type Versioned = { value: string; version: string }
 export type SetOutcome = { ok: true; version: string } | { ok: false; current: Versioned | null }
 
@@ -32,7 +32,7 @@ export const clientMethods: Record<string, MethodDeclarationInput> = {
   list: observer,
   compareAndSet: mutator,
   remove: mutator,
-  // Between members, beside prepare, accept, read and page:
+  // Only members call this method, like prepare, accept, read and page:
   catchUp: mutator
 }
 
@@ -55,7 +55,7 @@ export abstract class Namespaces {
     this.rounds = roundsOf(context)
   }
 
-  /** One round for every space that this link keeps, and the end of what has expired. */
+  /** Runs one catch-up round for each space that this object or adapter stores, and deletes expired entries. */
   abstract catchUp(): Promise<CaughtUp>
 
   async get(namespace: string, key: string): Promise<Versioned | null> {
@@ -63,8 +63,8 @@ export abstract class Namespaces {
   }
 
   /**
-   * Writes `value` if the version of the key is `expected`, null meaning that there is no value. A retry with the id of
-   * a call that wrote is answered as that call was.
+   * Writes `value` if the key's version is `expected`. Pass null to require that the key has no value. A retry of a successful
+   * call, with the same call id, gets the same response as the original call.
    */
   async compareAndSet(
     namespace: string,
@@ -84,7 +84,8 @@ export abstract class Namespaces {
       const live = this.#living(found, stamp)
       const current = versioned(live.entry)
       if ((current?.version ?? null) !== expected) {
-        // Agreed on again, so that a proposal of an earlier try of this call cannot win after this answer (SPEC K16).
+        // The group agrees on the entry again, so that a proposal from an earlier attempt of this call cannot win after this
+        // response (SPEC K16).
         return { entry: live.buried ?? found ?? undefined, result: { ok: false, current } }
       }
       const entry: Entry2 = { stamp, value, calls: remember(live.entry, id, stamp) }
@@ -93,7 +94,7 @@ export abstract class Namespaces {
     })
   }
 
-  /** Whether there was a value. */
+  /** Deletes a key, and returns whether it had a value. */
   async remove(namespace: string, key: string): Promise<boolean> {
     const id = this.context.callId ?? this.clock.next()
     return this.register.change(cellOf(namespace, key), (found, stamp) => {
@@ -105,7 +106,7 @@ export abstract class Namespaces {
     })
   }
 
-  /** Keys of a namespace that have a value, with its version, in order, at most 500 at once. */
+  /** Returns up to 500 keys of a namespace that have a value, in order, each with its version. */
   async list(
     namespace: string,
     query: { prefix?: string; after?: string; limit?: number } = {}
@@ -123,7 +124,7 @@ export abstract class Namespaces {
     return found.map(([cell, entry]) => ({ key: keyOf(cell), version: entry.stamp }))
   }
 
-  /** An expired entry is deleted by an agreement of the group, which the first reader after its expiry starts (SPEC K15). */
+  /** Reads an entry. If the entry has expired, the first reader has the group agree on its deletion (SPEC K15). */
   protected async look(cell: string): Promise<Entry2 | null> {
     const entry = await this.register.read(cell)
     if (!entry || !this.#expired(entry)) return entry
@@ -149,7 +150,7 @@ export abstract class Namespaces {
     })
   }
 
-  /** Deletes the expired entries among `rows`, which may have no readers. */
+  /** Deletes the expired entries among `rows`, since they might never be read again. */
   protected async sweep(rows: Iterable<[string, Row<Entry2>]>): Promise<void> {
     for (const [cell, row] of rows) if (this.#expired(row.entry)) await this.look(cell)
   }
@@ -158,7 +159,7 @@ export abstract class Namespaces {
     return entry.value !== null && entry.expiresAt !== undefined && entry.expiresAt <= this.clock.now()
   }
 
-  /** The entry as it counts now; if it has expired, also what is to be agreed on in its place. */
+  /** Returns the effective entry. If the entry has expired, `buried` is the tombstone that the group must agree on. */
   #living(found: Entry2 | null, stamp: Ballot): { entry: Entry2 | null; buried?: Entry2 } {
     if (!found || !this.#expired(found)) return { entry: found }
     const buried = { stamp, value: null, calls: found.calls }

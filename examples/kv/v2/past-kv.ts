@@ -1,7 +1,6 @@
 /**
- * Past SO: version 1, served by a node whose object is a KV2 (SPEC K14). Flat keys are the keys of the default
- * namespace, so it keeps nothing. What a v1 client does is said in words of version 2; what a v1 member asks for a vote
- * is a vote of version 2.
+ * The past adapter, which serves version 1 on a peer whose object is a KV2 (SPEC K14). Flat keys are the keys of the default
+ * namespace, so the adapter needs no state. It translates both client calls and voting calls into calls of version 2.
  */
 
 import type { Called, MethodDeclarationInput, SimulationContext } from 'upstart-peer'
@@ -13,10 +12,10 @@ import { cellOfFlat, DEFAULT_NAMESPACE, flatKey } from './cells.ts'
 import type KV2 from './kv2.ts'
 import { mutator, observer } from './namespaces.ts'
 
-/** A put fails after so many conflicts with other writes. */
+/** A put fails after this many conflicts with other writes. */
 const MAX_TRIES = 100
 
-/** Stateless, with one call of the object each, so the peers of callers may run them after the past SO is retired (SPEC G). */
+/** A stateless method calls the object only once, so the caller's peer can run it after the past adapter has been retired (SPEC G). */
 const stateless = { stateless: true } as const
 
 export default class PastKV {
@@ -44,8 +43,8 @@ export default class PastKV {
   }
 
   /**
-   * K16: overwrites whatever is there, and an expiry with it, as a v1 write does at a v1 node. The same call id goes
-   * down with every try, so a put that is tried again after it took effect finds that it did.
+   * Overwrites the value and clears any expiry, as a put does on a version 1 peer (SPEC K16). Every attempt carries the same
+   * call id, so a retry can detect that the put has already taken effect.
    */
   async put(key: string, value: string): Promise<void> {
     for (let tries = 0; tries < MAX_TRIES; tries++) {

@@ -1,10 +1,12 @@
 /**
- * KV → KV2 as clients see them: flat keys and last values; then namespaces, versions and compare-and-set.
+ * The specification of the upgrade from KV to KV2, as clients see it. KV has flat keys, and the last write wins. KV2 adds
+ * namespaces, versions and compare-and-set.
  *
- * The check runs one node, which is a group of one. So this says nothing of what a group of several adds (SPEC K1 to K7,
- * K10, K18: majorities, members that are away, upgraded one at a time; the tests under test/examples/kv do), of retries
- * with the same id (K8), nor of time: a value may have a ttl, and none ends while a history runs (K15). What members say
- * to each other (prepare, accept, read, page) is no part of the types.
+ * The check runs a single peer, which forms a group of one. The specification therefore does not cover:
+ * - majorities, offline members and rolling upgrades (SPEC K1 to K7, K10, K18), which are tested in test/examples/kv
+ * - retries with the same call id (SPEC K8)
+ * - expiry (SPEC K15): a value can have a TTL, but no value expires during a history
+ * - the calls between members (prepare, accept, read and page)
  */
 import fc from 'fast-check'
 import { alike, defineSpec, defineType, domain, fresh, type Kinds, oneOf } from 'upstart-peer/spec'
@@ -12,12 +14,12 @@ import { alike, defineSpec, defineType, domain, fresh, type Kinds, oneOf } from 
 /** A key that has, or had, a value. */
 interface Cell {
   readonly value: string | null
-  /** Of the value that is there. */
+  /** The stamp of the current value. */
   readonly stamp: string | null
-  /** Of the value before: what a client may still believe. */
+  /** The stamp of the previous value, which a client may still believe to be current. */
   readonly earlier: string | null
 }
-/** By key, or by namespace/key. */
+/** Cells, indexed by key in version 1 and by namespace/key in version 2. */
 type Cells = Readonly<Record<string, Cell>>
 interface Query {
   readonly prefix?: string
@@ -28,7 +30,7 @@ interface Query {
 const key = alike('a', 'b')
 const value = domain(['one'], fc.constantFrom('two', '', 'ü\n"'))
 const namespace = oneOf('default', 'blue')
-/** The version that a client expects: none, that of the value that is there, or that of an earlier one. */
+/** The version that a client expects: none, the version of the current value, or the version of an earlier value. */
 const expected = oneOf<string | null>(null, 'current', 'earlier')
 const options = domain<{ ttlMs?: number }>([{}], fc.constant({ ttlMs: 3_600_000 }))
 const query = domain<Query>([{}], fc.constantFrom({ prefix: 'a' }, { prefix: 'c' }, { after: 'a' }, { limit: 1 }))
@@ -64,7 +66,7 @@ const KV = defineType({
 
 const cell = (namespace: string, key: string): string => `${namespace}/${key}`
 
-/** What it expects, in the text of a version; `earlier` is no version at all if there was no earlier value. */
+/** Converts `expected` to a version string. If there was no earlier value, `earlier` becomes a string that matches no version. */
 const versionOf = (cells: Cells, name: string, expected: string | null): string | null => {
   if (expected === 'current') return stampOf(cells, name)
   return expected === 'earlier' ? (cells[name]?.earlier ?? 'no version') : expected
@@ -107,7 +109,7 @@ export default defineSpec({
   old: KV,
   new: KV2,
   opaque: /^\d{15}\.\d{6}\..+$/,
-  // Flat keys are the keys of the default namespace, stamps included: a version is the same at either version (K13).
+  // The flat keys and their stamps are the same as those of the default namespace (SPEC K13).
   invariant: (kv, kv2) => {
     const [left, right] = [kv, flat(kv2)].map((cells) => JSON.stringify(Object.entries(cells).sort()))
     return left === right

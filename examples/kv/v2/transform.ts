@@ -1,7 +1,7 @@
 /**
- * TF, version 1 → 2 (SPEC K17): streams the log file of a KV into the store of a KV2, remembered calls included, and
- * adds what the future SO kept. It reads each line once, holds one frame in memory, and depends on nothing but its
- * untouched inputs, so it may be stopped anywhere and run again from the start.
+ * The migration from version 1 to version 2 (SPEC K17). It streams the log file of a KV, including the remembered calls, into
+ * the store of a KV2, and then adds the state of the future adapter. It reads each line once and holds one frame in memory. It
+ * never modifies its inputs, so it can be interrupted at any point and run again from the start.
  */
 import { existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
@@ -16,7 +16,7 @@ export default async function transform(context: TransformContext): Promise<void
   const path = join(context.old.directory, FILE_NAME)
   if (existsSync(path)) await copyFlat(path, context)
   if (context.future) copyNamed(context.future, context.new)
-  // Without a future SO there is nothing of other namespaces here, and the member fills itself with it (K6).
+  // If no future adapter ran, this peer has no data for the other namespaces, and copies it from the group (SPEC K6).
   context.progress(1)
 }
 
@@ -25,7 +25,7 @@ async function copyFlat(path: string, context: TransformContext): Promise<void> 
   const cells = new StoreCells(context.new.state, 'flat')
   for await (const { records, end } of readFrames(path)) {
     for (const line of records as Line[]) {
-      // Later lines replace earlier ones, here as when the object starts.
+      // Later lines supersede earlier lines, as they do when the version 1 object starts.
       if ('cell' in line) cells.put(cellOfFlat(line.cell), line.row)
       else if ('reserved' in line) cells.reserve(line.reserved)
       else cells.join()

@@ -9,7 +9,7 @@ cp "$old"/*.conf "$new"
 
 # There is no pg_downgrade, so the rollback is a dump and a restore.
 "$2/pg_ctl" start -D "$old" -o "-h '' -k /tmp -p 5418" && "$3/pg_ctl" start -D "$new" -o "-h '' -k /tmp -p 5415"
-# Outside of the table data, remove a setting that version 15 lacks and the role that initdb has made.
+# Remove a setting that version 15 lacks and the role that initdb has already created, without touching the table data.
 "$2/pg_dumpall" -h /tmp -p 5418 -U postgres |
   sed '/^COPY .* FROM stdin;$/,/^\\\.$/b; /^SET transaction_timeout = 0;$/d; /^CREATE ROLE postgres;$/d' |
   "$2/psql" -h /tmp -p 5415 -U postgres --quiet --set ON_ERROR_STOP=1

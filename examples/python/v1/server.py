@@ -1,4 +1,4 @@
-"""Version 1 of a stock: how many there are of each article."""
+"""Version 1 of the stock service, which stores the quantity of each article."""
 
 import os
 import sqlite3
@@ -25,7 +25,7 @@ def add(article, number):
 
 
 def take(article, number):
-    """Takes as many out, if there are as many; answers whether."""
+    """Removes the given quantity if enough is in stock, and returns whether it was removed."""
     with stock:
         taken = stock.execute(
             "UPDATE stock SET number = number - ?2 WHERE article = ?1 AND number >= ?2", [article, number]

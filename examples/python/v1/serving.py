@@ -1,4 +1,4 @@
-"""Serves the methods of an object: POST /METHOD with a JSON array of arguments, on the socket that the peer names."""
+"""Serves an object's methods on the socket given by the peer. A call is POST /METHOD with a JSON array of arguments."""
 
 import json
 import os
@@ -7,7 +7,7 @@ from socketserver import UnixStreamServer
 
 
 class Refused(Exception):
-    """An error that the caller is told."""
+    """An error that is reported to the caller."""
 
 
 def serve(methods):
@@ -18,7 +18,7 @@ def serve(methods):
         def do_POST(self):
             arguments = json.loads(self.rfile.read(int(self.headers["content-length"])))
             try:
-                # A mutator commits before it returns: what was answered must be durable.
+                # A mutator commits before it returns, because an acknowledged write must be durable.
                 result = methods[self.path[1:]](*arguments)
                 self.answer(200, json.dumps(result).encode(), "application/json")
             except Refused as refused:
@@ -33,6 +33,6 @@ def serve(methods):
             self.wfile.write(body)
 
         def log_message(self, *_):
-            """Requests are not logged: the peer counts calls."""
+            """Requests are not logged, because the peer already counts calls."""
 
     UnixStreamServer(os.environ["UPSTART_SOCKET"], Handler).serve_forever()

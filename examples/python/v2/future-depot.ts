@@ -1,12 +1,15 @@
-/** A depot on nodes that still run version 1: the program counts articles, this keeps at which places they lie. */
+/**
+ * The future adapter, which implements a depot on peers that still run version 1. The program counts the articles, and the
+ * adapter records where they are stored.
+ */
 import type { HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 
-/** Place → number. What is nowhere else lies on the floor. */
+/** Maps each place to a quantity. Articles that have no other place are on the floor. */
 type Lots = Record<string, number>
 
 const sum = (lots: Lots): number => Object.values(lots).reduce((all, one) => all + one, 0)
 
-/** From the floor first, then place by place, as the program of version 2 does it. */
+/** Chooses the places to take articles from: the floor first, then the other places by name, as version 2 does. */
 function drawn(lots: Lots, number: number): Lots {
   const from: Lots = {}
   const { floor = 0, ...rest } = lots
@@ -60,7 +63,7 @@ export default class FutureDepot implements HostedSimulation {
     return true
   }
 
-  /** What is taken at version 1 is taken from some place, too. */
+  /** When a version 1 client takes articles, the adapter must also remove them from their places. */
   async intercept(_method: string, [article, number]: Value[]): Promise<StateWrite[]> {
     const lots = await this.where(article as string)
     if (sum(lots) < (number as number)) return []

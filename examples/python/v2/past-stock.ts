@@ -1,4 +1,4 @@
-/** The stock of version 1 on nodes that run version 2. */
+/** The past adapter, which implements the stock of version 1 on peers that run version 2. */
 import type { SimulationContext } from 'upstart-peer'
 
 export default class PastStock {

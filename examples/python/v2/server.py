@@ -1,4 +1,4 @@
-"""Version 2 of the stock: a depot that knows at which place how many of an article lie."""
+"""Version 2 of the stock service: a depot that stores the quantity of each article at each place."""
 
 import os
 import sqlite3
@@ -31,7 +31,10 @@ def put(article, number, place):
 
 
 def draw(article, number):
-    """Takes as many out, from the floor first, then place by place; answers from where how many, or none if there are too few."""
+    """Removes the given quantity, first from the floor and then from the other places by name.
+
+    Returns the quantity taken from each place, or None if there is not enough in stock.
+    """
     lots = where(article)
     if sum(lots.values()) < number:
         return None
@@ -47,7 +50,7 @@ def draw(article, number):
 
 
 def move(article, number, source, target):
-    """Answers whether there were as many at the source."""
+    """Moves the given quantity to another place. Returns False if the source does not have enough."""
     if where(article).get(source, 0) < number:
         return False
     with depot:

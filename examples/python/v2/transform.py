@@ -1,4 +1,4 @@
-"""The old table, and what the future SO knew of places, become the new table."""
+"""The migration. It builds the new table from the old table and the places that the future adapter recorded."""
 
 import json
 import os
@@ -8,7 +8,8 @@ old = sqlite3.connect(os.path.join(os.environ["UPSTART_OLD_STATE"], "stock.sqlit
 new = sqlite3.connect(os.path.join(os.environ["UPSTART_NEW_STATE"], "depot.sqlite"))
 new.execute("CREATE TABLE lots (article TEXT, place TEXT, number INTEGER NOT NULL, PRIMARY KEY (article, place))")
 
-# What an SO keeps in `context.state` is one JSON object to programs; without a call from version 2 there was no future SO.
+# A migration program receives the adapter's `context.state` as one JSON object.
+# The file is missing if the future adapter never ran, because no client called version 2.
 placed = {}
 entries = os.path.join(os.environ.get("UPSTART_FUTURE_STATE", ""), "upstart-entries.json")
 if os.path.exists(entries):

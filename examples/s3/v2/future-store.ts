@@ -1,9 +1,9 @@
-/** Clients of s3rver 3 at a node that runs 2. */
+/** The future adapter, which serves clients of s3rver 3 on a peer that runs s3rver 2. */
 import { HttpSimulation } from 'upstart-peer/http'
 
 const KEY = 'S3RVER'
 const MAX_KEYS = 1000
-/** Uploads in parts and settings of buckets, which release 2 does not have. */
+/** The query parameters for multipart uploads and bucket settings, which s3rver 2 does not support. */
 const NEW = ['uploads', 'uploadId', 'cors', 'website', 'tagging']
 
 const XML = '<?xml version="1.0" encoding="UTF-8"?>\n'
@@ -14,7 +14,7 @@ const refusal = (status: number, code: string, message: string): Response =>
     headers: { 'content-type': 'application/xml' }
   })
 
-/** The name of the key that signed a request, in the old or the new form; null if it is not signed. */
+/** Returns the id of the access key that signed a request, in either signature format, or null if it is unsigned. */
 function keyOf(request: Request, { searchParams }: URL): string | null {
   const header = /(?:^AWS |Credential=)([^:/]*)/.exec(request.headers.get('authorization') ?? '')?.[1]
   return header ?? searchParams.get('AWSAccessKeyId') ?? searchParams.get('X-Amz-Credential')?.split('/')[0] ?? null
@@ -30,7 +30,7 @@ export default class FutureStore extends HttpSimulation {
     return url.searchParams.get('list-type') === '2' ? await this.#list(url, request) : await this.next(request)
   }
 
-  /** Makes a list of the second kind from those of the first, which have a thousand entries each. */
+  /** Builds a ListObjectsV2 response from ListObjects responses, which have up to 1,000 entries each. */
   async #list(url: URL, request: Request): Promise<Response> {
     const after = url.searchParams.get('start-after') ?? ''
     const most = Number(url.searchParams.get('max-keys') ?? MAX_KEYS)

@@ -1,14 +1,17 @@
-/** Clients of s3rver 2 at a node that runs 3: their keys were never checked, and release 3 knows only its own. */
+/**
+ * The past adapter, which serves clients of s3rver 2 on a peer that runs s3rver 3. It removes signatures, because s3rver 2
+ * never checked access keys, while s3rver 3 accepts only its own key.
+ */
 import { HttpSimulation } from 'upstart-peer/http'
 
-/** Parameters of signed addresses. */
+/** The query parameters of presigned URLs. */
 const SIGNED = /^(x-amz-.*|awsaccesskeyid|signature|expires)$/i
 
 export default class PastStore extends HttpSimulation {
   async fetch(request: Request): Promise<Response> {
     const url = new URL(request.url)
     for (const name of [...url.searchParams.keys()]) if (SIGNED.test(name)) url.searchParams.delete(name)
-    // Release 2 has no lists of the second kind, and answers with the first.
+    // s3rver 2 does not support ListObjectsV2, and responds to it in the ListObjects format.
     for (const name of ['list-type', 'start-after']) url.searchParams.delete(name)
     const unsigned = new Request(url, request)
     unsigned.headers.delete('authorization')

@@ -1,6 +1,6 @@
 /**
- * Release 2 has a directory for each object, with its content and metadata in it. Release 3 has files beside each other, whose names begin
- * with that of the object.
+ * The migration from s3rver 2 to s3rver 3. Version 2 stores the content and metadata of each object in a separate directory.
+ * Version 3 stores them in sibling files whose names start with the object's name.
  */
 import { cpSync, existsSync, globSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -13,7 +13,7 @@ interface OldMetadata {
   [header: string]: unknown
 }
 
-/** 'contentType' → 'content-type' */
+/** Converts a name such as 'contentType' to 'content-type'. */
 const headerOf = (name: string): string => name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)
 
 function metadataOf({ customMetaData, ...headers }: OldMetadata): Record<string, unknown> {
@@ -30,7 +30,7 @@ export default function transform({ old, new: next, progress }: TransformContext
   for (const [at, content] of contents.entries()) {
     const key = dirname(content)
     mkdirSync(dirname(join(to, key)), { recursive: true })
-    // The time of the file is that of the object.
+    // The file's modification time is also the object's modification time.
     cpSync(join(from, content), join(to, `${key}._S3rver_object`), { preserveTimestamps: true })
     const sum = join(from, `${content}.md5`)
     if (existsSync(sum)) cpSync(sum, join(to, `${key}._S3rver_object.md5`))

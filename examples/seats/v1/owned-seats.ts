@@ -1,4 +1,4 @@
-/** Seats that each belong to one member of the group: callers name the roster that chooses it (docs/group-state.md). */
+/** Each seat is owned by one member of the group. Callers specify the roster that determines the owner (docs/group-state.md). */
 import type { ObjectContext } from 'upstart-peer'
 
 type Seat = { guest: string; waiting: string[] }
@@ -23,14 +23,14 @@ export default class OwnedSeats {
     return (state.get(`seat/${seat}`) as Seat | undefined) ?? null
   }
 
-  /** Gives a seat away: it is sold here no more. */
+  /** Hands a seat over to another member. This member no longer sells it. */
   release(seat: string): Seat | null {
     const { state } = this.context
     state.put(`moved/${seat}`, true)
     return (state.get(`seat/${seat}`) as Seat | undefined) ?? null
   }
 
-  /** A repetition does not replace what was sold here since. */
+  /** Takes over a released seat. A retry does not overwrite bookings that were made here in the meantime. */
   take(seat: string, released: Seat | null): void {
     const { state } = this.context
     if (state.get(`moved/${seat}`) !== true && state.get(`seat/${seat}`) !== undefined) return

@@ -1,4 +1,4 @@
-/** Seats of a show, each with a waiting list, kept by a group (docs/group-state.md). */
+/** The seats of a show, each with a waiting list, replicated across a group (docs/group-state.md). */
 import { type Changes, mutator, observer, Replicated } from 'upstart-peer/replicated'
 
 export type Seat = {
@@ -27,7 +27,7 @@ export default class Seats extends Replicated<Seat> {
     })
   }
 
-  /** The first of the waiting list gets the seat. Answers who has it now. */
+  /** Gives the seat to the first guest on the waiting list. Returns the guest who now has the seat. */
   cancel(seat: string, guest: string): Promise<string | null> {
     return this.change(seat, (found) => {
       if (found === undefined) return [found, null]
@@ -47,12 +47,12 @@ export default class Seats extends Replicated<Seat> {
     return sold
   }
 
-  /** Seats with their guests, 500 at most; go on after the last one. */
+  /** Returns up to 500 seats with their guests. To get the next page, pass the last seat as `after`. */
   hall(after = ''): Promise<[seat: string, value: Seat][]> {
     return this.list({ after })
   }
 
-  /** What has changed since an earlier answer. */
+  /** Returns the changes since an earlier response. */
   news(after?: string): Promise<Changes<Seat>> {
     return this.changes({ after })
   }

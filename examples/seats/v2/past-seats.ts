@@ -1,4 +1,4 @@
-/** The old class answers version 1 as it always did, without its timers; the votes go to the object. */
+/** The old class serves version 1 calls, but runs no timers. Votes are forwarded to the object. */
 import { simulationOf } from 'upstart-peer/replicated'
 import Seats from '../v1/seats.ts'
 

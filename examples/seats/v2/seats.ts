@@ -1,4 +1,4 @@
-/** Version 2: a booking is for a party of several guests, under the name of one. */
+/** Version 2: a booking is for a party of several guests, under the name of one guest. */
 import { type Changes, firstForm, mutator, nextForm, observer, Replicated } from 'upstart-peer/replicated'
 import type { Booking, Seat as OldSeat } from '../v1/seats.ts'
 
@@ -12,7 +12,7 @@ export type Seat = {
 }
 
 const form = nextForm<Seat, OldSeat>(firstForm, {
-  /** `last` is the seat as this version last wrote it: who has booked at version 2 keeps the size of the party. */
+  /** `last` is the seat as version 2 last wrote it, so a party that booked at version 2 keeps its size. */
   from: ({ guest, waiting }, last) => {
     const known = last === undefined ? [] : [last.party, ...last.waiting]
     const partyOf = (name: string): Party => known.find((one) => one.name === name) ?? { name, guests: 1 }
@@ -31,11 +31,11 @@ export default class Seats extends Replicated<Seat> {
     hall: observer,
     news: observer
   }
-  /** Members that still run version 1 understand version 1 only. */
+  /** Members call each other at version 1, because some of them may not have upgraded yet. */
   static override calls = { Seats: 1 }
   static override form = form
 
-  /** Who has booked already keeps the place. */
+  /** A party that has already booked keeps its position. */
   reserve(seat: string, party: Party): Promise<Booking> {
     return this.change(seat, (found) => {
       const parties = found === undefined ? [] : [found.party, ...found.waiting]
@@ -64,12 +64,12 @@ export default class Seats extends Replicated<Seat> {
     return sold
   }
 
-  /** Seats with their guests, 500 at most; go on after the last one. */
+  /** Returns up to 500 seats with their guests. To get the next page, pass the last seat as `after`. */
   hall(after = ''): Promise<[seat: string, value: Seat][]> {
     return this.list({ after })
   }
 
-  /** What has changed since an earlier answer. */
+  /** Returns the changes since an earlier response. */
   news(after?: string): Promise<Changes<Seat>> {
     return this.changes({ after })
   }

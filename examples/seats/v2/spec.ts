@@ -1,4 +1,4 @@
-/** Seats of both versions as callers see them, on a node without a group. */
+/** The specification of both versions of Seats as callers see them, on a single peer without a group. */
 import { alike, defineSpec, defineType, oneOf } from 'upstart-peer/spec'
 import type { Seat as OldSeat } from '../v1/seats.ts'
 import type { Party, Seat } from './seats.ts'
@@ -13,7 +13,7 @@ const namesIn = ({ guest, waiting }: OldSeat): string[] => [guest, ...waiting]
 const partiesIn = ({ party, waiting }: Seat): Party[] => [party, ...waiting]
 const sold = (hall: Hall<unknown>): string[] => Object.keys(hall).sort()
 
-/** With the seat for these, in their order; free if there is none. */
+/** Gives the seat to the first name and puts the other names on the waiting list. An empty list frees the seat. */
 function withNames(hall: Hall<OldSeat>, seat: string, names: readonly string[]): Hall<OldSeat> {
   const { [seat]: _, ...others } = hall
   const [first, ...waiting] = names
@@ -55,7 +55,7 @@ const Seats1 = defineType({
   })
 })
 
-/** Who has booked keeps the place, with the new number of guests. */
+/** A party that has already booked keeps its position, and its number of guests is updated. */
 function reserved(hall: Hall<Seat>, seat: string, party: Party): Hall<Seat> {
   const parties = partiesAt(hall, seat)
   const index = parties.findIndex(({ name }) => name === party.name)

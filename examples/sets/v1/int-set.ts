@@ -1,4 +1,4 @@
-/** IntSet of the model: insert, delete, contains; every element is a key of the store. */
+/** IntSet is a set of integers. Each element is stored under its own key. */
 import type { ObjectContext } from 'upstart-peer'
 
 export const key = (x: number) => `element/${String(x).padStart(12, '0')}`

@@ -1,4 +1,4 @@
-/** ColorSet of the model: elements with colours. */
+/** ColorSet is a set in which each element has a colour. */
 import type { ObjectContext } from 'upstart-peer'
 import { key } from '../v1/int-set.ts'
 

@@ -1,6 +1,7 @@
 /**
- * ColorSet on an IntSet: keeps a table of colours, forgets a colour when its element is deleted, or inserted while
- * absent, below it (the interceptor of the model's table that is correct and refuses nothing).
+ * The future adapter, which implements ColorSet on top of an IntSet and rejects no calls. It keeps a table of colours. It
+ * intercepts version 1 calls, and forgets an element's colour when such a call deletes the element or inserts it while it is
+ * absent.
  */
 import type { Effect, HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 import type IntSet from '../v1/int-set.ts'
@@ -33,7 +34,7 @@ export default class FutureColorSet implements HostedSimulation {
     if (method === 'insert' && (await this.context.delegate.contains(x as number))) return []
     return [{ delete: `color/${x}` }]
   }
-  /** For SOs of later versions, which stack on this one. */
+  /** Describes a version 1 call as version 2 calls, for adapters of later versions that are stacked on this adapter. */
   async effects(method: string, [x]: Value[]): Promise<Effect[]> {
     if (method === 'delete') return [['delete', x]]
     return (await this.contains(x as number)) ? [] : [['insertColor', x, 'blue']]

@@ -1,4 +1,4 @@
-/** IntSet on a ColorSet, direct: needs no state of its own. */
+/** The past adapter, which implements IntSet on top of a ColorSet. It needs no state and intercepts no calls. */
 import type { SimulationContext } from 'upstart-peer'
 
 interface Delegate {

@@ -1,4 +1,4 @@
-/** TF of IntSet → ColorSet: every element gets its colour from the future SO's table, else blue. */
+/** The migration from IntSet to ColorSet. Colours come from the future adapter's table, and default to blue. */
 import type { TransformContext } from 'upstart-peer'
 import { key } from '../v1/int-set.ts'
 

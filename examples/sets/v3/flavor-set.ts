@@ -1,4 +1,4 @@
-/** FlavorSet of the model: elements with flavours. */
+/** FlavorSet is a set in which each element has a flavour. */
 import type { ObjectContext } from 'upstart-peer'
 import { key } from '../v1/int-set.ts'
 

@@ -1,4 +1,7 @@
-/** FlavorSet on a ColorSet: keeps a table of flavours, and forgets that of an element that is deleted below it. */
+/**
+ * The future adapter, which implements FlavorSet on top of a ColorSet. It keeps a table of flavours, and forgets an element's
+ * flavour when the element is deleted from the ColorSet.
+ */
 import type { HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 
 export interface Colors {

@@ -1,4 +1,7 @@
-/** ColorSet on a FlavorSet: the TF left it the table of colours; it forgets that of an element that is deleted below it. */
+/**
+ * The past adapter, which implements ColorSet on top of a FlavorSet. The migration gives it the table of colours. It forgets an
+ * element's colour when the element is deleted from the FlavorSet.
+ */
 import type { HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 
 export interface Flavors {

@@ -1,4 +1,7 @@
-/** TF of ColorSet → FlavorSet: flavours come from the future SO's table, else plain; colours go to the past SO. */
+/**
+ * The migration from ColorSet to FlavorSet. Flavours come from the future adapter's table, and default to plain. The colours
+ * are moved to the past adapter.
+ */
 import type { TransformContext } from 'upstart-peer'
 import { key } from '../v1/int-set.ts'
 

@@ -1,4 +1,4 @@
-/** IntSet → ColorSet. */
+/** Correct and incorrect designs for the upgrade from IntSet to ColorSet. */
 import spec from '../v2/spec.ts'
 import { always, type Family, refusing, type Variant } from './variant.ts'
 
@@ -11,7 +11,7 @@ const nothing = refusing(spec, {
 
 const red = 'insertColor(1, red)@2'
 const get = 'getColor(1)@2'
-/** The colour of an element that was deleted and inserted again behind the SO's back. */
+/** A history in which version 1 calls delete a red element and insert it again. */
 const reborn = [red, 'delete(1)@1', 'insert(1)@1']
 const sequence = (history: readonly string[], answers: string, must: string) =>
   ({ is: 'wrong', rule: 'sequence', history, answers, must }) as const

@@ -1,4 +1,4 @@
-/** ColorSet → FlavorSet; versions as in the example. */
+/** Correct and incorrect designs for the upgrade from ColorSet (version 2) to FlavorSet (version 3). */
 import spec from '../v3/spec.ts'
 import { always, type Family, refusing } from './variant.ts'
 

@@ -1,4 +1,4 @@
-/** GrowSet → IntSet. */
+/** Correct and incorrect designs for the upgrade from GrowSet to IntSet. */
 import spec from '../grow/v2/spec.ts'
 import { always, type Family, refusing } from './variant.ts'
 

@@ -1,4 +1,4 @@
-/** All designs of the examples, by class upgrade. */
+/** All designs in this example, grouped by class upgrade. */
 import color from './color.ts'
 import flavor from './flavor.ts'
 import grow from './grow.ts'

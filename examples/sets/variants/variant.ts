@@ -1,27 +1,27 @@
 /**
- * Designs of a class upgrade, right and wrong, and what is known of each: found by hand and confirmed by exhaustive
- * search, so that the check itself can be held against them.
+ * Types that describe correct and incorrect designs of a class upgrade, and the expected verdict for each design. The verdicts
+ * were derived by hand and confirmed by exhaustive search, so they can be used to test the check itself.
  */
 import type { Specification } from 'upstart-peer/spec'
 
 export interface Correct {
   is: 'correct'
-  /** Refusals that it declares without need, as the check names them. @default none */
+  /** The rejections that the design declares unnecessarily, as the check names them. @default none */
   droppable?: readonly string[]
 }
 
 export interface Wrong {
   is: 'wrong'
-  /** The requirement that it violates. */
+  /** The requirement that the design violates. */
   rule: 'type' | 'sequence' | 'disallow'
-  /** The shortest history: calls and, between asterisks, events. */
+  /** The shortest history that shows the violation. It consists of calls, and of events between asterisks. */
   history: readonly string[]
-  /** What the last call answers, and must answer. */
+  /** `answers` is the actual result of the last call, and `must` is the required result. */
   answers: string
   must: string
 }
 
-/** Modules of a class upgrade, from examples/sets on. */
+/** The modules of a class upgrade, as paths relative to examples/sets. */
 export interface Parts {
   old: string
   new: string
@@ -32,13 +32,14 @@ export interface Parts {
 
 export type Place = 'disk' | 'restarts' | 'callers'
 
-/** What a variant leaves out is the shipped part. */
+/** One design. For any module that it omits, the module of the shipped example is used. */
 export interface Variant extends Partial<Parts> {
   design: string
-  /** @default the shipped one, which refuses nothing */
+  /** @default the shipped specification, which allows no rejections */
   spec?: Specification
   /**
-   * What is meant shows only there: on a disk, in histories with restarts, or with the SOs on their callers' nodes.
+   * The setting that is needed to show the design's behaviour: state on disk, histories with restarts, or adapters that run on
+   * the caller's peer.
    * @default in memory, in all histories
    */
   where?: Place
@@ -56,7 +57,7 @@ export interface Family {
 
 type Refusals = Partial<Specification['disallows']>
 
-/** The specification of a design that refuses something. */
+/** Returns a copy of the specification that allows the given rejections. */
 export const refusing = (spec: Specification, { before = {}, after = {} }: Refusals): Specification => ({
   ...spec,
   disallows: { before, after }

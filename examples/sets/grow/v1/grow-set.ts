@@ -1,4 +1,4 @@
-/** GrowSet of the model: a set that never shrinks. */
+/** GrowSet is a set that never shrinks. */
 import type { ObjectContext } from 'upstart-peer'
 import { key } from '../../v1/int-set.ts'
 

@@ -1,6 +1,6 @@
 /**
- * IntSet on a GrowSet, which cannot delete: remembers which elements of the GrowSet are deleted, until a caller of
- * either version inserts them again.
+ * The future adapter, which implements IntSet on top of a GrowSet. A GrowSet cannot delete, so the adapter marks an element as
+ * deleted until a caller of either version inserts it again.
  */
 import type { HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 

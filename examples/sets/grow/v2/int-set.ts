@@ -1,2 +1,2 @@
-/** The same IntSet as that of the other example. */
+/** This example reuses the IntSet of the main sets example. */
 export { default } from '../../v1/int-set.ts'

@@ -1,4 +1,7 @@
-/** GrowSet on an IntSet: remembers what was deleted below it; the TF left it what was deleted before the upgrade. */
+/**
+ * The past adapter, which implements GrowSet on top of an IntSet. It remembers the elements that are deleted from the IntSet.
+ * The migration gives it the elements that were deleted before the upgrade.
+ */
 import type { HostedSimulation, SimulationContext, StateWrite, Value } from 'upstart-peer'
 
 export interface Ints {

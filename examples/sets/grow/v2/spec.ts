@@ -1,7 +1,7 @@
 import { defineSpec } from 'upstart-peer/spec'
 import { added, GrowSet, IntSet } from '../../models.ts'
 
-/** No effect of a GrowSet's own could stand for a deletion, so the old set may have more elements than the new one. */
+/** No GrowSet operation corresponds to a deletion, so the old set may have more elements than the new set. */
 export default defineSpec({
   old: GrowSet,
   new: IntSet,

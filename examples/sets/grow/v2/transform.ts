@@ -1,4 +1,7 @@
-/** TF of GrowSet → IntSet: what callers of the new version deleted goes to the past SO, the rest to the new object. */
+/**
+ * The migration from GrowSet to IntSet. Elements that version 2 callers have deleted go to the past adapter, and all other
+ * elements go to the new object.
+ */
 import type { TransformContext } from 'upstart-peer'
 import { key } from '../../v1/int-set.ts'
 

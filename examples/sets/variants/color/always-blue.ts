@@ -1,4 +1,4 @@
-/** Says blue of elements that are not there. */
+/** A future adapter that returns blue even for elements that are not in the set. */
 import BlueOnly from './blue-only.ts'
 
 export default class AlwaysBlue extends BlueOnly {

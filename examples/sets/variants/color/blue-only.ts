@@ -1,4 +1,4 @@
-/** Direct, without a table: serves what an IntSet can say, and refuses all colours but blue. */
+/** A future adapter that has no table and intercepts no calls. It rejects every colour except blue. */
 import { CallError } from 'upstart-peer'
 import FutureColorSet from '../../v2/future-color-set.ts'
 

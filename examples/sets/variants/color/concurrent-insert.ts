@@ -1,4 +1,4 @@
-/** Past SO that lets other mutators run between the two delegate calls of its insert. */
+/** A past adapter that lets other mutators run between the two delegate calls of `insert`. */
 import PastIntSet from '../../v2/past-int-set.ts'
 
 export default class ConcurrentInsert extends PastIntSet {

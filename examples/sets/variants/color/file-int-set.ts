@@ -1,4 +1,4 @@
-/** IntSet that keeps its elements in files: no transaction holds them and the table of an SO together. */
+/** An IntSet that stores its elements in files, so no transaction covers both the elements and an adapter's table. */
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ObjectContext } from 'upstart-peer'

@@ -1,7 +1,9 @@
 /**
- * Table of colours in files, object in files: each write is durable at once, and a crash may come between two. Right,
- * because it inserts the colour first and deletes the element first. A crash then leaves only the colour of an absent
- * element, which the next insertion replaces.
+ * A future adapter that stores its table of colours in files, for an object that also uses files. Each write is durable
+ * immediately, and a crash can occur between any two writes.
+ *
+ * This design is correct because an insertion writes the colour first, and a deletion removes the element first. At worst, a
+ * crash leaves a colour for an absent element, and the next insertion replaces that colour.
  */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +29,7 @@ export default class FileTable extends FutureColorSet {
     return []
   }
   protected put(x: number, color: string) {
-    // A crash between the making of a file and its writing would leave an element without a colour.
+    // Without the rename, a crash between creating and writing the file would leave an element without a colour.
     const path = this.#path(x)
     writeFileSync(`${path}.new`, color)
     renameSync(`${path}.new`, path)

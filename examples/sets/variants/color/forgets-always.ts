@@ -1,4 +1,4 @@
-/** Forgets the colour on every insertion, also of an element that is there already. */
+/** A future adapter that forgets the colour on every insertion, even if the element is already in the set. */
 import type { StateWrite, Value } from 'upstart-peer'
 import FutureColorSet from '../../v2/future-color-set.ts'
 

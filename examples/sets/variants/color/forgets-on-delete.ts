@@ -1,4 +1,4 @@
-/** Interceptor of deletions only: that is enough, since an element is deleted before it is inserted again. */
+/** Intercepts only deletions. This is enough, because an element must be deleted before it can be inserted again. */
 import FutureColorSet from '../../v2/future-color-set.ts'
 
 export default class ForgetsOnDelete extends FutureColorSet {

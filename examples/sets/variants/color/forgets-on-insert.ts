@@ -1,4 +1,4 @@
-/** Interceptor of insertions only: if the element is absent, it becomes blue. */
+/** Intercepts only insertions. If the element was absent, it becomes blue. */
 import FutureColorSet from '../../v2/future-color-set.ts'
 
 export default class ForgetsOnInsert extends FutureColorSet {

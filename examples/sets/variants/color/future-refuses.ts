@@ -1,4 +1,4 @@
-/** Future SO that refuses everything. */
+/** A future adapter that rejects every call. */
 import { CallError } from 'upstart-peer'
 import FutureColorSet from '../../v2/future-color-set.ts'
 

@@ -1,4 +1,4 @@
-/** Direct: keeps a table for the TF and refuses to tell from it. */
+/** A future adapter that intercepts no calls. It keeps a table of colours for the migration, but rejects getColor. */
 import { CallError } from 'upstart-peer'
 import OwnTable from './own-table.ts'
 

@@ -1,4 +1,4 @@
-/** Offers its own delegate calls to its own interception. The chain never does that; here the SO does it itself. */
+/** A future adapter that passes its own delegate calls to its `intercept` method, which the runtime never does. */
 import FutureColorSet from '../../v2/future-color-set.ts'
 
 export default class InterceptsItself extends FutureColorSet {

@@ -1,4 +1,4 @@
-/** Direct, without a table: takes every colour, forgets it, and refuses to say which. */
+/** A future adapter that has no table and intercepts no calls. It accepts and discards any colour, and rejects getColor. */
 import { CallError } from 'upstart-peer'
 import BlueOnly from './blue-only.ts'
 

@@ -1,4 +1,4 @@
-/** Always the object first: a crash in an insertion leaves an element without the colour that it was given. */
+/** Always updates the object before the table. A crash during an insertion leaves the element without its colour. */
 import FileTable from './file-table.ts'
 
 export default class ObjectFirst extends FileTable {

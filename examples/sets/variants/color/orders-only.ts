@@ -1,4 +1,4 @@
-/** The right orders, but only deletions are intercepted: a crash in an insertion leaves a colour that is never cleared. */
+/** Writes in the correct order, but intercepts only deletions. A crash during an insertion leaves a stale colour that is never cleared. */
 import type { StateWrite, Value } from 'upstart-peer'
 import FileTable from './file-table.ts'
 

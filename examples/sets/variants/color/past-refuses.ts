@@ -1,4 +1,4 @@
-/** Past SO that refuses everything. */
+/** A past adapter that rejects every call. */
 import { CallError } from 'upstart-peer'
 import PastIntSet from '../../v2/past-int-set.ts'
 

@@ -1,4 +1,4 @@
-/** A new object that goes on refusing what its future SO refused. */
+/** A version 2 object that still rejects getColor, as its future adapter did. */
 import { CallError } from 'upstart-peer'
 import ColorSet from '../../v2/color-set.ts'
 

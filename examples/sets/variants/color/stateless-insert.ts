@@ -1,4 +1,4 @@
-/** Past SO that claims that callers' nodes may run its insert, although that makes two delegate calls. */
+/** A past adapter that declares `insert` stateless, although the method makes two delegate calls. */
 import PastIntSet from '../../v2/past-int-set.ts'
 
 export default class StatelessInsert extends PastIntSet {

@@ -1,4 +1,4 @@
-/** Past SO of which callers' nodes may run whatever makes one delegate call. */
+/** A past adapter whose methods are stateless if they make only one delegate call. The caller's peer may run them. */
 import PastIntSet from '../../v2/past-int-set.ts'
 
 export default class StatelessRest extends PastIntSet {

@@ -1,4 +1,4 @@
-/** Always the table first: a crash in a deletion leaves an element that has lost its colour. */
+/** Always updates the table before the object. A crash during a deletion leaves the element without its colour. */
 import FileTable from './file-table.ts'
 
 export default class TableFirst extends FileTable {

@@ -1,6 +1,6 @@
 /**
- * Learns of an insertion only when it has happened. An interception comes before; so this one notes the call and looks
- * at the state when it runs next, and then the element is there, whether it was before or not.
+ * A future adapter that handles an insertion only after it has happened. It records the intercepted call, and inspects the set
+ * the next time it runs. By then the element is in the set, so the adapter cannot tell whether it was there before.
  */
 import type { StateWrite, Value } from 'upstart-peer'
 import ForgetsOnInsert from './forgets-on-insert.ts'
@@ -13,7 +13,7 @@ export default class ToldAfterwards extends ForgetsOnInsert {
     for (const write of await this.#late()) if ('delete' in write) this.context.state.delete(write.delete)
     await super.insertColor(x, color)
   }
-  /** Handles the insertions that it has noted. */
+  /** Handles the recorded insertions. */
   async #late(): Promise<StateWrite[]> {
     const writes: StateWrite[] = []
     for (const [key, x] of this.context.state.entries({ prefix: 'told/' })) {

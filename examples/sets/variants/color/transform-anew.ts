@@ -1,4 +1,4 @@
-/** A TF that ignores the state of the future SO. */
+/** A migration that ignores the state of the future adapter. */
 import type { TransformContext } from 'upstart-peer'
 import transform from '../../v2/transform.ts'
 

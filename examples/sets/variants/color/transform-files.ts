@@ -1,4 +1,4 @@
-/** TF of a FileIntSet with a FileTable, if one was started. */
+/** The migration for a FileIntSet. It takes the colours from the FileTable adapter, if that adapter was started. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { TransformContext } from 'upstart-peer'

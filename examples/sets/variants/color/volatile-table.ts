@@ -1,4 +1,4 @@
-/** Its table lives in memory only. */
+/** A future adapter that keeps its table only in memory. */
 import type { StateWrite, Value } from 'upstart-peer'
 import FutureColorSet from '../../v2/future-color-set.ts'
 

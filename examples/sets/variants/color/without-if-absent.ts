@@ -1,4 +1,4 @@
-/** Past SO whose insert makes blue what has a colour already. */
+/** A past adapter whose `insert` overwrites the colour of an existing element with blue. */
 import PastIntSet from '../../v2/past-int-set.ts'
 
 export default class WithoutIfAbsent extends PastIntSet {

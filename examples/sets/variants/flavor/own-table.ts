@@ -1,4 +1,4 @@
-/** Direct future SO whose table misses deletions by callers of the old version. */
+/** A future adapter that intercepts no calls, so deletions by version 2 callers do not update its table. */
 import FutureFlavorSet from '../../v3/future-flavor-set.ts'
 
 export default class OwnTable extends FutureFlavorSet {

@@ -1,4 +1,4 @@
-/** Direct past SO without colours: refuses to tell them. */
+/** A past adapter that stores no colours and intercepts no calls. It rejects getColor. */
 import { CallError } from 'upstart-peer'
 import PastColorSet from '../../v3/past-color-set.ts'
 

@@ -1,4 +1,4 @@
-/** Direct past SO that answers colours from the table that the TF gave it. */
+/** A past adapter that intercepts no calls. It returns colours from the table that the migration gave it. */
 import PastColorSet from '../../v3/past-color-set.ts'
 
 export default class PastOwnTable extends PastColorSet {

@@ -1,4 +1,4 @@
-/** Direct future SO without a table: refuses all flavours but plain. */
+/** A future adapter that has no table and intercepts no calls. It rejects every flavour except plain. */
 import { CallError } from 'upstart-peer'
 import FutureFlavorSet from '../../v3/future-flavor-set.ts'
 

@@ -1,4 +1,4 @@
-/** A TF that leaves no colours behind. */
+/** A migration that discards the colours. */
 import type { TransformContext } from 'upstart-peer'
 import { key } from '../../v1/int-set.ts'
 

@@ -1,4 +1,4 @@
-/** Makes blue what has a colour already. */
+/** A future adapter that overwrites the colour of an existing element with blue. */
 import { CallError } from 'upstart-peer'
 import PlainOnly from './plain-only.ts'
 

@@ -1,4 +1,4 @@
-/** Direct future SO that refuses to delete only what is there. */
+/** A future adapter that intercepts no calls. It rejects a deletion only if the element is in the set. */
 import { CallError } from 'upstart-peer'
 import NeverDeletes from './never-deletes.ts'
 

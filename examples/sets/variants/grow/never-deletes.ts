@@ -1,4 +1,4 @@
-/** Direct future SO: a GrowSet cannot delete, so it refuses to. */
+/** A future adapter that intercepts no calls. It rejects all deletions, because a GrowSet cannot delete. */
 import { CallError } from 'upstart-peer'
 import FutureIntSet from '../../grow/v2/future-int-set.ts'
 

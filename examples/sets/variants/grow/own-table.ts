@@ -1,4 +1,4 @@
-/** Direct future SO that remembers deletions and misses insertions by callers of the old version. */
+/** A future adapter that remembers deletions. It intercepts no calls, so it misses insertions by version 1 callers. */
 import FutureIntSet from '../../grow/v2/future-int-set.ts'
 
 export default class OwnTable extends FutureIntSet {

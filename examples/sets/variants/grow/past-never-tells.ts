@@ -1,4 +1,4 @@
-/** Direct past SO that refuses contains. */
+/** A past adapter that intercepts no calls and rejects `contains`. */
 import { CallError } from 'upstart-peer'
 import PastPassesThrough from './past-passes-through.ts'
 

@@ -1,4 +1,4 @@
-/** Direct past SO: says of a set that never shrinks what the new one says. */
+/** A past adapter that forwards `contains` to the IntSet, so the GrowSet appears to shrink after a deletion. */
 import PastGrowSet from '../../grow/v2/past-grow-set.ts'
 
 export default class PastPassesThrough extends PastGrowSet {

@@ -1,4 +1,4 @@
-/** Direct past SO that refuses contains only of what is not there now: it may have been. */
+/** A past adapter that rejects `contains` only for an absent element, since that element may have been deleted. */
 import { CallError } from 'upstart-peer'
 import PastPassesThrough from './past-passes-through.ts'
 

@@ -1,4 +1,4 @@
-/** A TF that leaves nothing of the deleted elements to the past SO. */
+/** A migration that does not give the deleted elements to the past adapter. */
 import type { TransformContext } from 'upstart-peer'
 import { key } from '../../v1/int-set.ts'
 
