@@ -1,12 +1,12 @@
 /**
- * Freezes the release of a commit into `test/fixtures/releases`, for the tests that hold later releases against it (SPEC J3):
+ * Freezes the release at a commit into `test/fixtures/releases`, where compatibility tests compare later releases with it (SPEC
+ * J3). Usage: `node scripts/freeze.ts COMMIT NAME`
  *
- *     node scripts/freeze.ts COMMIT NAME
+ * `package.tgz` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
+ * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
  *
- * `package.tgz` is what npm publishes of that commit, built from its own lock file: both programs, their libraries and the
- * modules that other programs import. It runs where it is unpacked, without any installed package. `stored.tgz` is what a
- * fleet of that release stored (`scripts/src/release-fixtures/stored.ts`), and what it made of `programs` beside them, which are written by hand
- * against its API.
+ * `stored.tgz` contains the data that a fleet of that release stored (see `scripts/src/release-fixtures/stored.ts`). It also
+ * contains that release's output for the hand-written programs in the `programs` directory, which use its API.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -25,16 +25,16 @@ const release = resolve('test/fixtures/releases', name)
 const run = (command: string, ...args: string[]): string =>
   execFileSync(command, args, { cwd: sources, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] })
 
-/** @returns the published package, as an installation has it */
+/** Builds and installs the package. @returns the directory of the installed package */
 function build(): string {
   mkdirSync(sources)
   const archive = execFileSync('git', ['archive', commit!], { maxBuffer: 2 ** 28 })
   execFileSync('tar', ['x', '-C', sources], { input: archive })
   run('npm', 'ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund')
-  // Its script `prepack` builds it.
+  // The package's `prepack` script runs the build.
   const packed = run('npm', 'pack', '--silent').trim().split('\n').at(-1)!
   const installed = join(sources, 'node_modules/upstart-peer')
-  // In a checkout this name leads to the sources.
+  // In a checkout, this path is a symlink to the sources.
   rmSync(installed, { force: true })
   mkdirSync(installed)
   run('tar', 'xzf', packed, '--strip-components=1', '-C', installed)
@@ -42,7 +42,7 @@ function build(): string {
   return installed
 }
 
-/** A checkout finds its own build by the package's name, as programs elsewhere find the installed one. */
+/** Stores the schedules that the programs define. The programs import the build by its package name, as users' programs do. */
 function define(stored: string): void {
   cpSync(join(release, 'programs'), join(sources, 'programs'), { recursive: true })
   const printed = "console.log(JSON.stringify((await import('./programs/schedules.ts')).default))"
@@ -60,7 +60,7 @@ async function storeWith(installed: string): Promise<void> {
     UPSTART_PASSPHRASE: 'correct horse'
   }
   await store({ release: installed, directory: stored, environment }, sources)
-  // The same bytes from the same files.
+  // These options make the archive reproducible.
   const tidy = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner']
   run('tar', 'czf', join(release, 'stored.tgz'), ...tidy, '-C', stored, '.')
 }

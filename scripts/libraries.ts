@@ -1,16 +1,16 @@
 /**
- * Bundles all libraries that this package imports into some 50 files, from which programs start faster
- * (node/startup/bundled-dependencies.ts). With a directory as argument it makes those of the published package; without one those of
- * a checkout, if they are missing or outdated.
+ * Bundles all libraries that this package imports into about 50 files, so that programs start faster (see
+ * node/startup/bundled-dependencies.ts). With a directory argument, it writes the bundles for the published package. Without an
+ * argument, it writes the bundles for a checkout if they are missing or outdated.
  */
 import { hash } from 'node:crypto'
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import type { Libraries } from '../node/startup/bundled-dependencies.ts'
 
-/** These have native code in files beside them. */
+/** These packages keep native code in separate files, so they cannot be bundled. */
 const NATIVE = ['esbuild', 'cbor-extract']
-/** Rarely used. Sharing modules with it would add a file to every start. */
+/** This package is rarely used. Sharing modules with it would make every program load one more file at startup. */
 const APART = ['@libp2p/prometheus-metrics']
 /** Fastify loads these only for schemas and for tests, and they are larger than fastify itself. */
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
@@ -19,7 +19,7 @@ const BANNER =
 
 process.chdir(join(import.meta.dirname, '..'))
 
-/** Names of libraries in the imports of the sources. */
+/** Returns the names of the libraries that the sources import. */
 function importedNames(): string[] {
   const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8')) as { dependencies: Record<string, string> }
   const known = Object.keys(dependencies).filter((name) => ![...NATIVE, ...APART].includes(name))
@@ -30,7 +30,10 @@ function importedNames(): string[] {
   return [...new Set(names)].filter(isLibrary).sort()
 }
 
-/** Each file exports the names that node finds in its library, since esbuild does not know those of CommonJS modules. */
+/**
+ * Bundles the libraries. Each entry point lists the exports that Node finds in its library, because esbuild cannot detect the
+ * exports of CommonJS modules.
+ */
 async function bundle(names: readonly string[], outdir: string): Promise<Libraries['files']> {
   const { build } = await import('esbuild')
   const entries = new Map<string, string>()
@@ -40,7 +43,7 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
   }
   const { outputFiles, metafile } = await build({
     entryPoints: [...names],
-    // Names contain a hash of the contents, so that running programs still find their files.
+    // File names contain a content hash, so that running programs can still find their files after a rebuild.
     entryNames: '[dir]/[name]-[hash]',
     outdir,
     write: false,
@@ -51,9 +54,9 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
     format: 'esm',
     target: 'node24',
     external: [...NATIVE, ...UNUSED],
-    // Resolve libraries as node does, without the extra condition of esbuild.
+    // Resolve libraries as Node does, without esbuild's extra export condition.
     conditions: [],
-    // Smaller files, in whose stack traces functions and lines can still be found.
+    // Make the files smaller, but keep function names and short lines so that stack traces remain useful.
     minifyWhitespace: true,
     minifySyntax: true,
     lineLimit: 160,
@@ -63,11 +66,11 @@ async function bundle(names: readonly string[], outdir: string): Promise<Librari
       {
         name: 'entries',
         setup({ onResolve, onLoad }) {
-          // Fastify needs pino only for its own log, which is off. Sharing it would add a file to every start.
+          // Fastify uses pino only for its logger, which is disabled. Sharing pino would add a file to every startup.
           onResolve({ filter: /^pino$/ }, ({ importer, path }) =>
             importer.includes('/node_modules/fastify/') ? { path, external: true } : null
           )
-          // Zod's messages in other languages are half of it. It imports the English ones by themselves.
+          // Half of Zod consists of translated messages. Zod imports the English messages separately.
           onLoad({ filter: /\/zod\/v4\/locales\/index\.js$/ }, () => ({ contents: 'export {}' }))
           onResolve({ filter: /.*/ }, ({ kind, path }) =>
             kind === 'entry-point' ? { path: `${path}.mjs`, namespace: 'entries' } : null

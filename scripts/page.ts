@@ -1,4 +1,4 @@
-/** Builds the page of a peer into a directory of the package that is published; a checkout builds it at the first request. */
+/** Builds the dashboard into a directory of the published package. A checkout builds it on the first request instead. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildPage } from '../node/http/page-files.ts'

@@ -1,7 +1,6 @@
 /**
- * Writes the pages that follow from the program itself: configuration.md, commands.md, signals.md and api.md in docs/. A test holds them
- * current.
- * Usage: node scripts/reference.ts
+ * Generates the reference pages in docs/: configuration.md, commands.md, signals.md and api.md. A test checks that they are up
+ * to date. Usage: node scripts/reference.ts
  */
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'

@@ -1,6 +1,7 @@
 /**
- * `scripts/bench all [NAME …]`: the commands behind the benchmarks in docs/internals, one after the other on an otherwise idle machine, some twenty
- * minutes. What each prints is printed under its command, as Markdown, below the machine, the commit and the date.
+ * `scripts/bench all [NAME …]` runs the benchmarks that docs/internals reports, one after another. It takes about twenty
+ * minutes and needs an otherwise idle machine. The output is Markdown: the date, commit and machine, followed by each command
+ * and its output.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -20,7 +21,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'restart', command: 'scripts/bench restart' },
   { name: 'crowd', command: 'scripts/bench crowd --peers 100 --processes 2 --settle 45 --idle 20' }
 ]
-/** Above this other programs use the processors, so absolute figures mean little. */
+/** Above this load average, other programs are using the CPUs, so absolute figures mean little. */
 const BUSY = 0.5
 
 const chosen = process.argv.slice(2)

@@ -1,6 +1,7 @@
 /**
- * `scripts/bench bundles`: a bundle from one process to others over loopback, in turns with the same bytes over bare libp2p
- * streams. Ours is verified, durable, unpacked and passed on by the receivers.
+ * `scripts/bench bundles` measures the transfer of a bundle from one process to others over loopback. It alternates with a
+ * baseline that sends the same number of bytes over bare libp2p streams. Our receivers verify, sync, unpack and forward the
+ * bundle.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -26,17 +27,17 @@ const { values } = parseArgs({
 const [mib, rounds] = [Number(values.mib), Number(values.rounds)]
 const bytes = mib * 2 ** 20
 const BOUND_MS = 300_000
-/** As the daemon collects its garbage; the baselines do it alike. */
+/** The daemon's garbage collection flags. The baselines use the same flags. */
 const FLAGS = ['--external-memory-accounted-in-global-limit', '--external-memory-max-growing-factor=4']
 const RAW = new URL('./bundles/raw-transfer.ts', import.meta.url)
 
 interface Round {
-  /** Until the last receiver has it, verified and durable. */
+  /** The time until the last receiver has verified and synced the bundle. */
   ms: number
   unpackedMs: number
-  /** Processor time of all processes, for each GB delivered. */
+  /** The CPU time of all processes per GB delivered. */
   cpuMsPerGb: number
-  /** What the source sent, in copies of the bundle. */
+  /** The amount of data that the source sent, as a multiple of the bundle's size. */
   copies: number
 }
 
@@ -44,7 +45,7 @@ const perGb = (cpuMs: number, receivers: number): number => cpuMs / ((receivers 
 
 async function ours(crowd: Crowd, addresses: string[], fleet: LiveFleet, upgrade: MadeUpgrade): Promise<Round> {
   const { bundle } = upgrade.envelope.content
-  // Peers close idle connections: each upgrade comes over one of its own, as an operator's does.
+  // Peers close idle connections, so each upgrade is injected over a new connection, as an operator would do.
   const client = await createClient({ root: fleet.keys.rootBytes, peers: addresses })
   await crowd.observe()
   await client.injectUpgrade(upgrade).finally(() => client.close())
@@ -75,7 +76,7 @@ async function ours(crowd: Crowd, addresses: string[], fleet: LiveFleet, upgrade
   }
 }
 
-/** Bare nodes, the first of which sends. */
+/** A set of bare libp2p nodes. The first node sends a file to the others. */
 class RawTransfer {
   readonly #workers: Worker<typeof import('./bundles/raw-transfer.ts')>[]
   #addresses: string[] = []
@@ -112,7 +113,7 @@ const FIGURES = {
 const KINDS = ['ours', 'noise', 'tls'] as const
 type Found = Record<(typeof KINDS)[number], Round[]>
 
-/** All in turns, so that other work on the machine meets each alike. */
+/** Runs the contenders in turn, so that other load on the machine affects them equally. */
 async function compare(receivers: number, file: string, sha256: string): Promise<Found> {
   const fleet = await LiveFleet.create()
   const bare = { noise: new RawTransfer(receivers), tls: new RawTransfer(receivers) }
@@ -124,7 +125,7 @@ async function compare(receivers: number, file: string, sha256: string): Promise
     for (const kind of ['noise', 'tls'] as const) await bare[kind].open(kind, fleet.directory)
     const next = async (length: number) =>
       await ours(crowd, addresses, fleet, await makeUpgrade(fleet.keys, made, ballast(length), muchLater))
-    // The first one installs the object and warms up.
+    // The first upgrade installs the object and warms up the peers.
     await next(2 ** 20)
     for (let round = 0; round < rounds; round++) {
       for (const kind of ['noise', 'tls'] as const) found[kind].push(await bare[kind].run(file, sha256))

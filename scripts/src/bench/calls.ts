@@ -1,8 +1,9 @@
 /**
- * What calls cost, beside what they could cost at the least: scripts/bench calls [--rounds N] [--minutes M] [--only TOPIC]
- * [--json]. It takes as many rounds as fit into the minutes, N at most.
- * Everything runs in turns; figures are medians of the rounds with the least and the most, and what counts is
- * ratios: absolute times are this machine's.
+ * Compares the cost of calls with minimal baselines. Usage: `scripts/bench calls [--rounds N] [--minutes M] [--only TOPIC]
+ * [--json]`
+ *
+ * It runs as many rounds as fit into M minutes, up to N. The contenders run in turn. Each figure is the median of the rounds,
+ * with the minimum and maximum. Only the ratios matter, because absolute times depend on the machine.
  */
 
 import { parseArgs } from 'node:util'
@@ -29,7 +30,7 @@ if (unknown !== undefined || !(rounds >= 1 && endsAt > 0)) {
 }
 
 const all: Found = { rows: [], figures: [] }
-/** Of the time: the first topic has as much to do as all others together. */
+/** Returns a topic's relative share of the time. The echo topic has by far the most work. */
 const partsOf = (name: string): number => (name === 'echo' ? 4 : 1)
 for (const [index, name] of values.only.entries()) {
   const left = values.only.slice(index).reduce((sum, one) => sum + partsOf(one), 0)

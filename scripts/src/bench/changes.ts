@@ -1,8 +1,11 @@
 /**
- * What a page with many browsers costs the group that keeps its seats: scripts/bench changes [--browsers N] [--seats N] [--seconds N].
- * Three members in this process, without a network; five seats are booked in each second. Once each browser reads all seats every second,
- * once each asks what has changed, and once a server of the page asks for all of them (examples/seats/page.ts).
- * Prints, for one second: calls, questions among the members, values that callers got, and processor time.
+ * Measures the load that many browsers put on the group that stores the seats. Usage: `scripts/bench changes [--browsers N]
+ * [--seats N] [--seconds N]`
+ *
+ * Three members run in this process, without a network, and five seats are booked per second. It compares three approaches:
+ * each browser reads all seats every second, each browser polls for changes, or one web server polls for all browsers
+ * (examples/seats/page.ts). It prints the calls, the requests between members, the values returned, and the CPU time, all per
+ * second.
  */
 import { parseArgs } from 'node:util'
 import { Hall } from '../../../examples/seats/page.ts'
@@ -53,7 +56,7 @@ let booked = 0
 const book = () => groupAt(booked).book(`seat ${booked++ % seats}`, `guest ${booked}`)
 for (let seat = 0; seat < seats; seat++) await book()
 
-/** A position that reaches back to the last booking only. */
+/** Returns a position in the change feed that is just after the last booking. */
 async function present(): Promise<string> {
   let news = await groupAt(0).news()
   do news = await groupAt(0).news(news.after)
@@ -77,7 +80,7 @@ const ways: [name: string, askers: number, way: (browser: number) => Promise<unk
 ]
 const rows = []
 for (const [name, askers, way] of ways) {
-  // What was booked for the way before is not counted.
+  // Catch up first, so that the bookings made for the previous approach are not counted.
   if (way !== ways[0]![2]) await Promise.all(Array.from({ length: askers }, (_, asker) => way(asker)))
   Object.assign(counted, { calls: 0, questions: 0, values: 0 })
   const before = process.cpuUsage()

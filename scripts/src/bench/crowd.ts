@@ -1,6 +1,7 @@
 /**
- * `scripts/bench crowd`: a hundred real peers on one host meet, install an upgrade that one of them was given, a second one
- * of 1 MiB while a program calls them, and then are idle. Fails where a call does, or they are not one overlay.
+ * `scripts/bench crowd` runs a hundred real peers on one host. The peers discover each other, install an upgrade that is
+ * injected at one peer, install a second upgrade of 1 MiB while a client calls them, and then stay idle. The benchmark fails if
+ * a call fails or if the peers do not form a single overlay.
  */
 import { randomBytes } from 'node:crypto'
 import { appendFile } from 'node:fs/promises'
@@ -18,7 +19,7 @@ const { values } = parseArgs({
   options: {
     peers: { type: 'string', default: '100' },
     processes: { type: 'string', default: '4' },
-    // Seconds in which rounds and shuffles back off, and in which idle peers are measured.
+    // The seconds to wait for gossip rounds and shuffles to back off, and the seconds for which idle peers are measured.
     settle: { type: 'string', default: '300' },
     idle: { type: 'string', default: '120' },
     json: { type: 'boolean', default: false }
@@ -26,7 +27,7 @@ const { values } = parseArgs({
 })
 const [peers, processes] = [Number(values.peers), Number(values.processes)]
 
-/** Version 2 with a mebibyte that cannot be compressed. */
+/** Creates a version 2 that contains 1 MiB of incompressible data. */
 async function heavy(fleet: LiveFleet): Promise<string> {
   const source = await fleet.variant('heavy', 'trivial', [])
   const ballast = randomBytes(2 ** 20).toString('base64')
@@ -34,7 +35,7 @@ async function heavy(fleet: LiveFleet): Promise<string> {
   return source
 }
 
-/** Polled rarely: a look costs a peer as much as many messages. */
+/** Waits until a condition holds on all peers. It polls rarely, because one poll costs a peer as much as many messages. */
 async function all(crowd: Crowd, what: string, holds: (look: Look) => boolean): Promise<void> {
   for (const end = performance.now() + 5 * MINUTE_MS; ; await delay(LOOK_MS)) {
     const looks = await crowd.look()
@@ -43,7 +44,7 @@ async function all(crowd: Crowd, what: string, holds: (look: Look) => boolean): 
   }
 }
 
-/** Messages and processor time of idle peers. */
+/** Measures the memory, messages and CPU time of idle peers. */
 async function idle(crowd: Crowd) {
   const measure = async () => {
     const sent = (await crowd.look()).flatMap((look) => Object.values(look.sent)).reduce((sum, one) => sum + one, 0)
@@ -103,7 +104,7 @@ const fleet = await LiveFleet.create()
 try {
   const report = await measure(fleet)
   console.log(values.json ? JSON.stringify(report) : report)
-  // M17 and M21, on real peers.
+  // Checks SPEC M17 and M21 on real peers.
   if (report.failedCalls > 0 || report.parts !== 1 || report.oneSided > 0 || report.idleMessagesPerPeerMinute > 4)
     process.exitCode = 1
 } finally {

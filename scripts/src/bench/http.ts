@@ -1,7 +1,9 @@
 /**
- * `scripts/bench http`: requests to a service through a peer's `--proxy` and through nginx, and translated by a simulation object and by a
- * proxy that does the same by hand, in turns with requests to the service itself. Ratios count: absolute times are this machine's.
- * `--only passed,translated,bodies,slow` chooses. `--against COMMIT` adds a peer of that commit as a second baseline.
+ * `scripts/bench http` compares a peer's `--proxy` with nginx, and a simulation object with a hand-written proxy that does the
+ * same translation. These run in turn with direct requests to the service. Only the ratios matter, because absolute times
+ * depend on the machine.
+ *
+ * `--only passed,translated,bodies,slow` selects topics. `--against COMMIT` adds a peer from that commit as a second baseline.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -21,12 +23,12 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '5' },
     minutes: { type: 'string', default: '3' },
-    /** In each round with 32 connections. Many short rounds suit a machine that has other work. */
+    /** The requests per round with 32 connections. On a busy machine, use many short rounds. */
     requests: { type: 'string', default: '20000' },
     against: { type: 'string' },
-    /** Length of the downloads and uploads. */
+    /** The size of each download and upload. */
     megabytes: { type: 'string', default: '1000' },
-    /** Clients that read nothing. */
+    /** The number of clients that never read their responses. */
     slow: { type: 'string', default: '2000' },
     only: { type: 'string', default: 'passed,translated,bodies,slow' },
     json: { type: 'boolean', default: false }
@@ -41,7 +43,7 @@ const LOADS = [
 const ROOT = join(import.meta.dirname, '../../..')
 const SOURCES = join(import.meta.dirname, 'http')
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n'
-/** Its answer differs between the versions. */
+/** A request whose response differs between the two versions. */
 const TRANSLATED = GET.replace('GET /', 'GET /notes')
 const CALL =
   'POST /call/Echo/echo HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n["hello"]'
@@ -51,15 +53,15 @@ interface Contender {
   name: string
   port: number
   request: string
-  /** The processes whose use of processors counts. */
+  /** The processes whose CPU time is counted. */
   pids: number[]
 }
 
-/** nginx works in a child. */
+/** Returns the id of nginx's worker process. */
 const workerOf = async (pid: number): Promise<number> =>
   Number(await readFile(`/proc/${pid}/task/${pid}/children`, 'latin1').catch(() => pid))
 
-/** Unpacks a commit, which uses the packages of this checkout. @returns the path of its `upstart-peer` */
+/** Extracts a commit, and links it to the packages of this checkout. @returns the path of that commit's `upstart-peer` */
 async function checkOut(commit: string, directory: string): Promise<string> {
   await mkdir(directory)
   const input = execFileSync('git', ['archive', commit], { cwd: ROOT, maxBuffer: 2 ** 30 })
@@ -68,7 +70,7 @@ async function checkOut(commit: string, directory: string): Promise<string> {
   return join(directory, 'node/bin/upstart-peer.js')
 }
 
-/** A peer that runs version 2 of the service, confined where bubblewrap works. @returns its processes and its listeners */
+/** Starts a peer that runs version 2 of the service, in a sandbox if bubblewrap works. @returns the peer's process ids and ports */
 async function startPeer(fleet: LiveFleet, name: string, program?: string) {
   const [direct, simulated, calls] = [await freePort(), await freePort(), await freePort()]
   const proxies = ['--proxy', `Service@2=127.0.0.1:${direct}`, '--proxy', `Service@1=127.0.0.1:${simulated}`]
@@ -99,7 +101,7 @@ const residentMib = async (pid: number): Promise<number> =>
   Number(/VmRSS:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))![1]) / 1024
 
 const fleet = await LiveFleet.create()
-/** By version. Both peers get the same ones. */
+/** The packed upgrades, by version. Both peers receive the same upgrades. */
 const upgrades: Awaited<ReturnType<LiveFleet['pack']>>[] = []
 const own = await freePort()
 const service = spawn(process.execPath, [join(SOURCES, 'service1/server.ts')], {
@@ -118,7 +120,7 @@ const endOthers = (): void => {
   handProxy.kill()
   nginx?.kill()
 }
-// Also where this process is ended by a signal.
+// Stop the other processes even if this process is terminated by a signal.
 process.once('exit', endOthers)
 for (const signal of ['SIGTERM', 'SIGINT'] as const) process.once(signal, () => process.exit(1))
 try {

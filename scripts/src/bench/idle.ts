@@ -1,7 +1,9 @@
 /**
- * What peers cost that have nothing to do: scripts/bench idle [--peers N] [--settle SECONDS] [--seconds SECONDS] [--json].
- * `upstart-peer` processes that each host an object, and as many bare libp2p nodes, are connected each with each and rest at the same
- * time. Prints processor time, wake-ups and bytes sent of a process in a minute, those of its own processes included.
+ * Measures the cost of idle peers. Usage: `scripts/bench idle [--peers N] [--settle SECONDS] [--seconds SECONDS] [--json]`
+ *
+ * It starts N `upstart-peer` processes that each host an object, and N bare libp2p nodes. Each set is fully connected, and both
+ * sets are idle at the same time. It prints the CPU time, wake-ups and bytes sent per process and minute, including child
+ * processes.
  */
 import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -15,7 +17,7 @@ import { Worker } from '../../../test/harness/worker.ts'
 const { values } = parseArgs({
   options: {
     peers: { type: 'string', default: '6' },
-    // Rounds and shuffles back off in the first minutes.
+    // Gossip rounds and shuffles back off during the first few minutes.
     settle: { type: 'string', default: '240' },
     seconds: { type: 'string', default: '120' },
     json: { type: 'boolean', default: false }
@@ -27,14 +29,14 @@ const BARE = new URL('./idle/bare.ts', import.meta.url)
 interface Use {
   cpuMs: number
   wakeups: number
-  /** Sent by TCP, with the headers of IP and TCP. */
+  /** The bytes sent over TCP, including IP and TCP headers. */
   bytes: number
 }
 
-/** Of IPv4, and of TCP with time stamps. */
+/** The size of an IPv4 header plus a TCP header with timestamps. */
 const HEADER_BYTES = 52
 
-/** Over the connections that it has now: those of a fleet at rest stay. */
+/** Returns the bytes that a process has sent over its open connections. An idle fleet keeps its connections open. */
 function bytesSentBy(pid: number): number {
   const sockets = execFileSync('ss', ['--tcp', '--info', '--processes', '--numeric', '--oneline', '--no-header'], {
     encoding: 'utf8'
@@ -45,7 +47,7 @@ function bytesSentBy(pid: number): number {
     .reduce((sum, line) => sum + counter(line, 'bytes_sent') + HEADER_BYTES * counter(line, 'segs_out'), 0)
 }
 
-/** Of all threads of a process and its descendants, since their begin. */
+/** Returns the total usage of all threads of a process and of its descendants. */
 function useOf(pid: number): Use {
   const use = { cpuMs: 0, wakeups: 0, bytes: bytesSentBy(pid) }
   for (const one of familyOf(pid))
@@ -57,7 +59,7 @@ function useOf(pid: number): Use {
   return use
 }
 
-/** The mean of some processes in a minute. */
+/** Returns the mean usage per process and minute. */
 function perMinute(before: readonly Use[], after: readonly Use[]): Use {
   const grown = (name: keyof Use): number =>
     after.reduce((sum, use, index) => sum + use[name] - before[index]![name], 0) / after.length / (seconds / 60)

@@ -1,7 +1,9 @@
 /**
- * `scripts/bench lines`: what a bundle costs on lines of different speeds, against the least possible: each receiver takes each
- * piece once, and the last one has them after (1 + ⌊log₂ N⌋/M) uploads. Simulated fleets, and real daemons whose uploads are
- * limited; release 779d497 does the same in the same run.
+ * `scripts/bench lines` measures the distribution of a bundle at different bandwidths, and compares it with the optimum. In the
+ * optimum, each of N receivers downloads each of M pieces once, and the last receiver finishes after 1 + ⌊log₂ N⌋/M times the
+ * upload time of the bundle.
+ *
+ * It measures simulated fleets, and real daemons with an upload limit. Release 779d497 is measured in the same run.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -30,29 +32,29 @@ const { values } = parseArgs({
 /** The release that is the baseline. */
 const NAME = releases[0]!
 const PIECE_BYTES = 256 * 1024
-/** A run that takes so many times the least time is ended. */
+/** A run is stopped after this multiple of the minimum time. */
 const MOST_UPLOADS = 8
-/** Unless told otherwise, daemons get a bundle that their line carries in a minute, at most what their processors take in one. */
+/** By default, real daemons get a bundle that takes one minute to upload. Its size is capped at what their CPUs can process in a minute. */
 const [REAL_MS, MOST_REAL_MIB] = [60_000, 128]
-/** Slower daemons mostly wait, so both releases run at once; faster ones and simulators need their processor. */
+/** Up to this bandwidth, daemons mostly wait, so both releases run concurrently. Faster daemons and simulators are CPU-bound. */
 const SLOW_KBITS = 10_000
 
 interface Outcome {
-  /** Bytes of pieces that were sent, in copies of the bundle for each receiver. */
+  /** The total size of the pieces sent, in copies of the bundle per receiver. */
   copies: number
-  /** Those that the source sent; not known of simulated ones. */
+  /** The copies of the bundle that the source sent. This is not known for simulated fleets. */
   source?: number
-  /** Until the last peer has it, in uploads of the bundle; undefined: some never got it. */
+  /** The time until the last peer has the bundle, as a multiple of the upload time, or undefined if some peers never got it. */
   uploads: number | undefined
-  /** Receivers that have it. */
+  /** The number of receivers that have the bundle. */
   done: number
   receivers: number
-  /** Of the bundle. */
+  /** The size of the bundle. */
   mib: number
   pieces: number
 }
 
-/** The programs of a release: its directory. */
+/** The directory that contains the programs of a release. */
 type Release = Pick<FrozenRelease['old'], 'release'>
 
 const uploadMs = (bytes: number, kbits: number): number => (8 * bytes) / kbits
@@ -73,7 +75,7 @@ async function simulated({ release }: Release, kbits: number, directory: string)
     `  - { at: ${begunMs}ms, bundle: ${mib}MiB, schedule: immediately }`
   ]
   await writeFile(join(directory, 'lines.yaml'), scenario.join('\n'))
-  // A run that does not come to its end fails, and tells its figures all the same.
+  // A simulation that does not finish exits with an error, but still prints its figures.
   const run = await upstart({ release, directory, environment: {} }, 'sim', 'lines.yaml').catch(
     (error: { stdout?: string }) => JSON.parse(error.stdout ?? '')
   )
@@ -96,7 +98,7 @@ const hasBundle = (phase = 'fetching'): boolean => phase !== 'waiting' && phase 
 const realMib = (kbits: number): number =>
   Number(values['real-mib'] ?? Math.min(MOST_REAL_MIB, Math.round((REAL_MS * kbits) / 8 / 2 ** 20)))
 
-/** Daemons of one release on loopback, whose uploads are limited. */
+/** Measures real daemons of one release on loopback, with an upload limit. */
 async function real({ release }: Release, kbits: number): Promise<Outcome> {
   const [count, mib] = [Number(values.daemons), realMib(kbits)]
   const limit = Math.max(1, Math.round(kbits / 8.192))
@@ -117,7 +119,7 @@ async function real({ release }: Release, kbits: number): Promise<Outcome> {
       (await statuses()).filter(({ objects }) => hasBundle(objects['Register']?.phase)).length
     const endMs = begunMs + 240_000 + MOST_UPLOADS * wholeMs
     let done = 0
-    // Seldom, since every answer costs the peers processor time.
+    // Poll rarely, because every status request costs the peers CPU time.
     for (; done < count && performance.now() < endMs; done = await countWhole()) await sleep(wholeMs / 50)
     const tookMs = performance.now() - begunMs
     const sent = (await statuses()).map(({ bundles }) => bundles.sentBytes)

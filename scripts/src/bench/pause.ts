@@ -1,7 +1,8 @@
 /**
- * `scripts/bench pause [--only CASE,…] [--rounds N] [--scale SHARE] [--within DIRECTORY]`: for how long an object is away for an
- * upgrade or a backup, by the size of its state and by how that is converted, while clients change it. The cases take turns, and
- * each stands beside an empty state and the start of a bare node process. Fails if a write is lost.
+ * `scripts/bench pause [--only CASE,…] [--rounds N] [--scale SHARE] [--within DIRECTORY]` measures an object's downtime during
+ * an upgrade or a backup, while clients write to it. The cases differ in the size of the state and in how the state is
+ * converted. They run in turn, and each is compared with an empty state and with the startup time of a bare Node process. The
+ * benchmark fails if a write is lost.
  */
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
@@ -14,12 +15,12 @@ import { type Measured, PauseRuns, type State, type Step } from './pause/runs.ts
 const { values } = parseArgs({
   options: {
     only: { type: 'string' },
-    /** Of the cases with a target. Those that are only printed run less often. */
+    /** The number of rounds for cases that have a target. Informational cases run fewer rounds. */
     rounds: { type: 'string', default: '9' },
-    /** Of the sizes below, for a quick look. */
+    /** A factor for the sizes below. Use a small factor for a quick run. */
     scale: { type: 'string', default: '1' },
     writes: { type: 'string', default: '200' },
-    /** Where the peer's data lies: temporary files are often in memory. It takes 25 GB. */
+    /** The directory for the peer's data, which needs 25 GB. The usual temporary directory is often in memory. */
     within: { type: 'string', default: '/var/tmp' }
   }
 })
@@ -36,12 +37,12 @@ const FILE: State = { entries: 0, files: 1, fileMib: Math.ceil(10_000 * scale) }
 interface Case {
   state: State
   step: Step
-  /** At most; by default in each round. */
+  /** The maximum number of runs. By default, the case runs in every round. */
   times?: number
   changedFiles?: number
 }
 
-/** `undo` is no case of its own: it follows the first runs of `form`. */
+/** `undo` is not a separate case. It runs after each of the first few runs of `form`. */
 const CASES = {
   'empty-form': { state: EMPTY, step: 'form' },
   form: { state: LARGE, step: 'form' },
@@ -94,7 +95,7 @@ function p99(all: readonly number[]): number {
   return all.toSorted((a, b) => a - b)[Math.floor(0.99 * all.length)] ?? Number.NaN
 }
 
-/** Each run of a case against the median of another one. None unless both ran. */
+/** Compares each run of a case with the median of a baseline case. Returns no rows unless both cases ran. */
 function compared(name: Name, baseline: Name, figure: 'awayMs' | 'tookMs' | 'peakMib', target?: number): Row[] {
   const [ours, theirs] = [found.get(name), found.get(baseline)]
   if (ours === undefined || theirs === undefined) return []

@@ -1,11 +1,16 @@
 /**
- * What a roll-out on a simulated fleet costs: scripts/bench sim [PEERS…] [--view N] [--strangers N] [--passive N]
- * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--json]. Each size runs in a process of its own: N peers without groups, of
- * degree 8, which have met and run version 1 (SPEC M32), rest for two minutes and get version 2, each at its moment within
- * an hour. It ends a minute after the last one serves it. Counts follow from the seed; times are processor time of this
- * machine, all threads, and depend on its load. The exponent is that of time over size. With --join they join first, a
- * hundred a second, install version 1, and rest for ten minutes. With --events a second table says what the core of a
- * peer takes for each kind of event, and how many of them had no effect.
+ * Measures the cost of simulating a roll-out. Usage: `scripts/bench sim [PEERS…] [--view N] [--strangers N] [--passive N]
+ * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--json]`
+ *
+ * Each fleet size runs in its own process. The peers have no groups and 8 neighbours each, and they start connected and at
+ * version 1 (SPEC M32). They are idle for two minutes, and then upgrade to version 2 gradually over an hour. The run ends one
+ * minute after the last peer serves version 2.
+ *
+ * Counts are determined by the seed. Times are the CPU time of all threads, and depend on the machine and its load. The printed
+ * exponent describes how time grows with fleet size.
+ *
+ * With --join, the peers first join at a rate of 100 per second, install version 1, and are idle for ten minutes. With
+ * --events, a second table shows the time that a peer's core needs for each kind of event, and how many events had no effect.
  */
 import { execFileSync } from 'node:child_process'
 import { totalmem } from 'node:os'
@@ -37,35 +42,35 @@ const { values, positionals } = parseArgs({
   }
 })
 const SIZES = [1000, 10_000, 100_000, 1_000_000]
-/** A fleet has come to rest, ms. */
+/** Returns the time at which a fleet has settled, in milliseconds. */
 const restedMs = (peers: number) => (values.join ? 10 * 60_000 + 10 * peers : 2 * 60_000)
 const HOUR_MS = 3_600_000
-/** After the last peer has upgraded. */
+/** How long the run continues after the last peer has upgraded. */
 const AFTER_MS = 60_000
-/** Of all that a fleet needs after the hour, if everybody is to upgrade. */
+/** The extra time that a fleet is given, after the end of the schedule, for all peers to upgrade. */
 const LATEST_MS = 30 * 60_000
-/** As `upstart sim` starts it, with a larger share of the memory. */
+/** The options that `upstart sim` uses, but with a larger share of the memory. */
 const NODE_OPTIONS = [
   '--expose-gc',
   `--max-old-space-size=${Math.min(Math.floor((0.9 * totalmem()) / 2 ** 20), mappableMib())}`,
   ...HEAP_OPTIONS
 ]
-/** Of the push epidemic that times are held against. */
+/** The fanout of the push epidemic that serves as the baseline for propagation times. */
 const SERF_FANOUT = 3
 
 interface Figures {
   peers: number
-  /** Of the whole run, of forming and resting alone; processor time, s. */
+  /** The CPU time in seconds for the whole run, and for the phase before the roll-out. */
   cpuS: number
   formedCpuS: number
   wallS: number
-  /** A peer's, of the whole run and of forming. */
+  /** The events per peer in the whole run, and in the phase before the roll-out. */
   events: number
   formedEvents: number
   eventsPerSecond: number
   messages: number
   messagesByKind: Record<string, number>
-  /** Of a peer at rest: all that is kept for it. */
+  /** The total memory that is retained per idle peer. */
   bytesPerPeer: number
   rssMb: number
   informedRounds: { p50: number; p9999: number }
@@ -75,14 +80,14 @@ interface Figures {
   steps: StepCost[]
 }
 
-/** What the core of a peer did with one kind of event: how many a peer, and the time of one, µs. */
+/** The cost of one kind of event in a peer's core: the number of events per peer, and the microseconds per event. */
 interface StepCost {
   kind: string
   effective: { events: number; us: number }
   withoutEffect: { events: number; us: number }
 }
 
-/** By kind of event. */
+/** The measured durations, by kind of event. */
 const durationsUs = new Map<string, { effective: number[]; withoutEffect: number[] }>()
 
 class MeasuredPeer extends Peer {
@@ -98,7 +103,7 @@ class MeasuredPeer extends Peer {
   }
 }
 
-/** The slowest twentieth is left out: another program had the processor then, or garbage was collected. */
+/** Averages the durations. The slowest 5% are dropped, because they include preemption or garbage collection. */
 function costOf(durations: number[], peers: number): StepCost['effective'] {
   const counted = durations.sort((a, b) => a - b).slice(0, Math.ceil(0.95 * durations.length))
   const us = counted.reduce((sum, one) => sum + one, 0) / Math.max(1, counted.length)
@@ -126,7 +131,7 @@ function planned(peers: number): Scenario {
     { atMs: restedMs(peers), ...upgrade, schedule: { when: gradual({ over }), constraints: [] } }
   ]
   const durationMs = restedMs(peers) + over + LATEST_MS
-  // A fleet that starts within a second measures how few know each other then.
+  // Stagger the joins. If all peers started within a second, the run would mainly measure how few peers know each other.
   const start = values.join ? ({ start: 'empty', startMs: 10 * peers } as const) : ({ start: 'formed' } as const)
   const lean = { ...start, groupSize: 0, strict: false, history: 0, writesPerSecond: 0 } as const
   return scenario({ seed: Number(values.seed), peers, ...lean, limits, actions, durationMs })
@@ -182,7 +187,7 @@ function measure(peers: number): Figures {
   }
 }
 
-/** Plays until everybody has upgraded, and a while longer. Returns what went wrong. */
+/** Runs the simulation until shortly after all peers have upgraded. Returns a list of problems. */
 function rollOut(simulator: Simulator): string[] {
   const { kernel, measures, scenario, checkers } = simulator
   const isDone = () => simulator.operator.lastVersion === 2 && measures.upgraded.count === scenario.peers
@@ -193,7 +198,7 @@ function rollOut(simulator: Simulator): string[] {
   return [...wrong, ...checkers.violations.map(({ rule, text }) => `${rule}: ${text}`)]
 }
 
-/** A fleet with nothing to do: after an hour in which the roll-out's echoes fade. */
+/** Measures an idle fleet, after waiting an hour for the traffic of the roll-out to subside. */
 function idle(simulator: Simulator, hours: number): Figures['idle'] {
   const { kernel, scenario } = simulator
   simulator.advance(kernel.now + HOUR_MS)
@@ -214,7 +219,7 @@ function inItsOwnProcess(peers: number): Figures {
   return JSON.parse(execFileSync(process.execPath, node, { encoding: 'utf8', maxBuffer: 2 ** 24 })) as Figures
 }
 
-/** Rounds after which this share of a fleet is informed: x(t) = 1/(1 + (N + 1)·e^(−fanout·t/2)), solved for t. */
+/** Returns the rounds needed to inform a share of the fleet, by solving x(t) = 1/(1 + (N + 1)·e^(−fanout·t/2)) for t. */
 const serfRounds = (peers: number, share: number): number =>
   Math.log(((peers + 1) * share) / (1 - share)) / (SERF_FANOUT / 2)
 
@@ -270,7 +275,7 @@ function stepTable(steps: readonly StepCost[]): string {
   return [head, head.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |`).join('\n')
 }
 
-/** Of time over size: least squares over the logarithms. */
+/** Returns the exponent with which time grows with fleet size, from a least-squares fit of the logarithms. */
 function exponentOf(all: readonly Figures[]): number {
   const points = all.map(({ peers, cpuS }) => [Math.log(peers), Math.log(cpuS)] as const)
   const mean = (of: 0 | 1) => points.reduce((sum, point) => sum + point[of], 0) / points.length

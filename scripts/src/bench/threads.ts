@@ -1,7 +1,8 @@
 /**
- * `scripts/bench threads [PEERS…]`: what one run could gain at most from two threads. A thread may run ahead of the other only as
- * far as the least latency between them, since a message could come until then. So the events of a roll-out are counted by such
- * windows and by halves of the fleet: in each window both threads wait for the busier one.
+ * `scripts/bench threads [PEERS…]` estimates the maximum speed-up from running one simulation on two threads. One thread can
+ * run ahead of the other only by the minimum latency, because a message could arrive after that time. The benchmark therefore
+ * divides a roll-out into windows of that length, and counts the events in each half of the fleet. Each window takes as long as
+ * its busier half.
  */
 import { parseArgs } from 'node:util'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
@@ -10,9 +11,9 @@ import { gradual } from '../../../src/schedule/dsl.ts'
 
 const MINUTE_MS = 60_000
 const OVER_MS = 60 * MINUTE_MS
-/** Connections have half of the mean latency at least. */
+/** The mean latencies to evaluate. The latency of a connection is at least half of the mean. */
 const LATENCIES_MS = [5, 20, 100]
-/** Processor time of an event, and of a meeting of two threads, µs. */
+/** The CPU time of one event, and of one synchronization between the threads, in microseconds. */
 const [EVENT_US, MEETING_US] = [20, 10]
 
 function planned(peers: number): Scenario {
@@ -26,7 +27,7 @@ function planned(peers: number): Scenario {
   return scenario({ seed: 1, peers, ...lean, limits, actions, durationMs: 2 * OVER_MS })
 }
 
-/** The times of all events of the roll-out, ms, and whether each is in the first half of the fleet. */
+/** Returns the time of each event of the roll-out in milliseconds, and whether it occurs in the first half of the fleet. */
 function eventsOf(peers: number): { times: number[]; isFirst: boolean[] } {
   const simulator = new Simulator(planned(peers), {})
   const { kernel } = simulator

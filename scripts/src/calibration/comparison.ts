@@ -1,11 +1,11 @@
-/** Real and simulated moments side by side: percentiles of all runs together, and how far the simulated ones are off. */
+/** Compares real and simulated timings. It computes percentiles over all runs, and the deviation of the simulated percentiles. */
 
 import type { Plot } from '../../../sim/report/svg-plot.ts'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { STEPS, type Step } from '../../../test/harness/observer.ts'
 import type { Run } from './timed-rollouts.ts'
 
-/** How far a simulated percentile may be from the real one, as a share of it. */
+/** The maximum deviation of a simulated percentile, as a fraction of the real percentile. */
 export const BOUNDS = { p50: 0.15, p95: 0.3 } as const
 type Percentile = keyof typeof BOUNDS
 const PERCENTILES = ['p50', 'p95'] as const
@@ -15,24 +15,24 @@ export interface Compared {
   percentile: Percentile
   realMs: number
   simulatedMs: number
-  /** Simulated above real, as a share of the real one. */
+  /** The amount by which the simulated value exceeds the real value, as a fraction of the real value. */
   deviation: number
   isWithin: boolean
 }
 
-/** The value that this share of all does not exceed. @param sorted ascending, at least one */
+/** Returns the quantile for a share between 0 and 1. @param sorted at least one value, in ascending order */
 export function quantileOf(sorted: readonly number[], share: number): number {
   return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? Number.NaN
 }
 
-/** @param values at least one, in any order */
+/** @param values at least one value, in any order */
 export const median = (values: readonly number[]): number =>
   quantileOf(
     values.toSorted((a, b) => a - b),
     0.5
   )
 
-/** Of all runs together, ascending. */
+/** Returns the times of a step from all runs, in ascending order. */
 export function pooled(runs: readonly Run[], step: Step): number[] {
   return runs.flatMap((run) => run[step]).sort((a, b) => a - b)
 }
@@ -63,7 +63,7 @@ export function tableOf(compared: readonly Compared[]): string {
   return aligned([['ms after acceptance', 'real', 'simulated', 'deviation', 'bound', ''], ...rows])
 }
 
-/** Share of the peers over time, of each step, real and simulated. */
+/** Plots the share of peers that have completed each step over time, for both real and simulated runs. */
 export function plotOf(name: string, title: string, real: readonly Run[], simulated: readonly Run[]): Plot {
   const line = (kind: string, runs: readonly Run[], step: Step) => {
     const all = pooled(runs, step)

@@ -1,4 +1,7 @@
-/** Single costs, measured between two processes of their own (SPEC M61): nothing of them comes from what is compared. */
+/**
+ * Measures the costs of individual operations between dedicated processes (SPEC M61). None of these costs is taken from the
+ * runs that are later compared.
+ */
 import type { ProcessorOptions } from '../../../sim/environment.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import { type MadeUpgrade, makeUpgrade } from '../../../test/harness/sized-upgrades.ts'
@@ -9,12 +12,15 @@ import { median } from './comparison.ts'
 const newProbe = (): Worker<typeof import('./probe.ts')> => new Worker(new URL('./probe.ts', import.meta.url))
 const PIECE_BYTES = 256 * 1024
 const ENTRY_BYTES = 2_500
-/** Pieces under way: a busy process finds more in its sockets, and has less work with it, than one that waits for each. */
+/**
+ * The number of pieces in flight. A busy process gets more data per socket read, so it spends less CPU time per piece than a
+ * process that waits for each piece.
+ */
 const ABREAST = 4
-/** What a broadcast takes differs by a third from one second to the next. */
+/** Broadcasts are measured in several batches, because their cost varies by a third from one second to the next. */
 const BATCHES = 7
 
-/** Milliseconds of a processor; `delayMs` of the way alone. */
+/** All costs are milliseconds of CPU time, except `delayMs`, which is the network delay. */
 export type Costs = { delayMs: number } & Pick<
   ProcessorOptions,
   'sendMs' | 'receiveMs' | 'sendKibMs' | 'receiveKibMs' | 'copyMs' | 'openMs' | 'storeKibMs' | 'unpackKibMs'
@@ -22,7 +28,7 @@ export type Costs = { delayMs: number } & Pick<
 
 type Probe = ReturnType<typeof newProbe>['call']
 
-/** @param scale of how often each thing is done: 1 for figures, less for tests */
+/** @param scale a factor for the number of repetitions: 1 for real measurements, and less for tests */
 export async function measureCosts(scale = 1): Promise<Costs> {
   const probes = [newProbe(), newProbe(), newProbe()]
   const [here, there, third] = probes.map(({ call }) => call) as [Probe, Probe, Probe]
@@ -32,7 +38,7 @@ export async function measureCosts(scale = 1): Promise<Costs> {
     await here.open(fleet.trust.fleet)
     const { peer, addresses } = await there.open(fleet.trust.fleet)
     await here.connect(peer, addresses)
-    /** What one of `count` operations takes of the processor, at either end, and of time. */
+    /** Returns the CPU time at each end, and the elapsed time, per operation. */
     const each = async (count: number, work: () => Promise<unknown>) => {
       const [before, begunMs] = [await Promise.all([here.cpuMs(), there.cpuMs()]), performance.now()]
       await work()
@@ -42,7 +48,7 @@ export async function measureCosts(scale = 1): Promise<Costs> {
     }
     const exchange = (count: number, bytes: number, abreast = 1) =>
       each(count, () => here.exchange(peer, count, bytes, abreast))
-    // Compiled code is what is measured, as in a fleet that has run for a while.
+    // Warm up the JIT first, to match a fleet that has been running for a while.
     await exchange(times(2000), 0)
     const short = await exchange(times(3000), 0)
     await exchange(times(40), PIECE_BYTES, ABREAST)
@@ -59,7 +65,7 @@ export async function measureCosts(scale = 1): Promise<Costs> {
     const entries = made.map(({ envelope }) => envelope.bytes)
     for (const { call } of probes) await call.verify(fleet.rootBytes, entries)
     const copyMs = await copyThere()
-    // A third one forwards each broadcast to both, so that each receives it twice.
+    // A third process forwards each broadcast, so that the receiver gets it twice.
     const other = await third.open(fleet.trust.fleet)
     for (const probe of [here, there]) await probe.connect(other.peer, other.addresses)
     const copiesMs = await copyThere()
@@ -71,7 +77,7 @@ export async function measureCosts(scale = 1): Promise<Costs> {
       delayMs: Math.max(0.02, short.wallMs / 2 - 2 * endMs),
       sendMs: endMs,
       receiveMs: endMs,
-      // Reading and verifying a piece comes before it is sent.
+      // A piece is read and verified before it is sent.
       sendKibMs: Math.max(0, long.here - short.here) / kib + parts.read!,
       receiveKibMs: Math.max(0, long.there - short.there) / kib,
       copyMs: againMs,

@@ -1,33 +1,34 @@
 /**
- * A rolling upgrade of a group of three, with a fault for each member (SPEC M77): one is off when the upgrade comes, the first that stops
- * for it is killed in its transform, and the second is cut off from the others in its own. The same code does this to real hosts and to
- * each group of a simulated fleet, and notes what it sees of them.
+ * Injects one fault per member into the rolling upgrade of a group of three (SPEC M77). One member is down when the upgrade
+ * arrives. The first member to stop for the upgrade is killed during its transform function, and the second is partitioned from
+ * the others during its transform function. The same code drives real hosts and the groups of a simulated fleet, and records
+ * what it observes.
  */
 import { aligned } from '../../../sim/runs/statistics.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { BOUNDS, quantileOf } from './comparison.ts'
 
 export const MEMBERS = 3
-/** What a transform sleeps, ms. */
+/** How long the transform function sleeps, in milliseconds. */
 export const TRANSFORM_MS = 8_000
-/** The late member is off from so long before the upgrade until so long after it, ms. */
+/** The late member goes down `BEFORE_MS` before the upgrade, and comes back `LATE_MS` after the upgrade. */
 export const [BEFORE_MS, LATE_MS] = [5_000, 10_000]
-/** A member is struck so long after it has stopped; for so long it is off, or cut off, ms. */
+/** The delay between a member's stop and its fault, the downtime after a kill, and the duration of the partition. */
 const [STRIKES_MS, OFF_MS, CUT_MS] = [3_000, 5_000, 20_000]
 const LATE = MEMBERS - 1
 const TURNS = ['first', 'second', 'third'] as const
 const STOPPED: ReadonlySet<string> = new Set(['draining', 'transforming', 'proving', 'activating'])
 
 export interface Group {
-  /** What a member says of its object; undefined while it is off. */
+  /** Returns a member's record of its object, or undefined while the member is down. */
   look(member: number): ObjectRecord | undefined
-  /** Kills its processes, and starts its peer again after this time. */
+  /** Kills a member's processes, and restarts its peer after `forMs`. */
   crash(member: number, forMs: number): void
-  /** All that it sends to other peers, and they to it, is lost for this time. */
+  /** Drops all traffic between a member and the other peers for `forMs`. */
   cut(member: number, forMs: number): void
 }
 
-/** What happened, in its order, and when: ms after the upgrade was accepted. */
+/** The events in the order in which they happened, each with its time in milliseconds since the upgrade was accepted. */
 export type Timeline = ReadonlyMap<string, number>
 
 export class FaultyGroup {
@@ -37,7 +38,7 @@ export class FaultyGroup {
   /** Members in the order in which they stopped for the upgrade. */
   readonly #turns: number[] = []
 
-  /** `BEFORE_MS` before the upgrade to this version is injected. */
+  /** Must be called `BEFORE_MS` before the upgrade to `version` is injected. */
   constructor(group: Group, version: number) {
     this.#group = group
     this.#version = version
@@ -48,7 +49,7 @@ export class FaultyGroup {
     return TURNS.every((turn) => this.timeline.has(`the ${turn} serves`))
   }
 
-  /** Looks at the members, and does what is due. @param atMs since the upgrade was accepted */
+  /** Observes the members, and injects the faults that are due. @param atMs the time since the upgrade was accepted */
   step(atMs: number): void {
     const objects = Array.from({ length: MEMBERS }, (_, member) => this.#group.look(member))
     const note = (what: string, holds: boolean): boolean => {
@@ -79,21 +80,21 @@ export class FaultyGroup {
 
 export interface ComparedEvent {
   event: string
-  /** p50 and p95 of all timelines, ms. */
+  /** The p50 and p95 over all timelines, in milliseconds. */
   real: [number, number]
   simulated: [number, number]
   isWithin: boolean
 }
 
 export interface ComparedTimelines {
-  /** Each order of events that occurred, and in how many timelines. */
+  /** Each order of events that occurred, with the number of timelines that had this order. */
   orders: { events: string[]; real: number; simulated: number }[]
   events: ComparedEvent[]
-  /** All have one order, and all times are within their bounds. */
+  /** Whether all timelines have the same order of events, and all times are within their bounds. */
   agree: boolean
 }
 
-/** @param real at least one */
+/** @param real at least one timeline */
 export function compareTimelines(real: readonly Timeline[], simulated: readonly Timeline[]): ComparedTimelines {
   const orderOf = (one: Timeline): string => [...one.keys()].join()
   const orders = [...new Set([...real, ...simulated].map(orderOf))].map((order) => {

@@ -1,6 +1,6 @@
 /**
- * `scripts/validate --real` (SPEC M61): the same upgrades on real peers over loopback, and simulated with costs that were
- * measured apart from them. Fails where a percentile is out of its bound.
+ * `scripts/validate --real` runs the same upgrades on real peers over loopback and in the simulator (SPEC M61). The simulator
+ * uses costs that are measured separately. The script fails if a percentile is outside its bound.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
@@ -16,17 +16,17 @@ import { scenarioOf, simulate, type Work } from './simulated.ts'
 import { type Fleet, type Timed, TimedRollouts } from './timed-rollouts.ts'
 
 const REST_MS = 3_000
-/** Upgrades before those that are compared: code is compiled, and single steps are measured while the fleet is calm. */
+/** The number of upgrades before the compared runs. They warm up the JIT, and measure individual steps under low load. */
 const CALM_RUNS = 3
 const CALM_OVER_MS = 10_000
-/** The fleet comes to rest, and is left at rest for so long. */
+/** How long the fleet is given to settle, and for how long its idle CPU usage is then measured. */
 const SETTLE_MS = 10_000
 const IDLE_MS = 15_000
 
 const { values } = parseArgs({
   options: {
     peers: { type: 'string', default: '50' },
-    // As many as the host has processors: peers of one process share one.
+    // This should equal the number of CPUs, because all peers in one process share a CPU.
     processes: { type: 'string', default: '2' },
     runs: { type: 'string', default: '20' },
     bundle: { type: 'string', default: '1' },
@@ -49,10 +49,10 @@ const say = (text: string) => process.stderr.write(`${text}\n`)
 const wait = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 const rest = () => wait(REST_MS)
 
-// As the daemon collects its garbage: all that is started here inherits it, the peers and what measures single costs.
+// Use the daemon's garbage collection flags. The peers and the cost probes inherit them from this process.
 process.execArgv.push('--external-memory-accounted-in-global-limit', '--external-memory-max-growing-factor=4')
 
-// Fifty peers would wait for one disk, which is no part of the comparison: data lies in memory where that is possible.
+// Keep the data in memory if possible. Otherwise fifty peers would contend for one disk, which is not being compared.
 if (existsSync('/dev/shm')) process.env.TMPDIR = '/dev/shm'
 
 async function play(): Promise<{ work: Work; degree: number; real: Record<string, Timed[]> }> {
@@ -62,7 +62,7 @@ async function play(): Promise<{ work: Work; degree: number; real: Record<string
     await fleet.upgrade(immediateSchedule)
     for (let run = 0; run < CALM_RUNS; run++) {
       await rest()
-      // What the first ones take is the compiler's.
+      // Discard the measurements so far, because they are dominated by JIT compilation.
       if (run === 1) await fleet.work()
       await fleet.upgrade(gradual(CALM_OVER_MS))
     }
@@ -100,12 +100,12 @@ const load = [loadavg()[0]!]
 const before = await measureCosts()
 const { work, degree, real } = await play()
 load.push(loadavg()[0]!)
-// Measured before and after: the load of the host changes.
+// The costs are measured both before and after the runs, because the load on the host varies.
 const costs = meanOf([before, await measureCosts()])
 const scenarios = chosen.map(([name, schedule]) => {
   const scenario = (seed: number) => scenarioOf(fleetOf, schedule, costs, work, seed)
   const simulated = Array.from({ length: runs }, (_, index) => simulate(scenario(index + 1)))
-  // Independent of other load: where these agree and the moments do not, the peers waited for the processor.
+  // CPU time does not depend on other load. If the CPU times agree but the timings differ, the peers were waiting for a CPU.
   const processorMs = { real: medianMs(real[name]!), simulated: medianMs(simulated) }
   return { name, compared: compare(real[name]!, simulated), processorMs, real: real[name]!, simulated }
 })

@@ -1,6 +1,6 @@
 /**
- * One end of a connection over which single costs are measured (SPEC M61), run by a `Worker`: the network, the piece store
- * and the verification of the daemon, with nothing around them.
+ * One end of a connection over which individual costs are measured (SPEC M61), run by a `Worker`. It uses the daemon's network
+ * layer, piece store and signature verification in isolation.
  */
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -21,10 +21,10 @@ const WARMING = 8
 const BUNDLE_BYTES = 2 ** 20
 
 let network: Network | undefined
-/** Questions that are not answered yet; answers come in order. */
+/** The callbacks of pending requests. Responses arrive in order. */
 const asked: (() => void)[] = []
 
-/** Processor time of this process since it began, ms. */
+/** Returns the total CPU time of this process, in milliseconds. */
 export function cpuMs(): number {
   const { user, system } = process.cpuUsage()
   return (user + system) / 1000
@@ -37,7 +37,7 @@ export async function open(fleet: string): Promise<{ peer: string; addresses: st
   own.start({
     connected: () => undefined,
     disconnected: () => undefined,
-    // A question is a `want` of index 0 or a piece; its answer asks for nothing.
+    // A request is a piece or a `want` with index 0. A response is a `want` with index 1.
     message: (peer, message) => {
       if (message.kind === 'want' && message.index === 1) return asked.shift()?.()
       own.send(peer, { ...shortest, index: 1 })
@@ -56,7 +56,7 @@ export async function connect(peer: string, addresses: string[]): Promise<void> 
   await network!.connect(peer, addresses)
 }
 
-/** Sends messages of so many bytes (0: the shortest), so many under way at once, each after the answer to an earlier one. */
+/** Sends `count` messages of `length` bytes, with `abreast` messages in flight. A length of 0 selects the shortest message. */
 export async function exchange(peer: string, count: number, length: number, abreast: number): Promise<void> {
   const bytes = randomBytes(length)
   const some = async () => {
@@ -71,7 +71,7 @@ export async function exchange(peer: string, count: number, length: number, abre
   await Promise.all(Array.from({ length: abreast }, some))
 }
 
-/** Broadcasts of so many bytes, one each `everyMs`. */
+/** Publishes `count` broadcasts of `length` bytes, one every `everyMs`. */
 export async function publish(count: number, length: number, everyMs: number): Promise<void> {
   for (let index = 0; index < count; index++) {
     network!.publish('entry', randomBytes(length))
@@ -79,16 +79,16 @@ export async function publish(count: number, length: number, everyMs: number): P
   }
 }
 
-/** Verifies and stores, reads and unpacks the pieces of so many bundles. @returns ms of processor a KiB, by part */
+/** Verifies, stores, reads and unpacks the pieces of `count` bundles. @returns the CPU milliseconds per KiB for each operation */
 export async function disk(count: number): Promise<Record<string, number>> {
   const directory = await mkdtemp(join(tmpdir(), 'upstart-probe-'))
   const bundles = await openBundles(directory)
   try {
-    // Threads are started and their code is compiled once in the life of a peer; what counts is a bundle after others.
+    // Warm up first, because a peer starts its threads and compiles their code only once.
     for (let warming = 0; warming < WARMING; warming++) await parts(bundles, BUNDLE_BYTES)
     const all: Record<string, number>[] = []
     for (let bundle = 0; bundle < count; bundle++) all.push(await parts(bundles, BUNDLE_BYTES))
-    // Some take twice as long as others: the median is what a bundle takes.
+    // Use the median, because some bundles take twice as long as others.
     return Object.fromEntries(Object.keys(all[0]!).map((part) => [part, median(all.map((one) => one[part]!))]))
   } finally {
     await bundles.close()
@@ -96,7 +96,7 @@ export async function disk(count: number): Promise<Record<string, number>> {
   }
 }
 
-/** What a bundle of so many bytes takes, by part, ms of processor a KiB. */
+/** Processes one bundle of `length` bytes, and returns the CPU milliseconds per KiB for each operation. */
 async function parts(bundles: Bundles, length: number): Promise<Record<string, number>> {
   const archive = await createArchive(new Map([['ballast', randomBytes(length)]]))
   const table = pieceTable(archive)
@@ -119,7 +119,7 @@ async function parts(bundles: Bundles, length: number): Promise<Record<string, n
   return taken
 }
 
-/** Opens one entry with each call, as a daemon does with each broadcast that it receives for the first time. */
+/** Verifies one entry per call, as a daemon does for each new broadcast. */
 class Judge {
   readonly #root: Uint8Array
   readonly #entries: readonly Uint8Array[]
@@ -133,7 +133,7 @@ class Judge {
   }
 
   judge(): void {
-    // A trust remembers the entries that it has opened.
+    // A `Trust` caches the entries that it has verified, so each pass needs a new instance.
     if (this.#next === 0) this.#trust = openTrust(this.#root)
     this.#trust.openEntry(this.#entries[this.#next]!)
     this.#next = (this.#next + 1) % this.#entries.length
@@ -141,7 +141,7 @@ class Judge {
 }
 let judge: Judge | undefined
 
-/** From now on one of these entries is verified with each broadcast. */
+/** From now on, each received broadcast causes one of these entries to be verified. */
 export function verify(root: Uint8Array, entries: readonly Uint8Array[]): void {
   judge = new Judge(root, entries)
 }

@@ -1,23 +1,23 @@
-/** The faults of `faulty-group.ts` in every group of a simulated fleet at once (SPEC M77). */
+/** Injects the faults of `faulty-group.ts` into every group of a simulated fleet at the same time (SPEC M77). */
 import { calmHost, calmNetwork, type HostOptions, type Range } from '../../../sim/environment.ts'
 import { applyFault } from '../../../sim/fleet/fault-injection.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { type Scenario, scenario } from '../../../sim/scenario.ts'
 import { BEFORE_MS, FaultyGroup, type Group, MEMBERS, type Timeline } from './faulty-group.ts'
 
-/** Measured on the real hosts without any fault, least and most, ms. */
+/** Minimum and maximum durations in milliseconds, measured on the real hosts without faults. */
 export interface HostTimes {
-  /** From the command that starts a peer until it has started. */
+  /** The time that a peer needs to start. */
   start: Range
-  /** An object is stopped for an upgrade. */
+  /** The time for which an object is stopped during an upgrade. */
   stopped: Range
-  /** From when one member serves again until the next one stops. */
+  /** The time between one member serving again and the next member stopping. */
   between: Range
 }
 
 const [LOOK_MS, BOUND_MS] = [100, 600_000]
 const VERSION = 2
-/** On a bridge of one machine. */
+/** The latency of a network bridge within one machine. */
 const DELAY_MS = 0.1
 
 function scenarioOf(peers: number, seed: number, { stopped, between }: HostTimes): Scenario {
@@ -34,12 +34,16 @@ function scenarioOf(peers: number, seed: number, { stopped, between }: HostTimes
   }
 }
 
-/** A timeline for each group. @param peers a multiple of three @throws Error if a rule is broken, or a group does not get there */
+/**
+ * Returns a timeline for each group.
+ * @param peers a multiple of three
+ * @throws Error if a rule is violated, or if a group does not finish its upgrade
+ */
 export function simulateGroups(peers: number, seed: number, times: HostTimes): Timeline[] {
   const simulator = new Simulator(scenarioOf(peers, seed, times), {})
   const { kernel, machines, operator, checkers } = simulator
   const cutUntilMs = new Map<number, number>()
-  // Each peer that is cut off is a cell of its own.
+  // Each isolated peer gets its own cell of the partition.
   const divide = () => {
     const cells = machines.map(({ index }) => (cutUntilMs.has(index) ? index + 1 : 0))
     applyFault(simulator, { atMs: kernel.now, what: 'partition', cells }, 0)

@@ -1,4 +1,4 @@
-/** The same fleet, simulated with what was measured (SPEC M61). */
+/** Simulates the real fleet, using the measured costs (SPEC M61). */
 
 import { calmNetwork } from '../../../sim/environment.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
@@ -9,15 +9,15 @@ import type { Observed } from '../../../test/harness/observer.ts'
 import type { Costs } from './costs.ts'
 import type { Fleet, Timed } from './timed-rollouts.ts'
 
-/** What steps and the host's work take in a calm fleet. */
+/** The cost of the peers' steps and of the host's work, measured under low load. */
 export interface Work extends Pick<Observed, 'steps' | 'commits' | 'answers'> {
-  /** Of a processor in a second, by a peer at rest, ms. */
+  /** The CPU time of an idle peer, in milliseconds per second. */
   restMs: number
-  /** That a bundle is cut into. */
+  /** The number of pieces in a bundle. */
   pieces: number
 }
 
-/** The fleet rests for so long before the upgrade that is measured. */
+/** How long the fleet is idle before the measured upgrade. */
 const REST_MS = 5_000
 const JOINED_MS = 20_000
 const INSTALLED_MS = 10_000
@@ -25,7 +25,7 @@ const INSTALLED_MS = 10_000
 const mean = (values: readonly number[]): number =>
   values.reduce((sum, one) => sum + one, 0) / Math.max(1, values.length)
 
-/** The middle half of the durations: what was held up by others, or was first to be compiled, is no cost of its own. */
+/** Returns the mean of the middle half of the durations. This excludes outliers from contention and JIT compilation. */
 function middle(values: readonly number[]): number {
   const ordered = values.toSorted((a, b) => a - b)
   return mean(ordered.slice(Math.floor(ordered.length / 4), Math.ceil((ordered.length * 3) / 4)))
@@ -59,9 +59,9 @@ export function scenarioOf(
     ...bare,
     groupSize: 0,
     unavailable: Number.POSITIVE_INFINITY,
-    // All are there when the first one is dialled.
+    // All peers are already running when the first peer is dialled.
     startMs: 0,
-    // What opening a copy takes is the processor's.
+    // The cost of verifying a broadcast is modelled as CPU time instead of as `passMs`.
     network: { ...calmNetwork, delayMs, jitterMs: delayMs, passMs: 0 },
     host: { durationsMs: durationsMs as Scenario['host']['durationsMs'], failures: {} },
     disk: { syncMs: none, storeMs: none },
@@ -84,7 +84,7 @@ export function scenarioOf(
   }
 }
 
-/** One run of it, and what it took of all processors. @throws Error if a peer does not get there */
+/** Runs a scenario, and returns its timings and total CPU time. @throws Error if a rule is violated or a peer does not upgrade */
 export function simulate(one: Scenario): Timed {
   const simulator = new Simulator(one, {})
   simulator.advance(JOINED_MS + INSTALLED_MS + REST_MS - 1)

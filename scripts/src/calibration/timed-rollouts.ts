@@ -1,4 +1,7 @@
-/** Many real peers on this host, upgraded again and again: when each was informed, had fetched and was upgraded, run by run. */
+/**
+ * Repeatedly upgrades many real peers on this host. For each run, it records when each peer learned of the upgrade, fetched the
+ * bundle, and finished upgrading.
+ */
 
 import { createClient } from '../../../node/index.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
@@ -9,10 +12,10 @@ import { ballast, type MadeUpgrade, makeUpgrade } from '../../../test/harness/si
 
 const BOUND_MS = 180_000
 
-/** Of each step, how long after the acceptance each peer took it, ms, ascending. */
+/** For each step, the times at which the peers completed it, in milliseconds since the upgrade was accepted, in ascending order. */
 export type Run = Record<Step, number[]>
 
-/** A run, and what it took of all processors, ms. */
+/** A run and its total CPU time, in milliseconds. */
 export type Timed = Run & { processorMs: number }
 
 export interface Fleet {
@@ -28,7 +31,7 @@ export class TimedRollouts {
   readonly #of: Fleet
   readonly #made: MadeUpgrade[] = []
   #addresses: string[] = []
-  /** Of the host's work, since the fleet was started or `forget` was called. */
+  /** The observations since the fleet was started or `work` was last called. */
   #observed: Observed[] = []
 
   private constructor(fleet: LiveFleet, of: Fleet) {
@@ -37,7 +40,7 @@ export class TimedRollouts {
     this.#crowd = fleet.crowd(of.processes)
   }
 
-  /** Starts them, and waits until each knows all others. */
+  /** Starts the peers, and waits until they all know each other. */
   static async start(of: Fleet): Promise<TimedRollouts> {
     const fleet = new TimedRollouts(await LiveFleet.create(), of)
     try {
@@ -58,26 +61,26 @@ export class TimedRollouts {
     }
   }
 
-  /** Neighbours of each peer, on average. */
+  /** Returns the mean number of neighbours per peer. */
   async degree(): Promise<number> {
     const looks = await this.#crowd.look()
     return looks.reduce((sum, { neighbours }) => sum + neighbours.length, 0) / looks.length
   }
 
-  /** Of a bundle, on average: pieces are cut where its content says (U11). */
+  /** The mean number of pieces per bundle. It varies, because piece boundaries depend on the content (SPEC U11). */
   get pieces(): number {
     const all = this.#made.map(({ envelope }) => envelope.content.bundle.pieces.length)
     return Math.round(all.reduce((sum, one) => sum + one, 0) / all.length)
   }
 
-  /** One more upgrade, injected at one peer; ends when all run it. Tells also what it took of all processors. */
+  /** Injects one more upgrade at one peer, and waits until all peers run it. Returns the timings and the total CPU time. */
   async upgrade(schedule: Schedule): Promise<Timed> {
     const { peers, bundleBytes } = this.#of
     const upgrade = await makeUpgrade(this.#fleet.keys, this.#made, ballast(bundleBytes), schedule)
     const moments: Moment[] = []
     await this.#take()
     const before = await this.processorMs()
-    // Peers close what was quiet for long: each upgrade comes by a connection of its own, as an operator's does.
+    // Peers close idle connections, so each upgrade is injected over a new connection, as an operator would do.
     const client = await createClient({ root: this.#fleet.keys.rootBytes, peers: this.#addresses })
     await client.injectUpgrade(upgrade).finally(() => client.close())
     const of = {
@@ -106,13 +109,13 @@ export class TimedRollouts {
     }
   }
 
-  /** What was observed of the peers' work since the last time. */
+  /** Returns the measurements of the peers' work since the last call. */
   async work(): Promise<Pick<Observed, 'steps' | 'commits' | 'answers'>> {
     await this.#take()
     return merged(this.#observed.splice(0))
   }
 
-  /** Processor time of all peers so far, ms. */
+  /** Returns the total CPU time of all peers so far, in milliseconds. */
   async processorMs(): Promise<number> {
     return (await this.#crowd.usage()).cpuMs
   }

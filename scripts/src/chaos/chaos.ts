@@ -1,4 +1,4 @@
-/** Upgrade after upgrade of real peers under load and faults (SPEC K38). */
+/** Repeatedly upgrades real peers under load while injecting faults (SPEC K38). */
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
 import { type Fault, Faults, type Happened, KILLS, smallDisks } from '../../../test/harness/faults.ts'
@@ -15,19 +15,19 @@ export interface ChaosInit {
 export interface ChaosReport {
   faults: readonly Happened[]
   acknowledged: number
-  /** Writes whose outcome is unknown to the end. */
+  /** The number of writes whose outcome was never determined. */
   inDoubt: number
-  /** Calls repeated with the same id. */
+  /** The number of calls that were retried with the same id. */
   repeated: number
   reads: number
   retries: number
   lost: string[]
   failures: [text: string, count: number][]
-  /** False: this machine cannot mount disks, so none was full. */
+  /** False if this machine cannot mount file systems, in which case no full disks were tested. */
   hasDisks: boolean
 }
 
-/** Peers that suffer a fault at the same time. */
+/** The number of peers that can have a fault at the same time. */
 const AT_ONCE = 2
 
 export async function chaos(init: ChaosInit, say: (line: string) => void): Promise<ChaosReport> {

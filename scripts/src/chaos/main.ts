@@ -1,4 +1,4 @@
-/** `scripts/chaos`: exits with 1 if an acknowledged write was lost, or a peer does not reach a version. */
+/** The entry point of `scripts/chaos`. It exits with 1 if an acknowledged write was lost or a peer does not reach a version. */
 import { parseArgs } from 'node:util'
 import { chaos } from './chaos.ts'
 

@@ -1,4 +1,4 @@
-/** A fleet of daemons that goes from version to version of one class under load (SPEC K38, K39). */
+/** A fleet of daemons that upgrades one class through successive versions under load (SPEC K38, K39). */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Client } from '../../../node/client.ts'
@@ -9,13 +9,13 @@ import { Load, type Subject } from '../../../test/harness/load.ts'
 
 const CLASS = 'AttributeSet'
 const UPGRADE_MS = 240_000
-/** An operator looks for failed upgrades so often. */
+/** The interval at which the simulated operator checks for failed upgrades. */
 const OPERATOR_MS = 5_000
 const KEYS_FOR_EACH_PEER = 60
 const SRC = join(import.meta.dirname, '../../../src/index.ts')
 const PARTS = join(import.meta.dirname, '../../../test/fixtures/tower/parts.ts')
 
-/** Elements with an attribute for each version; null: the element is absent (test/fixtures/tower). */
+/** An element has one attribute per version, or is null if it is absent (see test/fixtures/tower). */
 type Element = Readonly<Record<number, string>> | null
 
 export const attributeSet: Subject<Element> = {
@@ -28,7 +28,7 @@ export const attributeSet: Subject<Element> = {
   set: async (call, _, key, value) => void (await (value === null ? call('delete', key) : call('put', key, value)))
 }
 
-/** Writes the sources of a version, which is incompatible with the one before. @returns their directory */
+/** Writes the sources of a version that is incompatible with the previous version. @returns the source directory */
 async function writeVersion(directory: string, version: number): Promise<string> {
   const source = join(directory, `v${version}`)
   await mkdir(source, { recursive: true })
@@ -51,7 +51,7 @@ async function writeVersion(directory: string, version: number): Promise<string>
   return source
 }
 
-/** Peers in groups of three: a1, a2, a3, b1 … */
+/** Assigns the peers to groups of three, with the names a1, a2, a3, b1 and so on. */
 export const groupsOfThree = (peers: number): DaemonInit[] =>
   Array.from({ length: peers }, (_, index) => {
     const group = String.fromCharCode('a'.charCodeAt(0) + Math.floor(index / 3))
@@ -60,7 +60,7 @@ export const groupsOfThree = (peers: number): DaemonInit[] =>
 
 export class UpgradeLoop {
   readonly load: Load<Element>
-  /** Times that an operator had to state `retry`. */
+  /** The number of times that the operator had to issue `retry`. */
   retries = 0
   readonly #fleet: LiveFleet
   readonly #client: Client
@@ -91,7 +91,7 @@ export class UpgradeLoop {
     return new UpgradeLoop(fleet, client, load)
   }
 
-  /** Injects a version; clients call it once every peer has its entry. */
+  /** Injects a version. Clients start calling that version once every peer has its entry. */
   async release(version: number): Promise<void> {
     await this.#client.injectUpgrade(await this.#fleet.pack('', await writeVersion(this.#fleet.directory, version)))
     if (version === 1) await this.reach(1)
@@ -128,7 +128,7 @@ export class UpgradeLoop {
     )
   }
 
-  /** Reads all that was ever written, at every version that is served; then the older one is retired. @returns a report */
+  /** Reads back every key at every served version, and then retires the previous version. @returns a one-line report */
   async audit(version: number): Promise<string> {
     await this.load.stop()
     const reads = await this.load.check(served(version))

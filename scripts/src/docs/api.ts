@@ -1,4 +1,4 @@
-/** docs/api.md: what programs and authors import, from the sources and their comments. */
+/** Generates docs/api.md, the reference of the public API, from the sources and their comments. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -15,7 +15,7 @@ All entry points of the package, with every function, class and type. Programs c
 The [tutorial](tutorial.md) shows the first two entry points at work.
 `
 
-/** Entry point in package.json → what it is for. */
+/** The purpose of each entry point in package.json. */
 const PURPOSES: Readonly<Record<string, string>> = {
   '.': 'For authors of upgrades: objects, simulation objects (SOs), transform functions (TFs), schedules.',
   './spec': 'Specifications, against which `upstart check` tests the code of an upgrade.',
@@ -28,7 +28,7 @@ const PURPOSES: Readonly<Record<string, string>> = {
   './node': 'For programs that run a peer inside them, or that call a fleet without being a peer of it.'
 }
 
-/** Sections of the large entry points: where declarations stand in the sources → title. The most specific place decides. */
+/** The sections of the large entry points. Each source path prefix maps to a title, and the longest matching prefix wins. */
 const SECTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   '.': {
     'src/versions/': 'Objects, simulation objects, transform functions',
@@ -54,7 +54,7 @@ const SECTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   }
 }
 
-/** Empty for an entry point without sections. */
+/** Returns the title of a declaration's section, or an empty string if the entry point has no sections. */
 function sectionOf({ module }: Declaration, sections: Readonly<Record<string, string>>): string {
   const [place] = Object.keys(sections)
     .filter((one) => module.startsWith(one))
@@ -64,7 +64,7 @@ function sectionOf({ module }: Declaration, sections: Readonly<Record<string, st
 
 const SEPARATOR = '\n\n/// next block\n\n'
 
-/** Formats the blocks as the sources are, which also proves that each is valid TypeScript. */
+/** Formats the blocks like the sources, which also verifies that each block is syntactically valid. */
 function formatted(blocks: readonly string[]): string[] {
   const biome = join(ROOT, 'node_modules/.bin/biome')
   const input = blocks.join(SEPARATOR)
@@ -72,11 +72,11 @@ function formatted(blocks: readonly string[]): string[] {
   return output.split(SEPARATOR).map((block) => filled(withoutRules(block.trim())))
 }
 
-/** Numbers of rules are for readers of the code. */
+/** Removes references to rules of the specification, which are useful only to readers of the code. */
 export const withoutRules = (block: string): string =>
   block.replaceAll(/ \((?:SPEC )?[A-Z]\d+(?:(?:, | to | and )[A-Z]?\d+)*\)/g, '').replaceAll(/(\* )[A-Z]\d+: /g, '$1')
 
-/** Long unions of texts have a line for each, which here would be pages. */
+/** Reflows long unions of string literals. The formatter puts each member on its own line, which would fill pages. */
 const filled = (block: string): string =>
   block.replaceAll(/(?<!\*\/\n)(?:^ +\| '[^'\n]*'\n){3,}(?: +\| '[^'\n]*'$)?/gm, (members) => {
     const indent = /^ */.exec(members)![0]
@@ -88,7 +88,7 @@ const filled = (block: string): string =>
     return lines.map((line) => indent + line).join('\n') + (members.endsWith('\n') ? '\n' : '')
   })
 
-/** In the order of the sources. */
+/** Joins the declarations in source order. */
 function blockOf(declarations: readonly Declaration[]): string {
   const modules = [...new Set(declarations.map(({ module }) => module))]
   return declarations
@@ -97,7 +97,7 @@ function blockOf(declarations: readonly Declaration[]): string {
     .join('\n\n')
 }
 
-/** Entry point → its module. */
+/** Maps each entry point to its module. */
 export function entryPoints(): Record<string, string> {
   const { exports } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
     exports: Record<string, { types: string }>
@@ -109,7 +109,7 @@ export function entryPoints(): Record<string, string> {
   return Object.fromEntries(modules)
 }
 
-/** To be closed. */
+/** Opens the project's sources. The caller must close the result. */
 export const openSources = (): Declarations => new Declarations(ROOT, join(ROOT, 'tsconfig.build.json'))
 
 export function apiPage(sources: Declarations): string {

@@ -1,4 +1,4 @@
-/** docs/commands.md: the command line, from the definitions that the program runs by. */
+/** Generates docs/commands.md from the command definitions that the program itself uses. */
 import type { Argument, Command, Option } from 'commander'
 import { programOf } from '../../../node/cli/command-line.ts'
 import { CHAPTERS, COMMON_ANSWER, commandsOf, ENTRIES, type Entry, STATEMENT_ANSWER } from '../../../node/cli/help.ts'
@@ -16,13 +16,13 @@ const INTRODUCTION = `# Commands
 - **Colours and progress** appear on terminals only. \`NO_COLOR=1\` turns colours off, \`FORCE_COLOR=1\` turns them on.
 `
 
-/** Options of many commands: heading in the help → name on the page. */
+/** Option groups that many commands share. Each heading in the help text maps to the group's name in the manual. */
 const GROUPS: Readonly<Record<string, string>> = {
   'Which fleet:': 'fleet',
   'Signing:': 'signing',
   'Statement:': 'statement'
 }
-/** An option or argument with the same text in so many commands is described once. */
+/** An option or argument that has the same description in at least this many commands is documented only once. */
 const MANY = 3
 
 function optionText({ description, defaultValue, defaultValueDescription, envVar, mandatory }: Option): string {
@@ -37,7 +37,7 @@ function optionText({ description, defaultValue, defaultValueDescription, envVar
 
 const groupOf = (option: Option): string | undefined => GROUPS[option.helpGroupHeading ?? '']
 
-/** An option without a group, or an argument, as one line of the page. */
+/** Formats an argument or an ungrouped option as one line. */
 const lineOf = (one: Option | Argument): string =>
   'flags' in one ? `${code(one.flags)}: ${optionText(one)}` : `${code(one.name())}: ${one.description}`
 
@@ -46,7 +46,7 @@ const ownOf = ({ registeredArguments, options }: Command): (Option | Argument)[]
   ...options.filter((one) => groupOf(one) === undefined)
 ]
 
-/** `path?` → `path`, which may be missing. */
+/** Formats a JSON field. The `?` that marks an optional field is moved outside the code span. */
 const fieldText = ([field, what]: [field: string, what: string]): string =>
   `${code(field).replace('?`', '`?')}${what === '' ? '' : ` (${what})`}`
 

@@ -1,4 +1,4 @@
-/** docs/configuration.md: the settings of `upstart-peer`, from the table that the program reads them by. */
+/** Generates docs/configuration.md from the table of settings that `upstart-peer` itself uses. */
 import { z } from 'zod'
 import { defaultOf, fieldNamed, OTHER_OPTIONS } from '../../../node/config/configuration-loader.ts'
 import { configurationSchema, type Field, TASKS } from '../../../node/config/settings.ts'

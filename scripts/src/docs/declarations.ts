@@ -1,6 +1,6 @@
 /**
- * The declarations that modules export, and those that these use, as the compiler sees them: signatures with their comments, without
- * bodies and private members.
+ * Uses the compiler to extract the declarations that modules export, and the declarations that those depend on. The result has
+ * signatures and comments, but no bodies or private members.
  */
 import { join, relative } from 'node:path'
 import {
@@ -25,12 +25,12 @@ import {
 
 export interface Declaration {
   name: string
-  /** Path of its file below the root, without an extension. */
+  /** The path of the declaring file, relative to the root and without an extension. */
   module: string
-  /** Where it begins in its file. */
+  /** The offset of the declaration in its file. */
   position: number
   text: string
-  /** Whether programs can import it; others are used by one that they can. */
+  /** Whether programs can import the declaration. If not, it is included because an exported declaration uses it. */
   isExported: boolean
 }
 
@@ -43,9 +43,9 @@ const isFunction = (node: Node | undefined): node is FunctionLike & Expression =
 
 interface Printed {
   text: string
-  /** Nodes in it whose names a reader may look up. */
+  /** The nodes in the text that may refer to other declarations. */
   shown: readonly Node[]
-  /** The type that follows `text`, where the code infers it from a value such as a schema. */
+  /** The type to append to `text`, if the code infers the type from a value such as a schema. */
   inferred?: Type
 }
 
@@ -58,13 +58,13 @@ export class Declarations {
   readonly #api: API
   readonly #checker: Checker
   readonly #exportsOf: (module: string) => readonly Name[]
-  /** Name under which programs import it. */
+  /** The name under which each symbol is exported, by symbol id. */
   readonly #exported = new Map<number, string>()
   readonly #found = new Map<number, Found>()
-  /** Types that are inferred from schemas → their names, for the places where others contain them. */
+  /** The names of types that are inferred from schemas, by type id. Types that contain an inferred type refer to it by name. */
   readonly #inferred = new Map<number, string>()
 
-  /** @param project a tsconfig.json below `root` */
+  /** @param project the path of a tsconfig.json under `root` */
   constructor(root: string, project: string) {
     this.#root = root
     this.#api = new API({ cwd: root })
@@ -83,8 +83,8 @@ export class Declarations {
   }
 
   /**
-   * For each module what it exports, and the declarations that stand there: those that no earlier module exports, and types that these
-   * use, unless any of the modules exports them.
+   * Returns, for each module, its exported names and the declarations to document under it. These are the exports that no
+   * earlier module has, plus the types that they use and that none of the modules exports.
    */
   of(modules: readonly string[]): { exported: string[]; declarations: Declaration[] }[] {
     for (const known of [this.#exported, this.#found, this.#inferred]) known.clear()
@@ -95,7 +95,7 @@ export class Declarations {
       for (const one of symbols) this.#add(this.#original(one))
       return { exported: symbols.map(({ name }) => name), declarations: [...this.#found.values()].slice(before) }
     })
-    // Such a type names others of its kind, so all of them are found first.
+    // Inferred types can refer to each other, so they are expanded only after all of them have been found.
     for (const one of this.#found.values())
       if (one.inferred !== undefined) one.text += this.#members(one.inferred, one.name)
     return found
@@ -155,7 +155,7 @@ export class Declarations {
     return { text: `const ${name.text}: ${shownType}`, shown: type === undefined ? [] : [type] }
   }
 
-  /** The head of a function, with the types that the code leaves to the compiler. */
+  /** Prints a function's signature, including the types that the compiler infers. */
   #function(name: string, node: FunctionLike): Printed {
     const { typeParameters, parameters, type } = node
     const list = (nodes: readonly Node[] | undefined) => nodes?.map((one) => one.getText()).join(', ') ?? ''
@@ -181,7 +181,7 @@ export class Declarations {
     return this.#checker.typeToString(this.#checker.getReturnTypeOfSignature(signature)!, node, FLAGS)
   }
 
-  /** Without private members; a class that programs cannot import is shown without its constructor and statics. */
+  /** Prints a class without its private members. If the class is not exported, its constructor and static members are omitted too. */
   #class(node: ClassDeclaration, isExported: boolean): Printed {
     const shown: Node[] = [...(node.typeParameters ?? []), ...(node.heritageClauses ?? [])]
     const members: string[] = []
@@ -222,7 +222,7 @@ export class Declarations {
     }
   }
 
-  /** A type that follows from a value, such as a schema, is shown with its members. */
+  /** Prints a type alias. A type that is inferred from a value, such as a schema, is expanded to show its members. */
   #alias(node: TypeAliasDeclaration): Printed {
     const { name, type, typeParameters } = node
     if (typeParameters !== undefined || !this.#isInferred(type))
@@ -230,14 +230,14 @@ export class Declarations {
     return { text: `type ${name.text} = `, shown: [], inferred: this.#checker.getTypeFromTypeNode(type)! }
   }
 
-  /** Whether it names a value that programs cannot import. */
+  /** Returns whether the type uses `typeof` on a value that is not exported. */
   #isInferred(type: Node): boolean {
     const values = [...type.getText().matchAll(/\btypeof (\w+)/g)].map(([, name]) => name!)
     const names = identifiersIn(type).filter((one) => values.includes(one.getText()))
     return names.some((one) => !this.#exported.has(this.#original(this.#checker.getSymbolAtLocation(one)!).id))
   }
 
-  /** @param own the name of the type itself, which is defined here */
+  /** @param own the name of the type that is being defined, which must be expanded rather than referred to by name */
   #members(type: Type, own?: string): string {
     const known = this.#inferred.get(type.id)
     if (known !== undefined && known !== own) return known
@@ -257,7 +257,7 @@ export class Declarations {
     return members.length === 0 ? plain : literal(members)
   }
 
-  /** What all members have is shown once. */
+  /** Prints a union. Properties that all of its members share are shown only once. */
   #union(types: readonly Type[]): string {
     const all = types.map((one) => this.#properties(one))
     const common = all[0]!.filter((line) => all.every((lines) => lines.includes(line)))
@@ -266,7 +266,7 @@ export class Declarations {
     return `${literal(common)} & (${own.join(' | ')})`
   }
 
-  /** The members of an object type, each with its comment; none for a function and for what is no object. */
+  /** Returns the properties of an object type with their comments. The list is empty for functions and non-object types. */
   #properties(type: Type): string[] {
     if (!type.isObjectType() || this.#checker.getSignaturesOfType(type, SignatureKind.Call).length > 0) return []
     return this.#checker.getPropertiesOfType(type).map((property) => {
@@ -289,10 +289,10 @@ const indented = (text: string): string => text.replaceAll(/^(?=.)/gm, '  ')
 const nameAndMark = (member: Node & { postfixToken?: Node }, name: Node): string =>
   `${name.getText()}${member.postfixToken?.getText() === '?' ? '?' : ''}`
 
-/** Parameters that are taken apart are shown as one. */
+/** Returns the name of a parameter. A destructured parameter is shown as `options`. */
 const nameOf = (name: Node): string => (name.kind === SyntaxKind.Identifier ? (name as Identifier).text : 'options')
 
-/** The comment on a declaration, without the indentation of its place. */
+/** Returns the doc comment of a declaration, without its indentation. */
 function commentOf(node: Node): string {
   const owner = node.kind === SyntaxKind.VariableDeclaration ? node.parent.parent : node
   const comment = owner.jsDoc?.at(-1)?.getText()

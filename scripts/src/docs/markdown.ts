@@ -1,4 +1,4 @@
-/** Parts of the pages that `scripts/reference.ts` writes. */
+/** Markdown helpers for the pages that `scripts/reference.ts` generates. */
 
 const cell = (text: string): string => text.replaceAll('|', '\\|')
 

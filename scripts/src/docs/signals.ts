@@ -1,4 +1,4 @@
-/** docs/signals.md: metrics, alerts, alarms and errors, from the tables of the program. */
+/** Generates docs/signals.md from the program's tables of metrics, alerts, alarms and errors. */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { parse } from 'yaml'
@@ -24,7 +24,7 @@ interface Rule {
 
 const RULES = resolve(import.meta.dirname, '../../deploy/alerts.yaml')
 
-/** '{{ $labels.version }}' → 'VERSION'. */
+/** Replaces a template such as '{{ $labels.version }}' with a placeholder such as 'VERSION'. */
 const named = (text: string): string =>
   text.replaceAll(/\{\{ \$(?:labels\.)?(\w+)[^}]*\}\}/g, (_, name: string) => name.toUpperCase())
 
@@ -42,7 +42,7 @@ const metricRow = ({ name, labels, help, isHistogram }: Figure): string[] => [
   `${help}.`
 ]
 
-/** The status with which HTTP answers it. */
+/** Returns the HTTP status code of an error. */
 const statusOf = (error: CallError | Refusal): string => String(refusedProblem(error)!.status)
 
 export function signalsPage(): string {

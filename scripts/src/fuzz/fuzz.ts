@@ -1,4 +1,4 @@
-/** Sends almost valid inputs to every decoder and handler: each must succeed or be refused by a typed error. */
+/** Sends almost valid inputs to every decoder and handler. Each input must be accepted, or rejected with a typed error. */
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { Generator } from '../../../src/prng.ts'
 import { Mutations } from './mutation.ts'
@@ -9,7 +9,7 @@ export interface Tally {
   accepted: number
   refused: number
   worstMs: number
-  /** The first few, with the input in base64. */
+  /** The first few defects, each with its input in base64. */
   defects: string[]
 }
 

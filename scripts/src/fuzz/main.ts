@@ -1,4 +1,4 @@
-/** `main.ts [INPUTS] [SEED]`: prints what became of them, target by target. Exits with 1 on a defect. */
+/** `main.ts [INPUTS] [SEED]` runs the fuzzer and prints the results for each target. It exits with 1 if it finds a defect. */
 import { fuzz } from './fuzz.ts'
 
 const [inputs = 100_000, seed = 1] = process.argv.slice(2).map(Number)

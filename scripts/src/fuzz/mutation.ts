@@ -1,4 +1,4 @@
-/** Inputs that almost are what a decoder expects: valid ones with something changed, in their bytes or in their structure. */
+/** Generates almost valid inputs by mutating the bytes or the structure of valid inputs. */
 import type { Generator } from '../../../src/prng.ts'
 
 const NUMBERS = [
@@ -28,7 +28,7 @@ const TEXTS = [
   'é'.repeat(5000),
   '1'.repeat(400)
 ]
-/** Beginnings of CBOR items that claim much: arrays, maps, bytes and texts of millions, indefinite ones, tags. */
+/** CBOR headers that may strain a decoder: huge arrays, maps and strings, indefinite lengths, tags, NaN and deep nesting. */
 const HEADS = [
   '9b7fffffffffffffff',
   'bb7fffffffffffffff',
@@ -52,7 +52,7 @@ export class Mutations {
     this.#random = random
   }
 
-  /** Bytes with one to four changes; `others` lend parts of theirs. */
+  /** Returns a copy of `valid` with one to four mutations. A mutation may splice in bytes from `others`. */
   ofBytes(valid: Uint8Array, others: readonly Uint8Array[]): Uint8Array {
     let bytes: Buffer = Buffer.from(valid)
     for (let left = this.#random.between(1, 4); left > 0; left--) bytes = this.#changed(bytes, others)
@@ -92,7 +92,7 @@ export class Mutations {
     }
   }
 
-  /** A copy of a plain value with one to three of its parts replaced, removed, doubled or named otherwise. */
+  /** Returns a copy of a plain value in which one to three parts have been replaced, removed, duplicated or added. */
   ofValue(valid: unknown): unknown {
     let value = structuredClone(valid)
     for (let left = this.#random.between(1, 3); left > 0; left--) value = this.#mutated(value, 0)
@@ -135,7 +135,7 @@ export class Mutations {
     return this.#any()
   }
 
-  /** Of the same kind, one character off. */
+  /** Returns the string with one character replaced or removed. */
   #nearby(text: string): string {
     const at = this.#random.below(text.length + 1)
     return text.slice(0, at) + this.#random.pick(['', '0', 'f', 'é', '\0', text]) + text.slice(at + 1)

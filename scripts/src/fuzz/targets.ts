@@ -1,4 +1,4 @@
-/** What comes from outside, and the code that takes it: each decoder and each handler, with valid inputs to begin from. */
+/** The fuzz targets: every decoder and handler of external input, each with valid inputs to use as seeds. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -31,11 +31,11 @@ import { FAR, testFleet, testManifest, testSigner } from '../../../test/src/upgr
 
 export interface Target {
   name: string
-  /** Valid inputs as they travel. */
+  /** Valid inputs in their wire format. */
   inputs: readonly Uint8Array[]
-  /** The form in which a structure is written, so that it can be changed and written again; undefined: bytes only. */
+  /** The codec that is used to mutate an input's structure, or undefined if only its bytes are mutated. */
   form: { read(bytes: Uint8Array): unknown; write(value: unknown): Uint8Array } | undefined
-  /** One of so many inputs of all is for it. @default 1 */
+  /** How many times less often this target is chosen than an ordinary target. @default 1 */
   rarity?: number
   take(input: Uint8Array): void | Promise<void>
   end?(): void
@@ -159,7 +159,7 @@ const MESSAGES: Message[] = [
   { kind: 'shuffle', contacts: [{ peer: other.peer, addresses: ['/ip4/1.2.3.4/tcp/1'], ageMs: 5 }], answer: true }
 ]
 
-/** A whole core, to which whatever still is a message is said by a member. */
+/** A complete peer core. It receives every input that still decodes as a message, as if a member had sent it. */
 class Core {
   #peer!: Peer
   #taken = 0
@@ -258,7 +258,7 @@ export async function targets(): Promise<Target[]> {
     },
     {
       ...{ name: 'records of a liar', inputs: [encodeJson(record(other.peer))], form: JSON_TEXT },
-      // Well signed, whatever it says: only its name has to be its own.
+      // The record is validly signed, whatever its contents. Only its peer id has to match the signer.
       take: (input) => {
         const lie = { ...(JSON_TEXT.read(input) as object), peer: other.peer }
         own.openRecord(seal(encodeJson(lie), liar))
@@ -313,7 +313,7 @@ export async function targets(): Promise<Target[]> {
   ]
 }
 
-/** Several readers of one input: each may refuse it. */
+/** Runs one of several readers of the same input, and ignores a `Refusal` so that the other readers still run. */
 function refusing(read: () => unknown): void {
   try {
     read()

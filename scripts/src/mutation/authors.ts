@@ -1,6 +1,6 @@
 /**
- * Defects that authors make, planted in the examples other than the sets (SPEC Q17). Each goes through the check that `pack` makes,
- * whose message must name the method.
+ * Typical mistakes of upgrade authors, planted in the examples other than examples/sets (SPEC Q17). Each mutant goes through
+ * the check that `pack` runs, and the resulting message must name the method.
  */
 import { join } from 'node:path'
 import { historyText } from '../../../node/authoring/check/text.ts'
@@ -12,13 +12,13 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { type Mutant, withMutant } from './mutant.ts'
 
 export interface AuthorMutant extends Mutant {
-  /** With its version: the method that has the defect, or whose callers meet it first. */
+  /** The method that has the defect or first exposes it, in the form `name@version`. */
   method: string
 }
 
 export interface Reported {
   mutant: AuthorMutant
-  /** What `pack` says of it; null if the check finds nothing. */
+  /** The report of `pack`, or null if the check finds nothing. */
   report: string | null
 }
 
@@ -33,7 +33,7 @@ export async function reportOf(mutant: AuthorMutant): Promise<Reported> {
   })
 }
 
-/** @returns the upgrade files of the versions before this one */
+/** Packs all versions before `version`. @returns the paths of their upgrade files */
 async function packedBefore(version: number, example: string): Promise<string[]> {
   const files: string[] = []
   const parents: Envelope<Manifest>[] = []
@@ -48,7 +48,7 @@ async function packedBefore(version: number, example: string): Promise<string[]>
   return files
 }
 
-/** Whether the report has a call of the method, at its version. */
+/** Returns whether the report contains a call of the expected method at the expected version. */
 export function namesMethod({ mutant, report }: Reported): boolean {
   const [name, version] = mutant.method.split('@')
   return report !== null && new RegExp(`\\b${name}\\([^()]*\\)@${version}`).test(report)

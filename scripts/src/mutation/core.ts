@@ -1,14 +1,14 @@
-/** Defects of the core that the swarm must find (SPEC M48). */
+/** Defects in the core that the swarm simulation must find (SPEC M48). */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { FirstFailure } from '../../../sim/swarm/main.ts'
 import { type Mutant, withMutant } from './mutant.ts'
 
-/** Bound for one defect: a run that it makes endless is stopped, and finds nothing. */
+/** The time limit for one defect. If a defect makes the run endless, the run is stopped without finding it. */
 const BOUND_MS = 20 * 60_000
 
-/** What is wrong, a text that `src` has once, and what takes its place. */
+/** Each defect has a description, a string that occurs exactly once in `src`, and the replacement for that string. */
 const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = [
   ['a member grants one more than k', 'others.length >= unavailable || ', 'others.length > unavailable || '],
   ['a quorum is one grant too small', '/ (unavailable + 1)) + 1', '/ (unavailable + 1))'],
@@ -91,7 +91,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ['roots are not sent', 'roots: this.#roots.missingAt(digest.root),', 'roots: [],']
 ]
 
-/** These show only in scenarios with servers. */
+/** These defects appear only in scenarios with servers. */
 const SERVER_DEFECTS: typeof DEFECTS = [
   ['a server counts as ready once it runs', '(this.#running?.readiness.isReady ?? true)', 'true'],
   [
@@ -122,7 +122,7 @@ export const coreMutants: readonly CoreMutant[] = [DEFECTS, SERVER_DEFECTS].flat
   defects.map(([what, from, to]) => ({ what, within: 'src', from, to, needsServers: defects === SERVER_DEFECTS }))
 )
 
-/** Runs the swarm on the core with the defect. @returns what the first of these seeds finds; null: none does */
+/** Runs the swarm on a core that has the defect. @returns the first failure among these seeds, or null if there is none */
 export async function findBySwarm(mutant: CoreMutant, seed: number, count: number): Promise<FirstFailure | null> {
   return await withMutant(mutant, ['src', 'sim'], async (root) => {
     const args = [join(root, 'sim/swarm/main.ts'), '--first', '--seed', String(seed), '--seeds', String(count)]

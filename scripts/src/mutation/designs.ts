@@ -1,4 +1,4 @@
-/** Runs the check on every design of the examples and holds what it says against what is known of each. */
+/** Runs the check on every design in examples/sets, and compares its verdict with the known verdict. */
 import { join } from 'node:path'
 import { families } from '../../../examples/sets/variants/index.ts'
 import type { Family, Variant } from '../../../examples/sets/variants/variant.ts'
@@ -11,11 +11,14 @@ export interface Row {
   design: string
   expected: Variant['expected']
   found: Found | null
-  /** Refusals that this design does not need, and those that only one that intercepts everything would not. */
+  /**
+   * `droppable` lists the rejections that this design does not need. `needless` lists further rejections that would be
+   * unnecessary if the design intercepted every call.
+   */
   droppable: string[]
   needless: string[]
   coverage: Verdict['coverage']
-  /** Empty if the check says what is known. */
+  /** The differences from the known verdict. The list is empty if the check agrees. */
   disagreements: string[]
 }
 
@@ -39,11 +42,14 @@ export interface Speed {
   histories: number
   calls: number
   seconds: number
-  /** Of the processor: what counts where others work on the same machine. */
+  /** The CPU time, which is the meaningful figure on a shared machine. */
   processorSeconds: number
 }
 
-/** The shipped IntSet → ColorSet: one element to 5 mutators, two to 4, the upgrade anywhere, all observers after every step. */
+/**
+ * Exhaustively checks the shipped upgrade from IntSet to ColorSet. Histories have up to 5 mutators on one element, or 4 on two
+ * elements. The upgrade is tried at every position, and all observers are called after every step.
+ */
 export async function exhaustShipped(): Promise<Speed> {
   const family = families[0]!
   const loaded = await load(SETS, family, family.shipped, family.spec)

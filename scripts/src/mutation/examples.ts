@@ -1,6 +1,6 @@
 /**
- * The shipped SOs and TFs of the sets, each broken in one place, and the check run on them (SPEC Q17). Where no history can
- * tell the mutant from the right code, the catalogue says why.
+ * Breaks the simulation objects and transform functions of examples/sets in one place at a time, and runs the check on each
+ * mutant (SPEC Q17). If no history can distinguish a mutant from the correct code, the catalogue explains why.
  */
 import { join } from 'node:path'
 import { families } from '../../../examples/sets/variants/index.ts'
@@ -9,7 +9,7 @@ import { type Mutant, withMutant } from './mutant.ts'
 import { EXTENTS, type Found, load, type Pass, verdictOf } from './verdict.ts'
 
 const SETS = 'examples/sets'
-/** One element for long, then two: some faults mix up elements. */
+/** The longer histories use one element. Other passes use two elements, because some defects confuse elements. */
 const PASSES: readonly Pass[] = [
   [upgradeAnywhere, { mutators: 2 }],
   ...EXTENTS.short.memory,
@@ -18,7 +18,7 @@ const PASSES: readonly Pass[] = [
 ]
 
 export interface ExampleMutant extends Mutant {
-  /** Why no history can tell it from the right code. */
+  /** The reason why no history can distinguish this mutant from the correct code. */
   same?: string
 }
 
@@ -66,7 +66,7 @@ const futureInt = of('grow/v2/future-int-set.ts')
 const pastGrow = of('grow/v2/past-grow-set.ts')
 const growTransform = of('grow/v2/transform.ts')
 
-/** A cache that is filled by the first answer and never emptied. */
+/** Returns the source of a method that caches its first result and never invalidates it. */
 const cached = (method: string, type: string, answer: string): string =>
   `readonly #cached = new Map<number, ${type}>()
   async ${method}(x: number) {

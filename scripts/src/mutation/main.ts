@@ -1,4 +1,4 @@
-/** `scripts/mutation`: plants defects one at a time, and exits with 1 where one is not found. */
+/** The entry point of `scripts/mutation`. It plants defects one at a time, and exits with 1 if any defect is not found. */
 import { parseArgs } from 'node:util'
 import { families } from '../../../examples/sets/variants/index.ts'
 import { table } from '../../../node/os/text-layout.ts'

@@ -1,4 +1,4 @@
-/** A defect planted on purpose, and how something is run on a copy of the sources that has it. */
+/** Plants a deliberate defect in a copy of the sources, and runs code on that copy. */
 import { globSync, statSync } from 'node:fs'
 import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -8,13 +8,13 @@ const ROOT = join(import.meta.dirname, '../../..')
 
 export interface Mutant {
   what: string
-  /** File, or folder of files, that has the text once; from the repository's root. */
+  /** The file or directory that contains `from` exactly once, relative to the root of the repository. */
   within: string
   from: string
   to: string
 }
 
-/** The one file with the text, and its contents with the defect. @throws Error if the text is not there exactly once */
+/** Returns the file that contains `from`, and its mutated contents. @throws Error unless the string occurs exactly once */
 export async function locate(
   { what, within, from, to }: Mutant,
   root = ROOT
@@ -33,7 +33,7 @@ export async function locate(
   return found
 }
 
-/** Copies folders of the repository, plants the defect there and runs `use` on the copy. */
+/** Copies directories of the repository, plants the defect in the copy, and runs `use` on the copy. */
 export async function withMutant<Result>(
   mutant: Mutant,
   folders: readonly string[],

@@ -1,4 +1,7 @@
-/** Runs the check of `upstart check` on unbuilt code of a class upgrade, and says what it finds in the words of test/fixtures/broken-examples.md. */
+/**
+ * Runs `upstart check` on the unbundled code of a class upgrade, and reports the result in the notation of
+ * test/fixtures/broken-examples.md.
+ */
 import { join } from 'node:path'
 import type { Family, Parts, Place, Variant } from '../../../examples/sets/variants/variant.ts'
 import type { ClassPlan } from '../../../node/authoring/check/check-input.ts'
@@ -35,7 +38,7 @@ export interface Loaded {
   sight: Interceptions
 }
 
-/** The parts of one class upgrade, on a node. @param where default: in memory */
+/** Loads the modules of one class upgrade for checking. @param where the setting to check in; the default is in memory */
 export async function load(
   directory: string,
   { from, to }: Pick<Family, 'from' | 'to'>,
@@ -74,7 +77,10 @@ async function declared(directory: string, path: string) {
 type Weave = Parameters<typeof tryAll>[2]
 export type Pass = readonly [weave: Weave, bounds: Bounds]
 
-/** Lengths of histories: `short` suffices for every wrong design, `full` is what the right ones must stand, `quick` what they stand in a test. */
+/**
+ * Bounds on the length of histories. `short` is enough to expose every incorrect design. Correct designs must pass `full`, and
+ * the tests check them with `quick`.
+ */
 export type Extent = Readonly<Record<Place | 'memory', readonly Pass[]>>
 const one = (mutators: number): Bounds => ({ mutators, alike: 1 })
 const elsewhere = (cut: number): Omit<Extent, 'memory'> => ({
@@ -118,7 +124,7 @@ export const EXTENTS: Readonly<Record<'quick' | 'short' | 'full', Extent>> = {
 
 export interface Found {
   rule: Rule
-  /** Calls and, between asterisks, events. */
+  /** The calls, and the events between asterisks. */
   history: string[]
   answers: string
   must: string
@@ -127,15 +133,21 @@ export interface Found {
 
 export interface Verdict {
   found: Found | null
-  /** What is wrong with the specification alone. */
+  /** The errors in the specification itself. */
   laws: string[]
-  /** Refusals that this design does not need, and that one which intercepts everything would not. */
+  /**
+   * `droppable` lists the rejections that this design does not need. `needless` lists the rejections that would be unnecessary
+   * if the design intercepted every call.
+   */
   droppable: string[]
   needless: string[]
   coverage: { histories: number; calls: number }
 }
 
-/** `effects`: what SOs say passes below them is looked at, too; designs of two versions need not say it right. */
+/**
+ * If `effects` is true, the `effects` methods of the simulation objects are checked too. A design for only two versions does
+ * not need to implement them correctly.
+ */
 export async function verdictOf(
   { bench, code, sight }: Loaded,
   passes: readonly Pass[],
@@ -167,7 +179,7 @@ function foundIn({ rule, lines, expected }: Violation, versions: Pick<Family, 'f
   return { rule, history, answers: bare(lines.at(-1)!.got), must: bare(expected), calls }
 }
 
-/** The start of the future SO is left out: the first call of its version implies it. */
+/** Formats a step. The start of the future simulation object is omitted, because the first call at its version implies it. */
 function stepWords({ step }: Line, versions: Pick<Family, 'from' | 'to'>): string[] {
   switch (step.do) {
     case 'call':
@@ -189,11 +201,11 @@ const refusal = ({ method, phase, args }: Droppable): string =>
 
 const withoutArguments = (refused: string): string => refused.replace(/\(.*\)/, '')
 
-/** Calls in a history in words. */
+/** Counts the calls in a formatted history. */
 const callsIn = (history: readonly string[]): number =>
   history.filter((step) => !step.startsWith('*')).reduce((sum, step) => sum + step.split(' || ').length, 0)
 
-/** What differs from what the tables say: nothing if the check is right. */
+/** Returns the differences between a verdict and the expected verdict. The list is empty if the check is right. */
 export function disagreements(
   { expected }: Pick<Variant, 'expected'>,
   { found, laws, droppable, needless }: Verdict
@@ -204,7 +216,7 @@ export function disagreements(
     const { droppable: expectedRefusals = [] } = expected
     for (const one of expectedRefusals)
       if (!droppable.includes(one) && !needless.includes(one)) wrong.push(`the refusal of ${one} can be dropped`)
-    // Of a method that only another design could serve, single arguments may be served by this one.
+    // Arguments are ignored, because this design may be able to serve a method for some arguments but not for all.
     for (const one of droppable.map(withoutArguments))
       if (!expectedRefusals.includes(one)) wrong.push(`the refusal of ${one} is needed, and was called droppable`)
     return wrong

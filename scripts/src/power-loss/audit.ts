@@ -1,4 +1,7 @@
-/** What a peer with the class of `notes` must have after a fault: all that was acknowledged, and nothing of other attempts. */
+/**
+ * Audits a peer that runs the `Notes` class after a fault. The peer must have every acknowledged write, and no leftovers from
+ * other upgrade attempts.
+ */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { RunningPeer, Value } from '../../../node/index.ts'
@@ -6,7 +9,7 @@ import { STATE_FILE } from '../../../node/sqlite/object-state.ts'
 import { until } from '../../../test/harness/fleet.ts'
 
 export const NOTES = 'Notes'
-/** After the first, one for each way to a new state: a copy, a TF written by hand, a form. */
+/** Versions 2 to 4 each create the new state differently: by a copy, by a hand-written transform function, and by a form. */
 export const VERSIONS = [1, 2, 3, 4]
 const BOUND_MS = 120_000
 
@@ -15,7 +18,7 @@ export const sourceOf = (version: number): string => join(import.meta.dirname, '
 export const callNotes = (peer: Pick<RunningPeer, 'call'>, version: number, method: string, ...args: Value[]) =>
   peer.call({ class: NOTES, version, method, args, timeoutMs: BOUND_MS })
 
-/** Waits until the newest version that the peer knows serves, which must be `least` or a later one. @returns that version */
+/** Waits until the peer serves the newest version that it knows, which must be at least `least`. @returns that version */
 export async function reachHead(peer: RunningPeer, least: number): Promise<number> {
   const isReached = (): boolean => {
     const { head, objects } = peer.status()
@@ -27,7 +30,7 @@ export async function reachHead(peer: RunningPeer, least: number): Promise<numbe
   return peer.status().head.version
 }
 
-/** @param version that the object runs @throws Error with what is lost or left behind */
+/** @param version the version that the object runs @throws Error that names the lost data or the leftover files */
 export async function audit(peer: RunningPeer, data: string, version: number, acknowledged: readonly number[]) {
   const numbers = new Set((await callNotes(peer, version, 'numbers')) as number[])
   const lost = acknowledged.filter((number) => !numbers.has(number))
@@ -42,7 +45,7 @@ export async function audit(peer: RunningPeer, data: string, version: number, ac
   )
 }
 
-/** Attempts beside the only one, or what that has beside its state. */
+/** Returns the leftovers: all attempt directories if there are several, or else the files that are not part of the state. */
 function leftIn(data: string): string[] {
   const object = join(data, 'objects', NOTES)
   const attempts = readdirSync(object)

@@ -1,19 +1,19 @@
 /**
- * Random histories of small fleets in which the power goes at durable steps (SPEC M62): what a restart finds must be the
- * state before the step or after it, nothing acknowledged may be lost, and everything must converge once the power stays.
+ * Simulates small fleets with random histories, and cuts the power at durable steps (SPEC M62). A restart must find the state
+ * from either before or after the step. No acknowledged write may be lost, and the fleet must converge once the cuts stop.
  */
 
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import type { Cuts } from '../../../sim/machine/power-loss.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 
-/** Shares of the steps at which the power goes, in turns: with many cuts peers hardly come further than their start. */
+/** The fractions of steps at which the power is cut. Runs rotate through them, since frequent cuts barely let peers finish starting. */
 const SHARES = [0.05, 0.15, 0.4]
 
 export interface CutRun {
   seed: number
   cuts: Cuts
-  /** Rule, time and text of what was violated first. */
+  /** The rule, time and description of the first violation. */
   violation: string | undefined
 }
 
@@ -26,7 +26,7 @@ export function cutRun(seed: number, commit: string): CutRun {
   return { seed, cuts: simulator.power!.cuts, violation }
 }
 
-/** Adds the cuts of a run to those of earlier ones. Returns how many it had. */
+/** Adds the power cuts of a run to the totals, and returns the number of cuts in that run. */
 export function addCuts(all: Cuts, { cuts }: CutRun): number {
   let count = 0
   for (const [step, { before, after }] of Object.entries(cuts)) {

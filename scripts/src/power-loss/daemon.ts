@@ -1,7 +1,8 @@
 /**
- * Power cuts under a real peer (SPEC M63): a peer and what it hosts are recorded from its first start through three upgrades. At
- * chosen steps, disks as a cut may leave them are made, and a new peer is started on each. It must come up, reach every version that
- * was acknowledged, hold every write that was, and leave nothing of other attempts behind.
+ * Tests a real peer against power cuts (SPEC M63). It records the system calls of a peer and its hosted processes, from the
+ * first start through three upgrades. At chosen steps it builds a disk image that a power cut could leave, and starts a new
+ * peer on that image. The new peer must reach every acknowledged version, have every acknowledged write, and keep no leftovers
+ * from other upgrade attempts.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
@@ -19,19 +20,19 @@ import { recorder, type Step, stepsIn } from './trace.ts'
 
 const LOSSES: Loss[] = ['all', 'none', 'data', 'names', 'some', 'some']
 
-/** What was acknowledged to the recorded program so far. */
+/** The version and the writes that the peer has acknowledged so far. */
 interface Known {
   version: number
   acknowledged: number[]
 }
 
 export interface DaemonCuts extends DiskCuts {
-  /** Kinds of steps of the upgrades, and at how many of them the power went. */
+  /** The number of kinds of upgrade steps, and the number of kinds at which the power was cut. */
   kinds: number
   cutKinds: number
 }
 
-/** @returns the data directory, which is removed, and the steps that made it */
+/** @returns the path of the data directory, which has already been deleted, and the steps that created it */
 function record(): { data: string; steps: Step[] } {
   const folder = mkdtempSync(join(tmpdir(), 'upstart-cuts-'))
   try {
@@ -49,7 +50,10 @@ function record(): { data: string; steps: Step[] } {
   }
 }
 
-/** A system call that the model does not know would make disks that no cut can leave, or hide a missing sync. */
+/**
+ * Verifies that the model reproduces the real directory. An unmodelled system call could produce impossible disk images, or
+ * hide a missing sync.
+ */
 function checkModel(data: string, steps: readonly Step[]): void {
   const model = new DiskModel(data)
   for (const step of steps) model.apply(step)
@@ -62,8 +66,8 @@ function checkModel(data: string, steps: readonly Step[]): void {
 }
 
 /**
- * The steps by which upgrades make something durable or give it a name, by what they do to which file at which version. Each commit of
- * the peer's own store is a kind by itself, since it may be that of a phase.
+ * Groups the syncs, renames and directory removals of upgrades by operation, file and version. Each commit of the peer's own
+ * store forms a separate group, because it may record a change of phase.
  */
 function kindsOf(steps: readonly Step[], data: string): number[][] {
   const kinds = new Map<string, number[]>()
@@ -83,7 +87,7 @@ function kindsOf(steps: readonly Step[], data: string): number[][] {
   return [...kinds.values()]
 }
 
-/** Three of four disks are cut at one kind of step after another, the rest and all further ones anywhere. */
+/** Three quarters of the disk images are cut at distinct kinds of steps, as long as kinds remain. The rest are cut at random steps. */
 export async function cutDaemon(seed: number, disks: number, told: (done: number) => void): Promise<DaemonCuts> {
   const { data, steps } = record()
   const random = new Generator(seed, 4)
@@ -145,17 +149,20 @@ async function wrongWith(data: string, { version, acknowledged }: Known): Promis
   }
 }
 
-/** Between two writes during an upgrade, ms. */
+/** The interval between writes during an upgrade, in milliseconds. */
 const WRITE_MS = 50
 
-/** The recorded program: a peer and its client. It installs a version, upgrades while it writes, and never closes. */
+/**
+ * The recorded program, which runs a peer and its client. It installs version 1, upgrades while writing, and exits without
+ * closing the peer.
+ */
 async function work(folder: string): Promise<void> {
   const acknowledged = openSync(join(folder, 'acknowledged'), 'a')
   const say = (text: string): void => void writeSync(acknowledged, `${text}\n`)
   const fleet = await LiveFleet.create(0, false, folder)
   const peer = await fleet.embed('p0', null, { hosted: 'in processes' })
   const client = await fleet.client()
-  // Only the output of a program that has failed is shown.
+  // This output is shown only if the program fails.
   process.on('exit', () => console.error(JSON.stringify([peer.status().objects, peer.status().alarms])))
   let written = 0
   const insert = async (): Promise<void> => {
@@ -170,7 +177,7 @@ async function work(folder: string): Promise<void> {
     if (version > 1) while (!(await Promise.race([reached, delay(WRITE_MS, false)]))) await insert()
     await reached
     await insert()
-    // Also waits for the removal of the old state.
+    // The audit also waits until the old state has been removed.
     await audit(peer, join(fleet.directory, 'p0'), version, [written])
     say(`serves ${version}`)
     await callNotes(client, version, 'file', 2 * version, 2 * version + 1)

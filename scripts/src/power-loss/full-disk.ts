@@ -1,6 +1,7 @@
 /**
- * Full disks under a real peer (SPEC M63): its disk is filled just before one step of an upgrade, for each step and each way to a new
- * state, while a client writes. The upgrade ends or is postponed; no version is blamed, no write is lost, and nothing is left behind.
+ * Tests a real peer against full disks (SPEC M63). While a client writes, the disk is filled just before one step of an
+ * upgrade. This is repeated for every step and for every way of creating the new state. The upgrade must either finish or be
+ * postponed. The version must not be marked as failed, no write may be lost, and no files may be left behind.
  */
 import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
@@ -16,23 +17,23 @@ import { LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { type SmallDisk, smallDisk } from '../../../test/node/store/small-disk.ts'
 import { audit, callNotes, NOTES, reachHead, sourceOf, VERSIONS } from './audit.ts'
 
-/** Somewhat more than the reserve that a copy must leave. */
+/** Somewhat more than the free space that a copy must leave in reserve. */
 const DISK_MIB = 96
 const WRITE_MS = 20
 
-/** In their order, by the names of the host's methods. `last`: the round of changes when the object has stopped. */
+/** The steps in order, named after the host's methods. `last` is the final round of changes, after the object has stopped. */
 const STEPS = ['warmTransform', 'copyFiles', 'copyStore', 'convert', 'follow', 'last', 'run', 'start'] as const
 type StepName = (typeof STEPS)[number]
 
 export interface FullDisks {
-  /** Times that the disk was filled, and upgrades that were postponed for it. */
+  /** The number of times that the disk was filled, and the number of upgrades that were postponed as a result. */
   filled: number
   postponed: number
   acknowledged: number
   broken: string[]
 }
 
-/** A host that calls back before each step of an upgrade. */
+/** A host that invokes a callback before each step of an upgrade. */
 class WatchedHost extends ProcessHost {
   onStep: (step: StepName) => void = () => undefined
   #isStopped = false
@@ -88,7 +89,7 @@ class Trial {
     this.#data = join(disk.directory, 'p0')
   }
 
-  /** Each try has a peer of its own, which does not wait for the half minute of a postponement. */
+  /** Starts a new peer for each try, so that the test does not wait out the 30 seconds of a postponement. */
   async #withPeer(onStep: WatchedHost['onStep'], use: (peer: RunningPeer) => Promise<void>): Promise<void> {
     const compiledDirectory = join(this.#fleet.directory, 'compiled')
     const host = new WatchedHost({ directory: join(this.#data, 'host'), sandbox: 'none', compiledDirectory })
@@ -115,14 +116,14 @@ class Trial {
         this.#acknowledged.push(this.#written)
         this.result.acknowledged += 1
       } catch (error) {
-        // The object finds no room either.
+        // Writes may fail, because the object's disk is full too.
         if (!(error instanceof CallError)) throw error
       }
       await delay(WRITE_MS)
     }
   }
 
-  /** Tries the upgrade with a disk that is full from this step on. @returns whether it has succeeded all the same */
+  /** Attempts the upgrade, and fills the disk at the given step. @returns whether the upgrade succeeded anyway */
   async #tryAt(version: number, step: StepName): Promise<boolean> {
     let disk: 'empty' | 'full' | 'freed' = 'empty'
     const onStep = (reached: StepName): void => {
@@ -157,7 +158,7 @@ class Trial {
     return isUpgraded
   }
 
-  /** @returns a function that brings back the data of the stopped peer as it is now */
+  /** Saves the data of the stopped peer. @returns a function that restores the data */
   #save(): () => void {
     const [saved, writes] = [join(this.#fleet.directory, 'saved'), this.#acknowledged.length]
     const replace = (from: string, to: string): void => {
@@ -187,7 +188,7 @@ class Trial {
       for (const step of STEPS) {
         try {
           const restore = this.#save()
-          // The room that the peer has in reserve may suffice. Later steps need the old version again.
+          // The upgrade may succeed by using the peer's reserved space. The later steps then need the old version back.
           if (await this.#tryAt(version, step)) restore()
         } catch (error) {
           this.result.broken.push(`version ${version}, full before ${step}: ${(error as Error).message}`.slice(0, 600))
@@ -200,7 +201,7 @@ class Trial {
   }
 }
 
-/** @returns undefined where this program may not mount a file system */
+/** @returns the results, or undefined if this process is not allowed to mount a file system */
 export async function fillDisks(told: (filled: number) => void = () => undefined): Promise<FullDisks | undefined> {
   const disk = smallDisk(DISK_MIB)
   if (disk === undefined) return undefined

@@ -1,7 +1,7 @@
 /**
- * What a disk may hold after a power cut (SPEC M63): all that was synced, and of the rest whatever the system happened
- * to have written: any of the writes to a file, whole or torn at a sector, and any of the changes of names, in any
- * directory, each of them or not. A sync of a file promises its contents, a sync of a directory the names in it.
+ * Models what a disk may contain after a power cut (SPEC M63). Everything that was synced survives. Any unsynced write may
+ * survive, be lost, or be torn at a sector boundary. Any unsynced change to a directory entry may survive or be lost. Syncing a
+ * file makes its contents durable, and syncing a directory makes its entries durable.
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -14,27 +14,27 @@ interface Write {
   at: number
   bytes: Buffer
 }
-/** Contents come and go by writes and cuts to a length. */
+/** A change to the contents of a file: a write or a truncation. */
 type Change = Write | { length: number }
 
 interface Inode {
-  /** As the system shows it. */
+  /** The contents that a running program sees. */
   contents: Buffer
-  /** As it surely is on the disk, and what came since. */
+  /** The contents that are certainly on disk, and the changes since the last sync. */
   synced: Buffer
   pending: Change[]
   end: number
 }
 
-/** A name appears with a file behind it, or goes. */
+/** The creation of a directory entry, or its removal if `inode` is null. */
 interface Naming {
   path: string
   inode: Inode | 'directory' | null
-  /** Namings of one rename happen both or not at all. */
+  /** The number of the rename that this change is part of, or 0. All changes of one rename are applied atomically. */
   rename: number
 }
 
-/** What a cut takes of what was not synced. */
+/** Which of the unsynced changes a power cut loses. */
 export type Loss = 'all' | 'none' | 'data' | 'names' | 'some'
 
 function changed(contents: Buffer, change: Change): Buffer {
@@ -126,7 +126,7 @@ export class DiskModel {
     if (inode === undefined) return
     if (step.what === 'link') return this.#name(step.path, inode)
     this.#renames += 1
-    // What lies in a directory goes with it.
+    // Renaming a directory also renames everything in it.
     for (const [path, one] of [...this.#names]) {
       if (path !== step.from && !path.startsWith(`${step.from}/`)) continue
       this.#name(step.path + path.slice(step.from.length), one, this.#renames)
@@ -145,13 +145,13 @@ export class DiskModel {
     const renamed = new Set(this.#pending.filter((one) => dirname(one.path) === path).map(({ rename }) => rename))
     const isSynced = (one: Naming) => dirname(one.path) === path || (one.rename > 0 && renamed.has(one.rename))
     for (const one of this.#pending) if (isSynced(one)) put(this.#synced, one)
-    // A rename that is synced with its source has replaced what its target was before, too.
+    // A rename that is synced through its source directory also supersedes earlier changes to its target.
     const isReplaced = (one: Naming, at: number): boolean =>
       this.#pending.slice(at + 1).some((later) => later.path === one.path && isSynced(later))
     this.#pending = this.#pending.filter((one, at) => !isSynced(one) && !isReplaced(one, at))
   }
 
-  /** Path → contents (null: a directory) after a cut that takes so much. */
+  /** Returns the disk image after a power cut with the given loss. It maps each path to its contents, or to null for a directory. */
   after(loss: Loss, random: Generator): Map<string, Buffer | null> {
     const keepsNames = { all: 0, none: 1, data: 1, names: 0, some: random.fraction() }[loss]
     const keepsData = { all: 0, none: 1, data: 0, names: 1, some: random.fraction() }[loss]
@@ -170,7 +170,7 @@ export class DiskModel {
     }
     const left = new Map<string, Buffer | null>()
     for (const [path, inode] of [...names].sort(([a], [b]) => (a < b ? -1 : 1))) {
-      // A name is met only where the directories above it are.
+      // An entry is reachable only if its parent directory has survived.
       if (path !== this.#directory && left.get(dirname(path)) !== null) continue
       left.set(path, inode === 'directory' ? null : contentsOf(inode))
     }
@@ -192,7 +192,7 @@ function contentsAfter({ synced, pending }: Inode, keeps: number, tears: boolean
   return contents
 }
 
-/** Sectors are written whole or not at all, the last ones not. */
+/** Tears a write at a sector boundary, so that its last sectors are lost. */
 function torn({ at, bytes }: Write, random: Generator): Write {
   const first = Math.floor(at / SECTOR)
   const sectors = Math.ceil((at + bytes.length) / SECTOR) - first
@@ -200,7 +200,7 @@ function torn({ at, bytes }: Write, random: Generator): Write {
   return { at, bytes: bytes.subarray(0, Math.max(0, end - at)) }
 }
 
-/** Writes an image below another directory. */
+/** Writes a disk image to the directory `to`. */
 export function materialise(image: ReadonlyMap<string, Buffer | null>, from: string, to: string): void {
   for (const [path, contents] of image) {
     const place = join(to, path.slice(from.length))

@@ -1,6 +1,7 @@
 /**
- * Power cuts: `main.ts [POINTS] [SEED]` in simulated fleets, until the power went so often; `main.ts --disks [PEERS] [SEED]`
- * under the real store and real peers, and full disks under those. Prints how often at which step; exits with 1 if anything was lost.
+ * The entry point of `scripts/power-loss`. `main.ts [POINTS] [SEED]` runs simulated fleets until the power has been cut POINTS
+ * times. `main.ts --disks [DISKS] [SEED]` tests the real store and real peers against power cuts, and real peers against full
+ * disks. It prints statistics about the cuts, and exits with 1 if anything was lost.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -13,7 +14,7 @@ import { cutDaemon } from './daemon.ts'
 import { fillDisks } from './full-disk.ts'
 import { cannotRecord, cutStore, type DiskCuts } from './store.ts'
 
-/** Commits of one recorded store: some twenty steps each, eight disks a step. */
+/** The number of commits that are recorded. Each commit has about twenty steps, and each step yields eight disk images. */
 const COMMITS = 100
 
 const isOnDisks = process.argv[2] === '--disks'
@@ -84,11 +85,11 @@ async function onFullDisks(): Promise<boolean> {
 }
 
 if (isOnDisks) {
-  // Else the processes of each peer would compile this program again.
+  // Without a shared cache, the processes of every peer would compile this program again.
   const compiled = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
   process.env['NODE_COMPILE_CACHE'] ??= compiled
   process.on('exit', () => rmSync(compiled, { recursive: true, force: true, maxRetries: 5 }))
 }
 
-// Processes that peers hosted may still be on their way out.
+// Exit explicitly, because processes that the peers hosted may still be shutting down.
 process.exit((isOnDisks ? [await onDisks(), await onFullDisks()].includes(true) : simulated()) ? 1 : 0)

@@ -1,6 +1,7 @@
 /**
- * Power cuts under the real store (SPEC M63): a program commits and acknowledges while its system calls are recorded; of
- * each moment, disks as a cut may leave them are made, opened, and must hold what was acknowledged, or one commit more.
+ * Tests the real store against power cuts (SPEC M63). A program commits and acknowledges changes while its system calls are
+ * recorded. After each call, the test builds and opens disk images that a power cut could leave. Each image must contain
+ * exactly the acknowledged commits, or one commit more.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs'
@@ -16,21 +17,21 @@ import { recorder, stepsIn } from './trace.ts'
 const LOSSES: Loss[] = ['all', 'none', 'data', 'names', 'some', 'some', 'some', 'some']
 
 export interface DiskCuts {
-  /** Disks that were made and opened, and steps of the program between which the power went. */
+  /** The number of disk images that were opened, and the number of recorded steps. */
   disks: number
   steps: number
   acknowledged: number
-  /** What was wrong with the first few. */
+  /** The problems of the first few broken images. */
   broken: string[]
 }
 
-/** Whether this machine can record; if not, why. */
+/** Returns the reason why this machine cannot record system calls, or undefined if it can. */
 export function cannotRecord(): string | undefined {
   const { error, status } = spawnSync('strace', ['-qq', 'true'])
   return error !== undefined || status !== 0 ? 'strace is not installed here, or may not trace' : undefined
 }
 
-/** What is committed, one change after the other; the same for the same seed. */
+/** Generates the changes to commit. The sequence is determined by the seed. */
 function* changes(seed: number): Changes {
   const random = new Generator(seed)
   for (;;) {
@@ -47,7 +48,7 @@ function* changes(seed: number): Changes {
 }
 type Changes = globalThis.Generator<Persist, never, void>
 
-/** The states that commits lead to, one after the other; first the empty one. */
+/** Returns the empty state, followed by the state after each commit. */
 function statesOf(seed: number, commits: number): Map<string, unknown>[] {
   const states = [new Map<string, unknown>()]
   const all = changes(seed)
@@ -94,7 +95,7 @@ function cutAlong(lines: string, { directory, acknowledgements, place, seed, com
   const states = statesOf(seed, commits)
   const model = new DiskModel(directory)
   const result: DiskCuts = { disks: 0, steps: 0, acknowledged: 0, broken: [] }
-  // Making the directory durable is the duty of its creator.
+  // The creator of the directory is responsible for making it durable, so the model assumes that it exists.
   const steps = stepsIn(lines, directory, acknowledgements).filter(
     (one) => one.what !== 'mkdir' || one.path !== directory
   )
@@ -131,7 +132,7 @@ function wrongWith(disk: string, legal: readonly Map<string, unknown>[]): string
   }
 }
 
-// The recorded program: it commits changes, and acknowledges each.
+// This is the recorded program. It commits changes, and acknowledges each commit.
 if (process.argv[1] === import.meta.filename) {
   const [directory, acknowledgements, seed, commits] = process.argv.slice(2)
   const acknowledged = openSync(acknowledgements!, 'a')

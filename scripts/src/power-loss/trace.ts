@@ -1,28 +1,28 @@
-/** The changes that a recorded program made to a directory, from the lines of `strace -f -y -xx`. */
+/** Parses the output of `strace -f -y -xx` into the changes that a program made to a directory. */
 import { resolve } from 'node:path'
 
-/** One change of the file system below the watched directory, or a promise that earlier ones are durable. */
+/** One change under the watched directory, or a sync or acknowledgement of earlier changes. */
 export type Step =
-  /** `fresh`: the file was made, or emptied, by being opened. */
+  /** `fresh` means that the file was opened with O_TRUNC. */
   | { what: 'open'; path: string; fresh: boolean; append: boolean }
-  /** `at` undefined: where the last one ended. */
+  /** If `at` is undefined, the write starts where the previous write ended. */
   | { what: 'write'; path: string; at: number | undefined; bytes: Buffer }
   | { what: 'truncate'; path: string; length: number }
   | { what: 'copy'; from: string; path: string; length: number }
   | { what: 'link'; from: string; path: string }
   | { what: 'rename'; from: string; path: string }
   | { what: 'unlink' | 'mkdir' | 'rmdir'; path: string }
-  /** Of a file: its contents; of a directory: the names in it. */
+  /** Syncs the contents of a file, or the entries of a directory. */
   | { what: 'sync'; path: string }
-  /** Of the whole file system that has the path. */
+  /** Syncs the whole file system that contains the path. */
   | { what: 'sync all'; path: string }
-  /** The program acknowledged all that it was asked for so far. */
+  /** The program has acknowledged all requests so far. */
   | { what: 'acknowledge'; text: string }
 
 const SYSTEM_CALLS =
   'openat,write,pwrite64,writev,pwritev,fsync,fdatasync,syncfs,rename,renameat,renameat2,unlink,unlinkat,rmdir,ftruncate,mkdir,mkdirat,link,linkat,copy_file_range,sendfile,ioctl'
 
-/** `strace` and its options; the program's own command line follows. */
+/** Returns the `strace` command and its options. The caller appends the command line of the program. */
 export const recorder = (trace: string): string[] => [
   ...['strace', '-f', '-y', '-xx', '-qq', '-s', '2000000', '-e', `trace=${SYSTEM_CALLS}`, '-e', 'signal=none'],
   ...['-o', trace]
@@ -31,11 +31,11 @@ export const recorder = (trace: string): string[] => [
 const text = (hex: string): string => bytes(hex).toString()
 const bytes = (hex = ''): Buffer => Buffer.from(hex.replaceAll('\\x', ''), 'hex')
 const strings = (line: string): string[] => [...line.matchAll(/"((?:\\x[0-9a-f]{2})*)"/g)].map(([, hex]) => hex!)
-/** Paths of descriptors: `21<\x2f…>`. */
+/** Extracts the paths of file descriptors, which strace prints as `21<\x2f…>`. */
 const described = (line: string): string[] =>
   [...line.matchAll(/\d+<((?:\\x[0-9a-f]{2})+)>/g)].map(([, hex]) => text(hex!))
 
-/** strace prints a call in two parts where another thread made one meanwhile. */
+/** Rejoins the calls that strace printed in two parts because another thread made a call in between. */
 function whole(lines: string): [thread: string, call: string][] {
   const begun = new Map<string, string>()
   const calls: [string, string][] = []
@@ -50,17 +50,17 @@ function whole(lines: string): [thread: string, call: string][] {
   return calls
 }
 
-/** @param acknowledgements path of the file to which the program writes what it acknowledges */
+/** @param acknowledgements the path of the file to which the program writes its acknowledgements */
 export function stepsIn(lines: string, directory: string, acknowledgements: string): Step[] {
   const steps: Step[] = []
   const within = (path: string | undefined): path is string =>
     path !== undefined && (path === directory || path.startsWith(`${directory}/`))
-  /** Thread and descriptor → what it opened last under that number. */
+  /** Maps a thread and a descriptor number to the path that the thread last opened with that number. */
   const opened = new Map<string, string>()
   for (const [thread, call] of whole(lines)) {
     const [, name, rest, result, path] = /^(\w+)\((.*?)\s*\)\s+=\s+(-?\d+)(?:<([^>]*)>)?/.exec(call) ?? []
     if (name === undefined || rest === undefined || Number(result) < 0) continue
-    // The copier reaches files through directories that it holds open.
+    // The file copier accesses files through /proc/self/fd links to directories that it holds open.
     const placeOf = (hex: string): string =>
       resolve(
         text(hex).replace(/^\/proc\/self\/fd\/(\d+)/, (link, number) => opened.get(`${thread} ${number}`) ?? link)

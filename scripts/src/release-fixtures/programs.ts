@@ -1,4 +1,4 @@
-/** The programs of a release, run as an operator runs them: from its package, or from a checkout. */
+/** Runs the programs of a release as an operator would, from either its package or a checkout. */
 
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
@@ -6,16 +6,16 @@ import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { until as poll } from '../../../test/harness/fleet.ts'
 
-/** What each command needs beside its own options. */
+/** The context in which commands run. */
 export interface Place {
-  /** Directory of the unpacked package, or of the checkout. */
+  /** The directory of the unpacked package, or of the checkout. */
   release: string
-  /** Where files that are named lie. */
+  /** The working directory, against which file names are resolved. */
   directory: string
   environment: Record<string, string>
 }
 
-/** Tests read it in any later year. */
+/** An expiry date far in the future, so that tests can still use the fixtures in later years. */
 export const FAR = ['--expires', '2090-01-01T00:00:00Z']
 const BOUND_MS = 120_000
 
@@ -23,12 +23,12 @@ export const until = (what: string, condition: () => Promise<boolean>): Promise<
 
 const environmentOf = ({ environment }: Place) => ({
   ...process.env,
-  // Nothing of the present release is to be loaded into the frozen one.
+  // NODE_OPTIONS could load code of the current release into the frozen release.
   NODE_OPTIONS: '',
   ...environment
 })
 
-/** Runs `upstart`. @returns what it answered to `--json` */
+/** Runs `upstart` with `--json`. @returns the parsed output */
 export async function upstart(place: Place, ...args: string[]): Promise<any> {
   const program = join(place.release, 'node/bin/upstart.js')
   const options = { cwd: place.directory, env: environmentOf(place), maxBuffer: 2 ** 26 }
@@ -38,7 +38,7 @@ export async function upstart(place: Place, ...args: string[]): Promise<any> {
 
 const daemon = ({ release }: Place) => join(release, 'node/bin/upstart-peer.js')
 
-/** Makes the key of a peer in its data directory. @returns the peer's id */
+/** Generates a peer's key in its data directory. @returns the peer's id */
 export async function peerId(place: Place, name: string): Promise<string> {
   const args = [daemon(place), '--data', name, '--root', 'root.json', '--peer-id']
   const { stdout } = await promisify(execFile)(process.execPath, args, {

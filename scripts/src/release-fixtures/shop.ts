@@ -1,17 +1,18 @@
 /**
- * Stores a fleet of one peer whose class changes by a form, from the hand-written sources in `programs/shop`. Its data
- * directory is kept at two moments: `shop-2` serves version 2, and `shop-3` has rolled that version back. Both hold values
- * that only one of the versions can express, and a replicated class. `shop.news.json` has a caller's position in its changes.
+ * Creates the fixtures of a one-peer fleet whose class is upgraded by a form, from the hand-written sources in `programs/shop`.
+ * The data directory is saved twice: `shop-2` serves version 2, and `shop-3` has rolled that version back. Both contain a
+ * replicated class, and values that only one of the versions can express. `shop.news.json` holds a caller's position in the
+ * change feed of the replicated class.
  */
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Daemons } from '../../../test/harness/daemons.ts'
 import { FAR, type Place, startPeer, until, upstart } from './programs.ts'
 
-/** The options of the peer, which tests start again. */
+/** The peer's options. Tests use them to start the peer again. */
 export const SHOP_PEER = ['--root', 'shop.root.json', '--group', 'shop', '--class', 'Orders', '--class', 'Queue']
 
-/** @param fleet has the keys `root`, `operator` and `alice` in its directory */
+/** @param fleet a place whose directory contains the keys `root`, `operator` and `alice` */
 export async function storeShop(fleet: Place, sources: string): Promise<void> {
   const place: Place = { ...fleet, environment: {} }
   const file = (name: string): string => join(place.directory, name)
@@ -27,7 +28,7 @@ export async function storeShop(fleet: Place, sources: string): Promise<void> {
   }
   const stop = async () => {
     await daemons.stop(daemons.all.at(-1)!, 'SIGTERM')
-    // Compiled code belongs to this version of node, and the disk reserve is made again.
+    // The compile caches are specific to this version of Node, and the peer recreates its disk reserve.
     for (const made of ['compiled', 'host/compiled', 'ballast']) rmSync(file(`shop-3/${made}`), { recursive: true })
   }
 
@@ -58,7 +59,7 @@ export async function storeShop(fleet: Place, sources: string): Promise<void> {
     await run('undo', '--sign', 'alice', '-o', 'shop3.upgrade')
     await serves(3)
     const parents = [1, 2, 3].flatMap((version) => ['--parent', `shop${version}.upgrade`])
-    // It is not injected: tests continue with it.
+    // Version 4 is not injected here. Tests inject it later.
     await run(...pack, join(sources, 'v4'), '-o', 'shop4.upgrade', ...parents)
     await stop()
   } finally {

@@ -1,7 +1,9 @@
 /**
- * What a release leaves on disks: a private fleet of four peers, run by that release alone, in the middle of its second
- * upgrade. One peer is killed while it holds the permit; another has left. Keys, tickets, roots, upgrade files, statements and
- * a backup lie beside their data directories, and `answers.json` has what `upstart --json` answered meanwhile.
+ * Creates the data that a release leaves on disk. It runs a private fleet of four peers of that release, and stops in the
+ * middle of the second upgrade. One peer is killed while it holds the permit, and another peer has left the fleet.
+ *
+ * Keys, tickets, roots, upgrade files, statements and a backup are stored next to the data directories. `answers.json` records
+ * the output of the `upstart --json` commands.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -17,7 +19,7 @@ import { storeShop } from './shop.ts'
 
 const OPERATOR = ['--sign', 'operator', ...FAR]
 
-/** Each command with its answer, in their order. */
+/** Each command and its output, in order. */
 type Answers = [args: string[], answer: unknown][]
 
 /** Runs the commands of a release against its fleet, and keeps their responses. */
@@ -54,7 +56,7 @@ class Recording {
     await startPeer(this.live.processes, this.place, name, ...flags, ...first)
   }
 
-  /** Waits until so many peers serve a version of KV, as the first one knows it. */
+  /** Waits until `count` peers serve a version of KV, according to the first peer. */
   async serving(version: number, count: number): Promise<void> {
     await until(`${count} peers serve version ${version}`, async () => {
       const { peers } = await upstart(this.place, 'status')
@@ -74,7 +76,7 @@ async function makeKeys(fleet: Recording): Promise<void> {
   await fleet.run('admit', 'me.pub', '--operator', '--sign', 'admission', '-o', 'me.ticket', ...FAR)
 }
 
-/** Version 1, a root with other keys, and a member that leaves for good. */
+/** Installs version 1, rotates the release keys, and permanently removes one member. */
 async function begin(fleet: Recording, leaver: Daemon): Promise<void> {
   await until('all know each other', async () => (await upstart(fleet.place, 'status')).peers.length === 4)
   await fleet.run('roster', '--group', 'shop', ...OPERATOR)
@@ -95,7 +97,7 @@ async function begin(fleet: Recording, leaver: Daemon): Promise<void> {
   await fleet.run('revoke', leaver.peer, '--sign', 'admission', ...FAR)
 }
 
-/** Version 2, on all but one that is held; and the other kinds of statements, about an upgrade that no peer ever gets. */
+/** Installs version 2 on all peers except `held`. It also issues the remaining kinds of statements, for an upgrade that no peer has. */
 async function upgrade(fleet: Recording, held: Daemon): Promise<void> {
   await fleet.run('hold', held.peer, '--note', 'its disk is copied', ...OPERATOR)
   const control = ['--sign', 'control', ...FAR]
@@ -107,7 +109,7 @@ async function upgrade(fleet: Recording, held: Daemon): Promise<void> {
   await fleet.run('inject', 'v2.upgrade')
   await fleet.serving(2, 2)
   const unknown = 'ab'.repeat(32)
-  // The command line does not send a statement that has no effect, so a client does.
+  // The command line refuses to send a statement that has no effect, so a client sends these statements.
   const client = await fleet.connect(fleet.peers[0]!)
   for (const what of ['approve', 'hasten', 'abort', 'retry', 'retire', 'forget']) {
     const force = what === 'retire' || what === 'forget' ? ['--force'] : []
@@ -119,7 +121,7 @@ async function upgrade(fleet: Recording, held: Daemon): Promise<void> {
   await fleet.run('lock', 'backup', '--data', fleet.peers[0]!.name, '--reason', 'a copy of the disk', '--for', '7d')
 }
 
-/** Some children end with their peer, though they are stopped. */
+/** Kills a process if it still exists. Some children die with their peer, even while they are suspended. */
 function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')
@@ -128,11 +130,11 @@ function kill(pid: number): void {
   }
 }
 
-/** Ends a peer between its old object and its new one: the old one, which does not run, cannot end. */
+/** Kills a peer in the middle of an upgrade. The old object is suspended, so the peer cannot finish draining it. */
 async function killWhileUpgrading(fleet: Recording, killed: Daemon): Promise<void> {
   const { peer, process: daemon } = killed
   const children = readFileSync(`/proc/${daemon.pid}/task/${daemon.pid}/children`, 'utf8').trim().split(' ').map(Number)
-  // A process for each question would be slower than the moment that is waited for.
+  // Poll with a client, because starting a process for each poll would be too slow to catch the draining phase.
   const client = await fleet.connect(killed)
   for (const child of children) process.kill(child, 'SIGSTOP')
   try {
@@ -145,18 +147,18 @@ async function killWhileUpgrading(fleet: Recording, killed: Daemon): Promise<voi
   }
 }
 
-/** Larger than what keeps the files of its pieces beside the unpacked bundle. */
+/** Above the size up to which a peer keeps a bundle's pieces in addition to the unpacked bundle. */
 const BALLAST_BYTES = 17 * 1024 * 1024
 
-/** Version 2 with a large file, of which the peers keep the unpacked bundle only. */
+/** Adds a large file to version 2, so that the peers keep only the unpacked bundle. */
 function enlarge(upgrade: string): void {
   writeFileSync(join(upgrade, 'ballast.bin'), new Uint8Array(BALLAST_BYTES))
   appendFileSync(join(upgrade, 'kv2.ts'), "\nexport const ballast = new URL('./ballast.bin', import.meta.url)\n")
 }
 
 /**
- * Sources of sets, for a fleet that no peer has begun: an upgrade with its rollback, and one whose check has failed and
- * kept the history.
+ * Creates fixtures from examples/sets, for a fleet that has no peers: an upgrade with its rollback, and a flawed upgrade whose
+ * failed check has saved its history.
  */
 async function packSets(fleet: Recording, sources: string): Promise<void> {
   const { directory } = fleet.place
@@ -185,7 +187,7 @@ async function packSets(fleet: Recording, sources: string): Promise<void> {
   if (code !== 1) throw new Error(`the check of a flawed upgrade ended with ${code}`)
 }
 
-/** @param sources a checkout of the release, with the programs written against its API in `programs` */
+/** @param sources a checkout of the release, whose `programs` directory contains programs written against its API */
 export async function store(place: Place, sources: string): Promise<void> {
   const fleet = new Recording(place)
   try {
@@ -199,7 +201,7 @@ export async function store(place: Place, sources: string): Promise<void> {
     await begin(fleet, leaver!)
     enlarge(join(sources, 'examples/kv/v2'))
     await fleet.run(...pack, join(sources, 'examples/kv/v2'), ...signers, '--parent', 'v1.upgrade')
-    // Not injected: tests go on with them.
+    // These upgrades are not injected here. Tests inject them later.
     await fleet.run(...pack, join(sources, 'programs/v3'), ...signers, '--parent', 'v2.upgrade')
     await fleet.run(...pack, join(sources, 'programs/v4'), ...signers, '--parent', 'v3.upgrade')
     await upgrade(fleet, killed!)
@@ -216,7 +218,7 @@ export async function store(place: Place, sources: string): Promise<void> {
   }
   await storeShop(place, join(sources, 'programs/shop'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
-  // Compiled code is of this node alone, and the disk reserve is made again: no bytes that compress.
+  // The compile caches are specific to this version of Node, and peers recreate their disk reserve. Neither compresses well.
   const made = fleet.peers.flatMap(({ name }) => [`${name}/compiled`, `${name}/host/compiled`, `${name}/ballast`])
   execFileSync('rm', ['-r', 'fetched.upgrade', ...made], { cwd: place.directory })
 }

@@ -1,4 +1,7 @@
-/** `scripts/soak`: prints how fast what daemons hold grows; exits with 1 if an acknowledged write was lost. */
+/**
+ * The entry point of `scripts/soak`. It prints how fast the daemons' resource usage grows, and exits with 1 if an acknowledged
+ * write was lost.
+ */
 import { median } from '../demo/report.ts'
 import { MEASURES, slope, soak } from './soak.ts'
 
@@ -7,7 +10,7 @@ if (![minutes, peers].every((one) => Number.isInteger(one) && one > 0) || proces
   console.error('scripts/soak [MINUTES] [PEERS]: whole numbers from 1 on')
   process.exit(2)
 }
-/** Share of the time in which caches fill and code is compiled. */
+/** The fraction of the run that is ignored as warm-up, while caches fill and code is compiled. */
 const WARMING = 1 / 3
 const WORDS = { heapKb: 'heap, KiB', rssKb: 'resident, KiB', handles: 'handles', descriptors: 'file descriptors' }
 

@@ -1,4 +1,4 @@
-/** Loaded before a daemon: appends what it holds to a file at intervals, a line of JSON each time (SPEC K39). */
+/** This module is preloaded into a daemon. It periodically appends the daemon's resource usage to a file, as JSON lines (SPEC K39). */
 import { appendFileSync, readdirSync } from 'node:fs'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -9,12 +9,12 @@ const everyMs = Number(process.env['UPSTART_SOAK_EVERY_MS'])
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
-// Worker threads of the daemon load this module, too.
-// Counted from the end of a sample: on a busy machine a collection may take the whole interval.
+// The daemon's worker threads also load this module, but must not sample. The interval starts at the end of each sample,
+// because on a busy machine a garbage collection can take a whole interval.
 const timer = isMainThread ? setTimeout(sample, everyMs).unref() : undefined
 
 function sample(): void {
-  // Garbage that is not collected yet does not count.
+  // Collect first, so that garbage is not counted.
   collect()
   const { heapUsed, external, rss } = process.memoryUsage()
   const [handles, descriptors] = [process.getActiveResourcesInfo().length, readdirSync('/proc/self/fd').length]

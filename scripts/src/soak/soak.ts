@@ -1,11 +1,11 @@
-/** Real peers that upgrade again and again under load, and how fast what their daemons hold grows (SPEC K39). */
+/** Repeatedly upgrades real peers under load, and measures how fast the daemons' resource usage grows (SPEC K39). */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Generator } from '../../../src/prng.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { groupsOfThree, UpgradeLoop } from '../chaos/upgrade-loop.ts'
 
-/** What a process held at one moment; times in ms since its start, sizes in KiB. */
+/** The resource usage of a process at one moment. The time is in milliseconds since the process started, and sizes are in KiB. */
 export interface Sample {
   atMs: number
   heapKb: number
@@ -22,13 +22,13 @@ export interface SoakReport {
   acknowledged: number
   lost: string[]
   failures: [text: string, count: number][]
-  /** Of each daemon, from when all ran version 1. */
+  /** The samples of each daemon, starting when all daemons ran version 1. */
   samples: Sample[][]
 }
 
 const SAMPLER = join(import.meta.dirname, 'sampler.ts')
 
-/** Slope of the least squares line, a minute. @throws Error where there are fewer than two samples */
+/** Returns the growth per minute, from a least-squares fit. @throws Error if there are fewer than two samples */
 export function slope(samples: readonly Sample[], measure: Measure): number {
   if (samples.length < 2) throw new Error(`${samples.length} samples have no slope`)
   const mean = (of: (sample: Sample) => number) => samples.reduce((sum, one) => sum + of(one), 0) / samples.length
@@ -37,7 +37,7 @@ export function slope(samples: readonly Sample[], measure: Measure): number {
   return (mean((one) => (one.atMs - atMs) * (one[measure] - value)) / spread) * 60_000
 }
 
-/** Ends with the first upgrade after `minutes`. */
+/** Runs upgrades until `minutes` have passed, and finishes the upgrade that is then in progress. */
 export async function soak(
   { minutes, peers, sampleMs }: { minutes: number; peers: number; sampleMs: number },
   say: (line: string) => void

@@ -26,12 +26,15 @@ const TIMED = [
   'test/docs/'
 ]
 
-/** The long suite has every test of a file with this ending, and every test with this tag in its title or in that of a `describe`. */
+/**
+ * The long suite consists of all tests in files with this suffix, and all tests that have this tag in their own title or in an
+ * enclosing `describe`.
+ */
 const [LONG_FILE, LONG_TAG] = ['.long.test.ts', '@long']
 
 /**
- * Quick files that test the same part share a process, because starting it and warming up the code cost more than most files
- * do. The tests of the core are so short that more of them fit.
+ * Quick files that test the same area share a process, because startup and JIT warm-up cost more than most files do. The tests
+ * of the core are so short that more files fit into one process.
  */
 const [FILES_PER_PROCESS, CORE_FILES_PER_PROCESS] = [16, 40]
 
@@ -63,7 +66,7 @@ function estimatedSeconds(text: string): number {
 
 const secondsOf = (files: readonly TestFile[]): number => files.reduce((sum, one) => sum + one.seconds, 0)
 
-/** Divides files of one kind among processes that take about equally long. @param files the longest first */
+/** Divides files of one kind into batches of about equal duration. @param files the files, longest first */
 function divide(files: readonly TestFile[]): TestFile[][] {
   const size = files[0]!.path.startsWith('test/src/') ? CORE_FILES_PER_PROCESS : FILES_PER_PROCESS
   const groups = Array.from({ length: Math.ceil(files.length / size) }, (): TestFile[] => [])
@@ -71,7 +74,7 @@ function divide(files: readonly TestFile[]): TestFile[][] {
   return groups
 }
 
-/** @returns the longest first, because a long batch that starts last would run alone at the end */
+/** @returns the batches, longest first, because a long batch that started last would run alone at the end */
 export function batchesOf(suite: Suite, durations = durationsOf(suite)): Batch[] {
   const files = filesOf(suite, durations).sort((a, b) => b.seconds - a.seconds || a.path.localeCompare(b.path))
   const kindOf = ({ path, computes }: TestFile) => `${/^test\/(node|sim|src)\//.exec(path)?.[1]} ${computes}`

@@ -6,12 +6,12 @@ import type { FileResult } from './reporter.ts'
 export type Suite = 'quick' | 'long'
 
 const FILE = join(import.meta.dirname, 'durations.json')
-/** Quicker files are not recorded in the quick suite, where a file without a figure counts as quick. */
+/** In the quick suite, files that take less time are not recorded. A file without a record is assumed to be fast. */
 const LEAST_QUICK_SECONDS = 5
 
 const read = (): Record<Suite, Record<string, number>> => JSON.parse(readFileSync(FILE, 'utf8'))
 
-/** @returns seconds by path */
+/** @returns the duration of each file in seconds, by path */
 export const durationsOf = (suite: Suite): Record<string, number> => read()[suite]
 
 export function recordDurations(suite: Suite, results: readonly FileResult[]): void {

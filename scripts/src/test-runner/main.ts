@@ -1,6 +1,7 @@
 /**
- * What `scripts/test` runs: the compiler's types, the linter's style, mocha's tests. Type and style errors count as failed tests, so
- * that the last line covers all three; a run without any test has failed. Chosen tests run without the other checks.
+ * The entry point of `scripts/test`. It runs the type checker, the linter and the tests. Type and style errors count as failed
+ * tests, so that the last line of output covers all three. A run with no tests fails. If the user selects tests, the type
+ * checker and the linter are skipped.
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -19,11 +20,11 @@ interface Sources {
 
 interface Errors {
   count: number
-  /** What the tool printed of them. */
+  /** The tool's output. */
   text: string
 }
 
-/** Runs a tool; its errors are counted by a pattern, and a bad exit is at least one. */
+/** Runs a tool and counts its errors with a pattern. A non-zero exit code counts as at least one error. */
 async function errorsOf(tool: string, args: string[], error: RegExp): Promise<Errors> {
   try {
     await promisify(execFile)(tool, args, { maxBuffer: 64 * 1024 * 1024 })
@@ -36,8 +37,8 @@ async function errorsOf(tool: string, args: string[], error: RegExp): Promise<Er
 }
 
 /**
- * Beside the tests, one after the other. The page runs in browsers, which have other types. Several threads would check the
- * same types several times.
+ * Runs the type checker and then the linter, concurrently with the tests. Browser code has different types, so it is checked as
+ * separate projects. The checker uses one thread, because several threads would check the same types repeatedly.
  */
 async function checkSources(): Promise<Sources> {
   const types: Errors[] = []
@@ -51,7 +52,7 @@ async function checkSources(): Promise<Sources> {
 
 const UNCHECKED: Sources = { types: [], style: { count: 0, text: '' } }
 
-/** Paths are meant from where the user stands; mocha runs in the repository's root. Other words are values of options. */
+/** Converts paths from the user's working directory to the repository root, where mocha runs. Other arguments are unchanged. */
 const fromRoot = (given: string, args: string[]): string[] =>
   args.map((arg) => {
     const isPath = !arg.startsWith('-') && (arg.includes('*') || existsSync(resolve(given, arg)))
@@ -67,7 +68,7 @@ function lineOf({ file, passed, failed, skipped, wallMs }: FileResult): string {
   return `${failed > 0 ? 'FAIL' : 'ok  '}${seconds(wallMs)}  ${file}: ${counts.join(', ')}`
 }
 
-/** Runs a whole suite with a line for each file, or the tests that the user chose, in one process and with their titles. */
+/** Runs a whole suite and prints one line per file, or runs the selected tests in one process and prints their titles. */
 async function runTests(chosen: string[], suite: Suite): Promise<{ results: FileResult[]; loadingCpuMs: number }> {
   const isWhole = chosen.length === 0
   const pool = new Pool(

@@ -1,6 +1,6 @@
 /**
  * Runs and watches one mocha process. The process may take as long as it needs while its tests make progress. Mocha fails a
- * test that waits beyond its timeout. A test that blocks the event loop keeps mocha from doing so, and then the process is killed.
+ * test that exceeds its timeout, but it cannot do so if the test blocks the event loop. In that case the process is killed.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -20,7 +20,7 @@ export interface MochaInit {
   env: NodeJS.ProcessEnv
   /** The path of a new file for the events of the reporter. */
   events: string
-  /** What is added to the niceness of the runner. */
+  /** The niceness of the process, relative to the runner. */
   niceness: number
   /** How long the process may be silent beyond the timeout of its current test, or while no test runs. */
   graceMs: number
@@ -65,7 +65,7 @@ export class MochaProcess {
     const options = [`events=${init.events}`, ...(init.print === undefined ? [] : ['titles=yes'])]
     const reporter = ['--reporter', join(import.meta.dirname, 'reporter.ts'), '--reporter-option', options.join()]
     const [command, ...rest] = [...init.before, process.execPath, ...init.nodeFlags, MOCHA, ...reporter, ...init.args]
-    // It gets a process group of its own, so that the processes that it starts can be killed with it.
+    // Mocha gets its own process group, so that its child processes can be killed with it.
     this.#child = spawn(command!, rest, { env: init.env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
   }
 
@@ -153,7 +153,7 @@ function lowerPriority(pid: number, by: number): void {
     // Linux may divide the CPU equally among sessions, whatever the niceness of their processes. Each mocha is a session.
     writeFileSync(`/proc/${pid}/autogroup`, String(niceness))
   } catch (error) {
-    // The system has no such scheduling, or does not allow the change now. The tests then only compete more.
+    // The system has no autogroups, or does not allow the change now. The only effect is more competition for the CPU.
     if (!hasCode(error, 'ENOENT', 'EAGAIN', 'EACCES', 'EPERM', 'EROFS', 'ESRCH')) throw error
   }
 }

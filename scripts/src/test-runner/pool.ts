@@ -1,4 +1,4 @@
-/** Runs batches of test files in mocha processes, several at a time. A crash or a hang costs only the file that caused it. */
+/** Runs batches of test files in mocha processes, several at a time. A crash or a hang fails only the file that caused it. */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { freemem, tmpdir } from 'node:os'
@@ -8,13 +8,13 @@ import { type Exit, MochaProcess } from './mocha-process.ts'
 import { emptyResult, type FileResult } from './reporter.ts'
 import { Spare } from './spare.ts'
 
-/** What one mocha process runs. */
+/** The work of one mocha process. */
 export interface Batch {
-  /** Paths from the root of the repository. */
+  /** The paths of the test files, relative to the root of the repository. */
   files: string[]
-  /** Further arguments of mocha. */
+  /** Additional arguments for mocha. */
   options: string[]
-  /** It needs only the CPU, and runs at a low priority next to tests that have deadlines in real time. */
+  /** Whether the batch is CPU-bound. Such a batch runs at a low priority, so that it does not delay tests with real-time deadlines. */
   computes: boolean
 }
 
@@ -27,30 +27,30 @@ export interface PoolInit {
   print?: ((text: string) => void) | undefined
   /** How long a process may be silent beyond the timeout of its current test, or while it loads. @default 5 minutes */
   graceMs?: number
-  /** @default that of this machine */
+  /** The source of spare CPU time measurements. @default measurements of this machine */
   spare?: Pick<Spare, 'share'>
 }
 
 const GRACE_MS = 300_000
-/** The niceness of batches that compute. They get a third of the CPU time of a batch with normal priority. */
+/** The niceness of CPU-bound batches. They get a third of the CPU time of a batch with normal priority. */
 const LOW_PRIORITY = 5
 /**
  * Simulations and checks allocate many short-lived objects. A large young generation, collected by one thread, saves about a
  * fifth of their CPU time.
  */
 const COMPUTING_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--single-threaded-gc']
-/** These lanes prefer batches that wait. The others, one for each CPU, prefer batches that compute. */
+/** The number of lanes that prefer batches that mostly wait. The other lanes, one per CPU, prefer CPU-bound batches. */
 export const WAITING_LANES = 2
-/** A batch that has started has loaded its tests by then, and its load shows. */
+/** This interval is long enough for a new batch to load its tests, so that its CPU usage is visible at the next poll. */
 const POLL_MS = 4_000
-/** A batch that waits uses half of one of two CPUs on average. */
+/** The spare share of CPU time that another batch needs. On average, a batch that mostly waits uses a quarter of two CPUs. */
 const ENOUGH_SPARE = 0.25
-/** Each additional batch needs some hundred MiB of memory. */
+/** Each additional batch needs a few hundred MiB of memory. */
 const MAX_ADDITIONAL = 4
 
 /** Runs a command with a private file system in memory at TMPDIR, which disappears with its last process. */
 const ON_OWN_DISK = ['unshare', '--mount', 'sh', '-c', 'mount -t tmpfs tmpfs "$TMPDIR" && exec "$0" "$@"']
-/** All tests together keep some hundred MiB of temporary files at a time. */
+/** Together, the tests keep a few hundred MiB of temporary files at a time. */
 const LEAST_MEMORY_BYTES = 4 * 2 ** 30
 
 export class Pool {
@@ -60,7 +60,7 @@ export class Pool {
   readonly #directory = mkdtempSync(join(tmpdir(), 'upstart-test-'))
   /** The temporary files of the tests. The name is short, because the path of a socket has at most about 100 characters. */
   readonly #files = mkdtempSync(join(tmpdir(), 'ut-'))
-  /** The product syncs all the time, so tests would mostly wait for a real disk. Only root may mount one in memory. */
+  /** The product syncs often, so on a real disk the tests would mostly wait. They use a tmpfs if possible, which requires root. */
   readonly #before = canMount(this.#files) ? ON_OWN_DISK : []
   readonly #running = new Set<MochaProcess>()
   readonly #results: FileResult[] = []
@@ -71,8 +71,8 @@ export class Pool {
   }
 
   /**
-   * Starts the batches in their order. Batches that wait and batches that compute run concurrently for as long as there are
-   * both kinds, and one more that waits starts whenever the CPUs have time for it.
+   * Starts the batches in order. CPU-bound batches run concurrently with batches that mostly wait, as long as both kinds
+   * remain. An additional waiting batch starts whenever there is spare CPU time.
    * @returns the result of each file, in the order of completion
    */
   async run(batches: readonly Batch[]): Promise<FileResult[]> {
@@ -104,7 +104,7 @@ export class Pool {
     return this.#results
   }
 
-  /** Kills what still runs, and removes the temporary files. */
+  /** Kills the remaining processes, and removes the temporary files. */
   close(): void {
     for (const mocha of this.#running) mocha.kill()
     for (const directory of [this.#directory, this.#files])
@@ -150,10 +150,10 @@ export class Pool {
       env: {
         ...process.env,
         TMPDIR: this.#files,
-        // Compiling is half of the start of a process. What one process has compiled is there for all others.
+        // Compilation is half of a process's startup time, so all processes share one compile cache.
         NODE_COMPILE_CACHE: join(this.#directory, 'compiled'),
         UPSTART_TEST_PACKED: this.#directory,
-        // Loading libraries is half of the rest, unless they are bundled.
+        // Loading unbundled libraries would take half of the remaining startup time, so use the bundled libraries.
         NODE_OPTIONS: [process.env['NODE_OPTIONS'], ...LOADING].join(' ')
       },
       events: join(this.#directory, `${this.#started}.jsonl`),

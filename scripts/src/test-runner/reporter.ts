@@ -29,7 +29,7 @@ export type Progress =
   | { type: 'file'; result: FileResult }
   | { type: 'end' }
 
-/** The timeouts in tests are written for an idle machine. A slower or busy machine gets this many times as long. */
+/** The timeouts in tests are written for an idle machine. They are multiplied by this factor to allow for slow or busy machines. */
 export const SLACK = 3
 /** A process whose tests have left a resource open would never exit. It fails after this time. */
 const EXIT_MS = 30_000
@@ -170,7 +170,7 @@ export function emptyResult(file: string): FileResult {
   return { file, passed: 0, failed: 0, skipped: [], failures: '', wallMs: 0, cpuMs: 0 }
 }
 
-/** What mocha's own reporters print about failed tests. */
+/** Returns the text that mocha's own reporters print for failed tests. */
 function failureText(failures: Mocha.Test[]): string {
   if (failures.length === 0) return ''
   const { consoleLog } = Base

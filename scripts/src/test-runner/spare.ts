@@ -1,10 +1,10 @@
-/** Measures spare CPU time, by which the runner decides whether one more batch of tests fits next to the others. */
+/** Measures spare CPU time, which the runner uses to decide whether it can start another batch of tests. */
 import { availableParallelism, cpus, getPriority } from 'node:os'
 
 interface Times {
-  /** Of all CPUs, in milliseconds. */
+  /** The total time of all CPUs, in milliseconds. */
   all: number
-  /** Idle, or used by processes of low priority. */
+  /** The time that was idle or used by low-priority processes. */
   spare: number
 }
 
@@ -18,7 +18,7 @@ export class Spare {
     this.#last = readTimes()
   }
 
-  /** @returns the share since the last call, from 0 to 1 */
+  /** @returns the fraction of CPU time that was spare since the last call, from 0 to 1 */
   share(): number {
     const [now, last] = [this.#readTimes(), this.#last]
     this.#last = now
@@ -28,7 +28,7 @@ export class Spare {
 
 function cpuTimes(): Times {
   const found = cpus()
-  // This process may use only some of the CPUs, and the load of the others says nothing about those.
+  // If this process is restricted to some of the CPUs, the machine's totals say nothing about the CPUs that it can use.
   if (found.length !== availableParallelism()) return { all: 0, spare: 0 }
   const sum = { all: 0, spare: 0 }
   for (const { times } of found) {

@@ -1,17 +1,17 @@
-/** How a bundle's pieces spread, against the least time that is possible (Mundinger, Weber, Weiss). */
+/** Compares the time to distribute a bundle's pieces with the theoretical minimum (Mundinger, Weber and Weiss). */
 import { fleetOf, quantile, timesUntilAll } from './fleet.ts'
 import { type Law, mean, mundingerTime, type Row, runsOf, type Sizes } from './law.ts'
 
-/** Upload of each peer, 100 Mbit/s; its download is not bounded. */
+/** Each peer uploads at 100 Mbit/s. Its download bandwidth is unlimited. */
 const UP_BYTES_PER_MS = 12_500
 const PIECE_BYTES = 256 * 1024
 const HOUR_MS = 3_600_000
 
-/** When each peer but the source had the bundle, in uploads of the whole; ascending. */
+/** Returns the times at which the peers had the bundle, as multiples of the bundle's upload time, in ascending order. */
 export function fetched(seed: number, peers: number, pieces: number): Float64Array {
   const upload = (pieces * PIECE_BYTES) / UP_BYTES_PER_MS
   const bandwidth = [{ where: {}, upBytesPerMs: UP_BYTES_PER_MS, downBytesPerMs: Number.POSITIVE_INFINITY }]
-  // The source is one more than theory's peers.
+  // The theory does not count the source as a peer.
   const request = { seed, peers: peers + 1, bandwidth, pieces, pieceBytes: PIECE_BYTES }
   const simulator = fleetOf({ ...request, network: { delayMs: 1 } })
   return timesUntilAll(simulator, 'fetched', HOUR_MS).map((one) => one / upload)

@@ -1,4 +1,4 @@
-/** The census against the standard error of its sketches. */
+/** Compares the error of the census with the standard error of its sketches. */
 
 import { censusError } from '../../../sim/checks/census-error.ts'
 import { hash53 } from '../../../sim/names.ts'
@@ -14,7 +14,7 @@ import { fleetOf, timesUntilAll } from './fleet.ts'
 import { type Law, linearCountingError, type Row, runsOf, type Sizes, sketchError } from './law.ts'
 
 const MINUTE_MS = 60_000
-/** Peers that are added to sketches in all, for each size. */
+/** The total number of peers that are added to sketches for each fleet size. */
 const ADDED = 10_000_000
 const MOST_SKETCHES = 400
 const SKETCHED = [100, 1_000, 10_000, 100_000, 1_000_000]
@@ -25,14 +25,14 @@ function sketchOf(peers: number, name: string): Sketch {
   return sketch
 }
 
-/** Root of the mean square error of sketches of so many peers each, as a share. */
+/** Returns the relative root-mean-square error of `sketches` sketches that each count `peers` peers. */
 export function rmsError(peers: number, sketches: number): number {
   let squares = 0
   for (let index = 0; index < sketches; index++) squares += (estimate(sketchOf(peers, `${index}/P`)) / peers - 1) ** 2
   return Math.sqrt(squares / sketches)
 }
 
-/** What peers of a fleet that came to a new version say of it, half an hour and two hours after, and what one sketch of them all says. */
+/** Returns the error of the peers' census 30 minutes and two hours after a new version, and the error of a single sketch of all peers. */
 export function fleetError(seed: number, peers: number): { early: number; measured: number; ideal: number } {
   const simulator = fleetOf({ seed, peers })
   timesUntilAll(simulator, 'fetched', 30 * MINUTE_MS)
@@ -58,7 +58,7 @@ export function countingLaw(sizes: Sizes): Law {
     points.push([peers, 100 * measured])
     const isFew = peers < REGISTERS
     const theory = isFew ? linearCountingError(peers, REGISTERS) : bound
-    // Of n sketches the root of the mean square is known to about 1/√(2n); few peers are counted better than the rest.
+    // With n sketches, the RMS error is accurate to about 1/√(2n). Small fleets are counted more accurately than large fleets.
     const noise = 3 / Math.sqrt(2 * Math.min(MOST_SKETCHES, ADDED / peers))
     const least = peers < 10 * REGISTERS ? -0.4 : -noise
     const what = isFew ? 'sketches of few peers, against linear counting' : 'sketches'

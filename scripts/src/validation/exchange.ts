@@ -1,18 +1,18 @@
-/** Anti-entropy alone, gossip silenced, against log₂ N + ln N. */
+/** Compares anti-entropy, with gossip disabled, with the bound of log₂ N + ln N rounds. */
 import { fleetOf, noGossip, quantile, timesUntilAll, withoutEagerness } from './fleet.ts'
 import { type Law, mean, pushRounds, type Row, runsOf, type Sizes } from './law.ts'
 
 const ROUND_MS = 1000
 const HOUR_MS = 3_600_000
 
-/** When each peer was informed by rounds of exchanges alone, ms since the first; ascending. */
+/** Returns the times at which periodic exchanges alone informed the peers, in milliseconds since the first peer, in ascending order. */
 export function exchanged(seed: number, peers: number): Float64Array {
   const limits = { roundMs: ROUND_MS, roundMaxMs: ROUND_MS, roundMaxLargeMs: ROUND_MS }
   const network = { delayMs: 0, passMs: 0, gossip: noGossip }
   return timesUntilAll(withoutEagerness(fleetOf({ seed, peers, limits, network }), true), 'informed', HOUR_MS)
 }
 
-/** The same as peers run it, at ways of 5 ms, but for gossip. */
+/** Returns the same times for the production behaviour without gossip, at a latency of 5 ms. */
 function eager(seed: number, peers: number): Float64Array {
   return timesUntilAll(fleetOf({ seed, peers, network: { gossip: noGossip } }), 'informed', HOUR_MS)
 }

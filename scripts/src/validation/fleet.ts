@@ -1,10 +1,10 @@
-/** Fleets at rest that something is brought into: all of it the production code of src/ in the simulator's network. */
+/** Creates idle simulated fleets and injects an upgrade into them. The peers run the production code of src/. */
 
 import { calmHost, calmNetwork, type GossipParameters, productionGossip } from '../../../sim/environment.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { type Action, immediateSchedule, type Scenario, scenario } from '../../../sim/scenario.ts'
 
-/** When the second upgrade is injected, ms: the formed fleet has come to rest. */
+/** The time at which the second upgrade is injected, in milliseconds. The fleet has settled by then. */
 export const INJECTED_MS = 20_000
 
 export interface FleetRequest {
@@ -13,18 +13,18 @@ export interface FleetRequest {
   network?: Partial<Scenario['network']>
   limits?: Scenario['limits']
   bandwidth?: Scenario['bandwidth']
-  /** The bundle of the upgrade. @default one piece of the least length */
+  /** The number of pieces in the upgrade's bundle. @default one piece of the minimum length */
   pieces?: number
   pieceBytes?: number
 }
 
-/** Gossip is what is looked at, or it is what would hide what is looked at. */
+/** Parameters that disable gossip, for experiments in which gossip would hide the mechanism under test. */
 export const noGossip: GossipParameters = {
   ...productionGossip,
   ...{ D: 0, Dlo: 0, Dhi: 0, Dout: 0, Dlazy: 0, gossipFactor: 0, floodPublish: false }
 }
 
-/** Without groups, calls, jitter, and without time that disks take: what remains is the law under test. */
+/** Creates a fleet without groups, calls, jitter or disk latency, so that only the law under test affects the result. */
 export function fleetOf({ seed, peers, network, limits, bandwidth, pieces, pieceBytes }: FleetRequest): Simulator {
   const upgrade = { what: 'upgrade', pieces: 1, future: false, past: true, schedule: immediateSchedule } as const
   const second = { ...upgrade, pieces: pieces ?? 1, ...(pieceBytes === undefined ? {} : { pieceBytes }) }
@@ -47,10 +47,9 @@ export function fleetOf({ seed, peers, network, limits, bandwidth, pieces, piece
 }
 
 /**
- * Peers send summaries of news to all neighbours at once, beside gossip and rounds: where one way of spreading is under
- * test, the messages of the others are lost. The peers themselves run unchanged.
- *
- * @param rounds Whether the summaries that begin a round pass: those sent when a peer's time has come.
+ * In addition to gossip and periodic rounds, peers immediately send a summary of any news to all neighbours. This function
+ * drops those summaries in the network, so that one mechanism can be tested in isolation. The peers run unchanged.
+ * @param rounds whether to deliver the summaries that start a periodic round
  */
 export function withoutEagerness(simulator: Simulator, rounds: boolean): Simulator {
   const { network, machines } = simulator
@@ -73,7 +72,7 @@ export function withoutEagerness(simulator: Simulator, rounds: boolean): Simulat
 
 const STEP_MS = 1000
 
-/** Plays until every peer has reached that, or throws. Returns when each did, ms since the first. */
+/** Runs until every peer has completed the step, or throws. Returns the peers' times in milliseconds since the first peer. */
 export function timesUntilAll(simulator: Simulator, step: 'informed' | 'fetched', mostMs: number): Float64Array {
   const reached = simulator.measures[step]
   const { peers } = simulator.scenario
@@ -93,6 +92,6 @@ export function timesUntilAll(simulator: Simulator, step: 'informed' | 'fetched'
   return sorted.map((one) => one - sorted[0]!)
 }
 
-/** The value below which a share of them lies; of sorted ones. */
+/** Returns the quantile of sorted values for a share between 0 and 1. */
 export const quantile = (sorted: Float64Array, share: number): number =>
   sorted[Math.min(sorted.length - 1, Math.ceil(share * sorted.length) - 1)]!

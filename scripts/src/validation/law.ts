@@ -1,14 +1,14 @@
-/** Laws of theory (SPEC M34): their formulas, what was measured of each, and the report of both. */
+/** The formulas of the theoretical laws, the types for their measurements, and the report that compares the two (SPEC M34). */
 import { framed, gallery } from '../../../sim/report/page.ts'
 import { escaped, type Plot, svgOf } from '../../../sim/report/svg-plot.ts'
 
 export interface Row {
-  /** What was measured, in which fleet. */
+  /** A description of the measurement and its fleet. */
   what: string
   peers: number
   theory: number
   measured: number
-  /** measured / theory − 1 that is expected: from, to. Absent: the figure is shown, not judged. */
+  /** The expected range of measured / theory − 1. If it is absent, the figure is only informational. */
   expected?: readonly [number, number]
 }
 
@@ -16,7 +16,7 @@ export interface Law {
   name: string
   title: string
   unit: string
-  /** What is the same in theory and simulation, what differs, and what deviation follows from that. */
+  /** An explanation of how theory and simulation agree and differ, and of the deviation to expect. */
   said: string
   rows: Row[]
   plot: Plot
@@ -24,9 +24,9 @@ export interface Law {
 
 export interface Sizes {
   peers: number[]
-  /** Runs of the smallest fleet; larger ones have fewer, so that each size costs about the same. */
+  /** The number of runs for the smallest fleet. Larger fleets get fewer runs, so that each size costs about the same. */
   runs: number
-  /** Of the bundles that are spread. */
+  /** The bundle sizes to test, in pieces. */
   pieces: number[]
 }
 
@@ -44,29 +44,33 @@ export const holds = (row: Row): boolean => {
 
 export const mean = (all: readonly number[]): number => all.reduce((sum, one) => sum + one, 0) / all.length
 
-/** Share informed after t rounds in Serf's convergence simulator: every informed peer pushes to `fanout` others each round. */
+/**
+ * Returns the share of informed peers after `rounds` rounds in Serf's convergence simulator, where every informed peer pushes
+ * to `fanout` others per round.
+ */
 export const serfShare = (rounds: number, peers: number, fanout: number): number =>
   1 / (1 + (peers + 1) * Math.exp(-0.5 * fanout * rounds))
 
-/** Its inverse: rounds until a share of the peers is informed. */
+/** The inverse of `serfShare`. Returns the number of rounds until a share of the peers is informed. */
 export const serfRounds = (share: number, peers: number, fanout: number): number =>
   Math.log(((peers + 1) * share) / (1 - share)) / (0.5 * fanout)
 
-/** Rounds until all are informed, where each informed peer informs one random other each round (Frieze, Grimmett, Pittel). */
+/** Returns the rounds needed to inform all peers, if each informed peer informs one random peer per round (Frieze, Grimmett, Pittel). */
 export const pushRounds = (peers: number): number => Math.log2(peers) + Math.log(peers)
 
 /**
- * The least time in which one source brings a file of M parts to N peers, all of equal upload and unbounded download, in
- * uploads of the file (Mundinger, Weber, Weiss: "Optimal scheduling of peer-to-peer file dissemination").
+ * Returns the minimum time for one source to distribute a file of M parts to N peers, as a multiple of the file's upload time.
+ * All peers have equal upload bandwidth and unlimited download bandwidth (Mundinger, Weber, Weiss: "Optimal scheduling of
+ * peer-to-peer file dissemination").
  */
 export const mundingerTime = (peers: number, parts: number): number => 1 + Math.floor(Math.log2(peers)) / parts
 
-/** Relative standard error of HyperLogLog with so many registers. */
+/** Returns the relative standard error of HyperLogLog for the given number of registers. */
 export const sketchError = (registers: number): number => 1.04 / Math.sqrt(registers)
 
 /**
- * The same of linear counting (Whang, Vander-Zanden, Taylor), which a sketch of few elements amounts to: its estimate is
- * of the registers that are still empty.
+ * Returns the relative standard error of linear counting (Whang, Vander-Zanden, Taylor). A sketch of few elements behaves like
+ * linear counting, which estimates from the number of empty registers.
  */
 export function linearCountingError(elements: number, registers: number): number {
   const load = elements / registers
@@ -86,7 +90,7 @@ function cellsOf(row: Row): string[] {
   return [what, peers.toLocaleString('en'), figure(theory), figure(measured), percent(deviationOf(row)), said]
 }
 
-/** Tables as Markdown, which is also what docs show. */
+/** Formats the results as Markdown tables, as they appear in the documentation. */
 export function tableOf(laws: readonly Law[]): string {
   return laws
     .map(({ title, unit, rows }) => {
@@ -105,7 +109,7 @@ function section(law: Law): string {
   return `<h2>${escaped(law.title)}</h2><p>${escaped(law.said)}</p>${table}${gallery([law.plot])}`
 }
 
-/** Each plot as SVG, and `validation.html`, by file name. */
+/** Returns the contents of `validation.html` and of each plot's SVG file, by file name. */
 export function filesOf(laws: readonly Law[], command: string): Record<string, string> {
   const title = 'The simulated protocol against theory'
   const body = `<h1>${title}</h1><p class="dim"><code>${escaped(command)}</code></p>${laws.map(section).join('\n')}`

@@ -1,13 +1,13 @@
-/** Push epidemics: broadcasts by gossip against the formula of Serf's convergence simulator. */
+/** Compares gossip broadcasts with the formula for push epidemics in Serf's convergence simulator. */
 import { type GossipParameters, productionGossip } from '../../../sim/environment.ts'
 import type { PeerLimits } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { fleetOf, quantile, timesUntilAll, withoutEagerness } from './fleet.ts'
 import { type Law, mean, type Row, runsOf, type Sizes, serfRounds, serfShare } from './law.ts'
 
 const ROUND_MS = 100
-/** Anti-entropy waits until the broadcast is over. */
+/** This interval delays anti-entropy until the broadcast has finished. */
 const QUIET_MS = 600_000
-/** Four neighbours, all in the mesh: each peer forwards a message to the three others. */
+/** Each peer has four neighbours, all in the mesh, and forwards a message to the three that did not send it. */
 export const FANOUT = 3
 export const ofFour = { degree: FANOUT + 1, degreeMax: FANOUT + 1 }
 export const meshOfFour: GossipParameters = {
@@ -15,7 +15,7 @@ export const meshOfFour: GossipParameters = {
   ...{ D: FANOUT + 1, Dlo: FANOUT + 1, Dhi: FANOUT + 1, Dout: 0, Dlazy: 0, gossipFactor: 0, floodPublish: false }
 }
 
-/** When each peer was informed, in rounds since the first; ascending. */
+/** Returns the times at which the peers were informed, in rounds since the first peer, in ascending order. */
 export function broadcast(
   seed: number,
   peers: number,

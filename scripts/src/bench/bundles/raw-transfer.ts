@@ -1,4 +1,7 @@
-/** The baseline of `scripts/bench bundles`, run by a `Worker`: a file over bare libp2p streams to disk, its sha-256 checked, durable at the end. */
+/**
+ * The baseline of `scripts/bench bundles`, run by a `Worker`. It sends a file over bare libp2p streams. The receiver writes the
+ * file to disk, syncs it, and verifies its SHA-256 hash.
+ */
 import { createHash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createReadStream, createWriteStream } from 'node:fs'
@@ -29,7 +32,7 @@ export async function listen(encryption: Encryption, directory: string): Promise
     connectionEncrypters: [encryption === 'tls' ? tls() : noise()],
     streamMuxers: [yamux()],
     connectionManager: { inboundConnectionThreshold: 1000 },
-    // A busy machine answers late, and the connection would end in the middle.
+    // On a busy machine pings are late, and the monitor would close the connection during a transfer.
     connectionMonitor: { enabled: false }
   })
   await node.handle(PROTOCOL, async (stream) => {
@@ -46,13 +49,13 @@ export async function close(): Promise<void> {
   await node.stop()
 }
 
-/** Processor time of this process since it began, ms. */
+/** Returns the total CPU time of this process, in milliseconds. */
 export function cpuMs(): number {
   const { user, system } = process.cpuUsage()
   return (user + system) / 1000
 }
 
-/** The hash comes first; what is answered is that all is there, verified and durable. */
+/** Receives the hash and then the file. The acknowledgement means that the file is complete, verified and durable. */
 async function receive(stream: Stream, file: string): Promise<void> {
   const hash = createHash('sha256')
   const out = createWriteStream(file)
@@ -81,7 +84,7 @@ async function receive(stream: Stream, file: string): Promise<void> {
   await stream.close()
 }
 
-/** Sends a file to all of them at once; resolves when each has it. */
+/** Sends a file to all addresses concurrently, and resolves when every receiver has acknowledged it. */
 export async function send(addresses: readonly string[], file: string, sha256: string): Promise<void> {
   await Promise.all(
     addresses.map(async (address) => {

@@ -1,4 +1,4 @@
-/** Contenders run in turns within one run, so that whatever else the machine does meets all of them alike. */
+/** Runs contenders in turn within one run, so that other load on the machine affects them equally. */
 import { readFile } from 'node:fs/promises'
 import type { CallRequest } from '../../../../node/index.ts'
 import { Worker } from '../../../../test/harness/worker.ts'
@@ -12,21 +12,21 @@ export interface Contender {
   name: string
   side: Pick<Caller, 'call'>
   request?: CallRequest
-  /** All processes that work for a call. */
+  /** The ids of all processes that take part in a call. */
   pids: number[]
 }
 
 export type Measured = Timed & {
-  /** Processor time of all its processes, µs a call. */
+  /** The CPU time of all the contender's processes, in microseconds per call. */
   cpuUs: number
 }
-/** How much is measured: so many rounds, or fewer where the time (of `performance.now`) is over before; one at least. */
+/** Limits a measurement to `rounds` rounds, or fewer if `performance.now()` passes `endsAt`. At least one round always runs. */
 export interface Pace {
   rounds: number
   endsAt: number
 }
 
-/** The time that is left, in equal parts: what the first of `parts` may take. */
+/** Divides the remaining time into `parts` equal parts, and returns the limit for the first part. */
 export function share({ rounds, endsAt }: Pace, parts: number): Pace {
   const now = performance.now()
   return { rounds, endsAt: now + (endsAt - now) / parts }
@@ -35,10 +35,10 @@ export function share({ rounds, endsAt }: Pace, parts: number): Pace {
 export const isOver = ({ rounds, endsAt }: Pace, done: number): boolean =>
   done >= rounds || (done > 0 && performance.now() > endsAt)
 
-/** Name of a contender → what each round measured. */
+/** Maps the name of each contender to its measurement in each round. */
 export type Rounds = Map<string, Measured[]>
 
-/** The order turns with the rounds. A round before the first warms all up and does not count. */
+/** Measures the contenders, rotating their order in each round. An extra warm-up round runs first and is not counted. */
 export async function inTurns(contenders: readonly Contender[], shape: Shape, pace: Pace): Promise<Rounds> {
   const measured: Rounds = new Map(contenders.map(({ name }) => [name, []]))
   for (let round = -1; !isOver(pace, round); round++) {
@@ -65,7 +65,7 @@ export const spreadOf = (values: readonly number[]): Spread => ({
   max: Math.max(...values)
 })
 
-/** What `of` makes of the figures of each round, of two contenders that ran one after the other. */
+/** Applies `of` to the measurements of two contenders in each round, and returns the spread of the results. */
 export const compared = (
   rounds: Rounds,
   ours: string,
@@ -73,10 +73,10 @@ export const compared = (
   of: (ours: Measured, baseline: Measured) => number
 ): Spread => spreadOf(rounds.get(ours)!.map((one, index) => of(one, rounds.get(baseline)![index]!)))
 
-/** Linux counts in hundredths of a second. */
+/** Linux reports CPU time in hundredths of a second. */
 const TICK_US = 10_000
 
-/** Processor time of processes since they began, µs; NaN where the system has no /proc. */
+/** Returns the total CPU time of the processes in microseconds, or NaN if the system has no /proc. */
 export async function spentUs(pids: readonly number[]): Promise<number> {
   let ticks = 0
   for (const pid of pids) {

@@ -1,6 +1,6 @@
 import type { ObjectContext } from '../../../../src/index.ts'
 
-/** An object that calls those of other nodes, at a version that not all of them serve. */
+/** An object that calls objects on other peers, at a version that not all of those peers serve. */
 export default class Asker {
   static methods = { p50Us: { kind: 'observer', concurrent: true } } as const
   static calls = { ColorSet: 2 }

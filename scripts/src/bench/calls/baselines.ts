@@ -1,4 +1,4 @@
-/** What ours are held against: raw libp2p, raw libp2p with a process behind it, a pipe to a child process, and gRPC. */
+/** The baselines for our calls: raw libp2p, raw libp2p that relays to a child process, a pipe to a child process, and gRPC. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -24,7 +24,10 @@ function connected(stream: Stream, reader: Batched): void {
   })
 }
 
-/** libp2p as anybody would set it up; `own`: as our peers do, which write to their sockets once a turn. */
+/**
+ * Creates a libp2p node with a typical configuration. If `own` is true, the node is configured like our peers, which write to
+ * their sockets once per turn of the event loop.
+ */
 async function createRaw(listen: string[], own: boolean): Promise<Libp2p> {
   if (own) return await createNode({ key: await createPeerKey(), listen }, () => true)
   return await createLibp2p({
@@ -35,7 +38,7 @@ async function createRaw(listen: string[], own: boolean): Promise<Libp2p> {
   })
 }
 
-/** Answers with the address to dial. `relays`: a child process does the echoing, as with hosted objects. */
+/** Starts an echo server and returns its address. If `relays` is true, a child process echoes, as a hosted object would. */
 export async function serveRaw(relays: boolean): Promise<string> {
   const node = await createRaw(['/ip4/127.0.0.1/tcp/0'], relays)
   const hop = relays ? openHop() : undefined
@@ -58,7 +61,7 @@ export async function callRaw(address: string, own: boolean): Promise<Echo> {
   return (payload) => caller.call(payload)
 }
 
-/** A child process behind a pipe, as the daemon has them for objects. */
+/** Starts a child process that is connected by a pipe, like the processes in which the daemon hosts objects. */
 export function openHop(): { echo: Echo; child: ChildProcess } {
   const child = fork(import.meta.filename, [], {
     stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe']
@@ -76,7 +79,7 @@ function serveHop(pipe: Duplex): void {
   pipe.on('data', (chunk: Uint8Array) => callee.read(chunk))
 }
 
-/** Bytes go as they are: no message of protobuf is cheaper. */
+/** Bytes are sent without encoding, which is at least as cheap as any protobuf message. */
 const asItIs = (bytes: Buffer): Buffer => bytes
 const ECHO = {
   echo: {

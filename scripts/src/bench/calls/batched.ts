@@ -1,6 +1,6 @@
 /**
- * The least that calls over a stream can be: CBOR of `[id, value]` behind a length, what is sent in one turn in one write.
- * No deadlines, no credit, no checks. It is what ours are held against.
+ * A minimal protocol for calls over a stream, used as a baseline. Each message is a length-prefixed CBOR `[id, value]`. All
+ * messages from one turn of the event loop are sent in one write. There are no deadlines, flow-control credits or checks.
  */
 import { Encoder } from 'cbor-x'
 import { InFlight } from '../../../../node/host-protocol/in-flight.ts'
@@ -8,7 +8,7 @@ import { InFlight } from '../../../../node/host-protocol/in-flight.ts'
 const codec = new Encoder({ useRecords: false, tagUint8Array: false })
 
 export interface Bytes {
-  /** False: wait for `drained`. */
+  /** Returns false if the sender must wait for `drained`. */
   send(bytes: Uint8Array): boolean
 }
 
@@ -61,7 +61,7 @@ export class Batched {
   }
 }
 
-/** The calling end. */
+/** The caller's side of the protocol. */
 export class BatchedCaller {
   readonly batched: Batched
   readonly #open = new InFlight<{ id: number; resolve: (value: unknown) => void }>()

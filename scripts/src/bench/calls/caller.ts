@@ -1,12 +1,12 @@
 /**
- * One process of the benches of calls, run by a `Worker`: the callee or the caller of a baseline, a program that calls a
- * fleet, or a peer whose program calls others.
+ * One process of the call benchmarks, run by a `Worker`. It acts as the caller or callee of a baseline, as a client of a fleet,
+ * or as an embedded peer that calls other peers.
  */
 import { Agent, request } from 'node:http'
 import { type CallRequest, createClient, createPeer } from '../../../../node/index.ts'
 import { callGrpc, callRaw, openHop, serveGrpc, serveRaw } from './baselines.ts'
 
-/** One kind of load. `calls` is fixed, so that every run and every contender does the same work. */
+/** A workload. The number of calls is fixed, so that every contender does the same work in every run. */
 export interface Shape {
   inFlight: number
   bytes: number
@@ -23,7 +23,7 @@ export type Baseline = 'raw' | 'raw+hop' | 'grpc'
 type Call = (payload: Uint8Array, called: CallRequest | undefined) => Promise<unknown>
 let call: Call
 
-/** @returns the address of the callee of a baseline, which this process is from now on */
+/** Makes this process the callee of a baseline. @returns the callee's address */
 export async function serve(baseline: Baseline): Promise<string> {
   return await (baseline === 'grpc' ? serveGrpc() : serveRaw(baseline === 'raw+hop'))
 }
@@ -32,7 +32,7 @@ export async function connect(baseline: Baseline, address: string): Promise<void
   call = await (baseline === 'grpc' ? callGrpc(address) : callRaw(address, baseline === 'raw+hop'))
 }
 
-/** Calls go to a child process over a pipe. */
+/** Sends subsequent calls to a child process over a pipe. */
 export function connectHop(): void {
   call = openHop().echo
 }
@@ -47,7 +47,7 @@ export async function startPeer(root: string, data: string, group: string, boots
   call = (payload, called) => peer.call(filled(called!, payload))
 }
 
-/** Calls through a gateway, over as many connections as requests are under way; each ends at its deadline. */
+/** Sends subsequent calls through a gateway, with one connection per request in flight. Each request has a deadline. */
 export function connectGateway(port: number): void {
   const agent = new Agent({ keepAlive: true })
   call = (_, { class: className, method, args, timeoutMs = 10_000 } = {} as CallRequest) =>
@@ -66,7 +66,10 @@ export function connectGateway(port: number): void {
     })
 }
 
-/** Requests over connections that stay open. @param body of a POST; null: a GET */
+/**
+ * Sends subsequent calls as HTTP requests over keep-alive connections.
+ * @param body the body of a POST request, or null for a GET request
+ */
 export function connectHttp(socketPath: string, path: string, body: string | null): void {
   const agent = new Agent({ keepAlive: true })
   const method = body === null ? 'GET' : 'POST'
@@ -80,11 +83,11 @@ export function connectHttp(socketPath: string, path: string, body: string | nul
     })
 }
 
-/** Arguments are followed by the payload, unless that is empty. */
+/** Appends the payload to the arguments, unless the payload is empty. */
 const filled = (called: CallRequest, payload: Uint8Array): CallRequest =>
   payload.byteLength === 0 ? called : { ...called, args: [...called.args, payload] }
 
-/** Calls in a closed loop: so many in flight, each followed by the next. */
+/** Makes calls in a closed loop: `inFlight` calls run concurrently, and each completed call starts the next. */
 export async function timed(once: () => Promise<unknown>, { inFlight, calls }: Omit<Shape, 'bytes'>): Promise<Timed> {
   const times = new Float64Array(calls)
   let begun = 0
@@ -109,17 +112,17 @@ export async function answer(called: CallRequest): Promise<unknown> {
   return await call(new Uint8Array(0), called)
 }
 
-/** @param called what a program or a peer calls */
+/** @param called the call to make, if this process is a client or a peer */
 export async function run(shape: Shape, called?: CallRequest): Promise<Timed> {
   const payload = new Uint8Array(shape.bytes).fill(7)
   return await timed(() => call(payload, called), shape)
 }
 
-/** What became of calls that were begun at a fixed rate, whether or not those before were answered. */
+/** The outcomes of calls that were started at a fixed rate, without waiting for earlier responses. */
 export interface Offered {
-  /** By the second in which the call began: answered before its deadline. */
+  /** The number of calls that succeeded before their deadline, indexed by the second in which they started. */
   inTime: number[]
-  /** Other ends, by the name of the error. */
+  /** The number of other outcomes, by error name. */
   failures: Record<string, number>
   p99Us: number
 }

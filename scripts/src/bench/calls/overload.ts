@@ -1,4 +1,4 @@
-/** What an object answers in time when it is offered more than it bears, to programs and through a gateway. */
+/** Measures how many calls an overloaded object completes in time, both for clients and through a gateway. */
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { CallRequest } from '../../../../node/index.ts'
@@ -9,13 +9,13 @@ import type { Offered } from './caller.ts'
 import type { Topic } from './table.ts'
 import { atLeast, atMost, type Row } from './table.ts'
 
-/** Long enough that the rest of the machine can make ten times the calls, and refuse them. */
+/** The work per call. It is long enough that the machine can still send and reject ten times the object's capacity. */
 const WORK_MS = 10
-/** Calls begun while the client that floods the object does so. */
+/** The duration of each flood of calls. */
 const SECONDS = 4
-/** Shares of the most that the object can do. */
+/** The offered loads, as multiples of the object's capacity. */
 const TIMES = [0.8, 1, 2, 10] as const
-/** A program that calls now and then, while another floods the object. */
+/** The call rate of a second, quiet client that runs during the flood. */
 const QUIET_PER_SECOND = 20
 const busy: CallRequest = { class: 'Busy', version: 1, method: 'work', args: [WORK_MS], timeoutMs: 1_000 }
 
@@ -71,7 +71,7 @@ export const overload: Topic = async (pace) => {
 
 const sum = ({ inTime }: Offered): number => inTime.reduce((total, one) => total + one, 0)
 
-/** Second by second, beside the table. */
+/** Prints the results for each second to stderr, in addition to the table. */
 function report(what: string, perSecond: number, { inTime, failures, p99Us }: Offered, rest: Offered): void {
   const ends = Object.entries(failures).map(([name, count]) => `${count} ${name}`)
   const texts = [

@@ -1,4 +1,4 @@
-/** The rows of the benchmark of calls, as a table for people. */
+/** Formats the results of the call benchmarks as a human-readable table. */
 import { aligned } from '../../../../sim/runs/statistics.ts'
 import type { Measured, Pace, Rounds, Spread } from './alternating.ts'
 import { spreadOf } from './alternating.ts'
@@ -6,15 +6,15 @@ import { spreadOf } from './alternating.ts'
 export interface Row {
   what: string
   baseline: string
-  /** In words, with its unit: `≥ 0.6 ×`. Empty: for orientation. */
+  /** The target with its unit, such as `≥ 0.6 ×`. It is empty if the row is only informational. */
   target: string
   found: Spread
   unit: '×' | 'ms' | 'calls' | ''
-  /** Undefined where there is no target. */
+  /** Whether the target was met, or undefined if there is no target. */
   holds?: boolean | undefined
 }
 
-/** What was measured of one contender, behind the ratios. */
+/** The absolute measurements of one contender, from which the ratios are computed. */
 export interface Figure {
   shape: string
   name: string

@@ -1,4 +1,4 @@
-/** What is measured of calls: each topic starts what it needs, runs it in turns with its baselines, and ends it. */
+/** The topics of the call benchmark. Each topic starts its processes, runs them in turn with its baselines, and stops them. */
 import { existsSync } from 'node:fs'
 import { copyFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -28,11 +28,11 @@ import { overload } from './overload.ts'
 import { atLeast, atMost, type Found, figuresOf, type Topic } from './table.ts'
 
 const KIB = 1024
-/** Syncs take no time there. */
+/** A directory in memory, where fsync takes no time. */
 const IN_MEMORY = '/dev/shm'
 const BUNDLE_BYTES = 256 * KIB * KIB
 const ARRIVES_MS = 300_000
-/** Few enough that several such runs fit into the time that a bundle takes. */
+/** The size of a batch of calls. It is small enough that several batches complete during one bundle transfer. */
 const CALLS_AT_ONCE = 500
 const own = (name: string): string => fileURLToPath(new URL(`./${name}`, import.meta.url))
 const p50 = (ours: Measured, baseline: Measured): number => ours.p50Us / baseline.p50Us
@@ -40,7 +40,7 @@ const rate = (ours: Measured, baseline: Measured): number => ours.perSecond / ba
 const cpu = (ours: Measured, baseline: Measured): number => ours.cpuUs / baseline.cpuUs
 const p99More = (ours: Measured, baseline: Measured): number => (ours.p99Us - baseline.p99Us) / 1000
 
-/** A fleet of one daemon that runs the newest of some upgrades, and a program that calls it. */
+/** Starts one daemon, installs the given upgrades in order, and connects a client process to the daemon. */
 async function fleetOf(fleet: LiveFleet, object: string, upgrades: readonly string[]) {
   const daemon = await fleet.spawn('callee')
   const client = await fleet.client(daemon.addresses)
@@ -83,7 +83,7 @@ const LOADS: readonly [string, Shape][] = [
   ['64 KiB, 64 in flight', { inFlight: 64, bytes: 64 * KIB, calls: 500 }]
 ]
 
-/** An echo of the object of another node, beside what it could cost at the least. */
+/** Compares an echo call to an object on another peer with the minimal baselines. */
 const echo: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   const { contenders, sides } = await baselines()
@@ -127,7 +127,7 @@ const echo: Topic = async (pace) => {
 
 const ONE: Shape = { inFlight: 1, bytes: 64, calls: 1_000 }
 
-/** Calls at the version before, through its simulation object, beside the same at the current version. */
+/** Compares calls at the previous version, which go through a simulation object, with calls at the current version. */
 const simulation: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   try {
@@ -149,7 +149,7 @@ const simulation: Topic = async (pace) => {
   }
 }
 
-/** One class with a form and one without, with the same code, and the version before through the form. */
+/** Compares the same code with and without a form, and measures calls at the previous version through the form. */
 const forms: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   try {
@@ -191,7 +191,7 @@ const forms: Topic = async (pace) => {
   }
 }
 
-/** Five versions in one chain, each of which intercepts the mutators of its neighbour. */
+/** Measures a chain of five versions, each of which intercepts the mutators of its neighbour. */
 const chain: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   try {
@@ -219,8 +219,9 @@ const chain: Topic = async (pace) => {
 }
 
 /**
- * One simulation object on the caller's node and on the callee's. Both callees are at version 1 and wait for their turn;
- * one of them cannot have the bundle of version 2, so that its callers host the simulation object.
+ * Compares a simulation object on the caller's peer with the same simulation object on the callee's peer. Both callees are at
+ * version 1 and are waiting to upgrade. One callee cannot store the bundle of version 2, so its callers host the simulation
+ * object.
  */
 const placement: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
@@ -262,7 +263,7 @@ const placement: Topic = async (pace) => {
       const request = { class: 'Asker', version: 2, method: 'p50Us', args: [peer, ONE.calls], to: { peer: caller } }
       return (await side.call.answer({ ...request, timeoutMs: 60_000 })) as number
     }
-    // The first one has the simulation object brought into the object's process.
+    // The first call loads the simulation object into the calling object's process.
     for (const daemon of [able, unable, unable]) await asked(daemon)
     const ratios: number[] = []
     for (let round = 0; !isOver(pace, round); round++) ratios.push((await asked(unable)) / (await asked(able)))
@@ -282,7 +283,10 @@ const placement: Topic = async (pace) => {
   }
 }
 
-/** A fresh peer goes from version 1 to version 2 with a trivial TF while a program calls it. @param within where it has its data */
+/**
+ * Upgrades a new peer from version 1 to version 2 with a trivial transform function, while a client calls it.
+ * @param within the directory in which the peer's data is created
+ */
 async function upgradeUnderCalls(
   within: string
 ): Promise<{ unavailableMs: number; longestMs: number; failed: number }> {
@@ -301,7 +305,7 @@ async function upgradeUnderCalls(
     const calls = await endCalls()
     const { unavailableMs, unavailableAt } = (await client.status()).objects['IntSet']!
     const [awayMs, awayAt] = [unavailableMs[0]!, unavailableAt[0]! - performance.timeOrigin]
-    // Calls at other times wait for this process, which packs and polls as well.
+    // Only calls during the downtime count. At other times, calls are delayed by the packing and polling in this process.
     const late = calls.filter(({ begunMs }) => begunMs >= awayAt && begunMs < awayAt + awayMs)
     const longestMs = Math.max(0, ...late.map(({ tookMs }) => tookMs))
     return { unavailableMs: awayMs, longestMs, failed: calls.filter(({ error }) => error !== null).length }
@@ -310,7 +314,7 @@ async function upgradeUnderCalls(
   }
 }
 
-/** How long a node is away for an upgrade, with and without its disk, and what the calls of that time wait. */
+/** Measures a peer's downtime during an upgrade, with its data on disk and in memory, and how long calls wait meanwhile. */
 const upgrade: Topic = async (pace) => {
   const ratios: number[] = []
   const withDisk: number[] = []
@@ -341,7 +345,7 @@ const upgrade: Topic = async (pace) => {
   }
 }
 
-/** Calls of a node while a large bundle arrives there, beside calls in quiet. */
+/** Compares calls to a peer that is receiving a large bundle with calls to the same peer when it is idle. */
 const arriving: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   try {
@@ -362,7 +366,7 @@ const arriving: Topic = async (pace) => {
       const unpacked = join(fleet.directory, 'callee', 'bundles', next.envelope.content.bundle.sha256)
       let isFailed = false
       const injected = client.injectUpgrade(next)
-      // Thrown below, by the await that follows the loop.
+      // The `await` after the loop throws the error.
       injected.catch(() => {
         isFailed = true
       })

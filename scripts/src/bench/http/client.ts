@@ -1,11 +1,14 @@
-/** A client of the benchmark of HTTP, in a process of its own. It writes and counts bytes, since a parser would cost more than a proxy. */
+/**
+ * The client of the HTTP benchmark, which runs in its own process. It writes and counts raw bytes, because an HTTP parser would
+ * cost more than the proxy that is being measured.
+ */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import type { Timed } from '../calls/caller.ts'
 
 export interface Load {
   port: number
-  /** Sent again and again. */
+  /** The request, which is sent repeatedly. */
   request: string
   connections: number
   requests: number
@@ -17,10 +20,10 @@ const open = async (port: number): Promise<Socket> => {
   return socket
 }
 
-/** None of the answers has these bytes within it. */
+/** The terminator of a chunked response. No response body contains these bytes. */
 const LAST_CHUNK = Buffer.from('0\r\n\r\n')
 
-/** Length of an answer with its head; infinite if it consists of chunks. @throws Error unless the status is 200 */
+/** Returns the length of a response including its headers, or Infinity if it is chunked. @throws Error unless the status is 200 */
 function lengthOf(begin: Buffer): number {
   const text = begin.toString('latin1')
   if (!text.startsWith('HTTP/1.1 200 ')) throw new Error(`a request failed: ${text.slice(0, 500)}`)
@@ -29,7 +32,7 @@ function lengthOf(begin: Buffer): number {
   return text.indexOf('\r\n\r\n') + 4 + Number(length)
 }
 
-/** Requests in a closed loop, one on each connection. */
+/** Sends requests in a closed loop, with one request in flight per connection. */
 export async function run({ port, request, connections, requests }: Load): Promise<Timed> {
   const times = new Float64Array(requests)
   const bytes = Buffer.from(request, 'latin1')
@@ -70,7 +73,7 @@ export async function run({ port, request, connections, requests }: Load): Promi
   return { perSecond: requests / seconds, p50Us: at(0.5), p99Us: at(0.99) }
 }
 
-/** @returns MB/s */
+/** @returns the speed in MB/s */
 export async function download(port: number, length: number): Promise<number> {
   const socket = await open(port)
   const beganMs = performance.now()
@@ -81,7 +84,7 @@ export async function download(port: number, length: number): Promise<number> {
   return length / 1000 / (performance.now() - beganMs)
 }
 
-/** @returns MB/s */
+/** @returns the speed in MB/s */
 export async function upload(port: number, length: number): Promise<number> {
   const socket = await open(port)
   const beganMs = performance.now()
@@ -97,7 +100,7 @@ export async function upload(port: number, length: number): Promise<number> {
 
 const slow: Socket[] = []
 
-/** Opens downloads that nothing reads. */
+/** Starts downloads and never reads them. */
 export async function openSlow(port: number, connections: number): Promise<void> {
   while (slow.length < connections) {
     const socket = await open(port)

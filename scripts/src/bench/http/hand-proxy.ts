@@ -1,4 +1,7 @@
-/** What an author would write without simulation objects: the translation of `service2/past-service.ts` as a proxy with node's own `http`. */
+/**
+ * The proxy that an author would write without simulation objects. It does the same translation as `service2/past-service.ts`,
+ * using Node's `http` module.
+ */
 import { Agent, createServer, request as send } from 'node:http'
 
 const [port, service] = process.argv.slice(2).map(Number)

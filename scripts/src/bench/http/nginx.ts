@@ -1,4 +1,4 @@
-/** nginx in front of a service, with a configuration and a directory of its own. */
+/** Runs nginx in front of a service, with its own configuration and directory. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 
 const PLACES = ['/usr/sbin/nginx', '/usr/bin/nginx', '/usr/local/bin/nginx', '/opt/homebrew/bin/nginx']
 
-/** One worker, as a peer has one. Nothing is spooled to a disk, which a proxy of streams does not do either. */
+/** Like a peer, nginx uses one worker and streams bodies instead of spooling them to disk. */
 const configuration = (directory: string, port: number, service: number): string => `
 daemon off;
 worker_processes 1;
@@ -36,7 +36,7 @@ http {
 }
 `
 
-/** Undefined where nginx is not installed. */
+/** Starts nginx, or returns undefined if it is not installed. */
 export async function startNginx(directory: string, port: number, service: number): Promise<ChildProcess | undefined> {
   const program = PLACES.find((path) => existsSync(path))
   if (program === undefined) return undefined

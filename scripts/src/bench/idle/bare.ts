@@ -1,4 +1,4 @@
-/** The baseline of `scripts/bench idle`, run by a `Worker`: libp2p and gossipsub with their own defaults, and nothing above them. */
+/** The baseline of `scripts/bench idle`, run by a `Worker`: libp2p and gossipsub with default settings, and no application. */
 import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
@@ -10,7 +10,7 @@ import { createLibp2p, type Libp2p } from 'libp2p'
 
 let node: Libp2p<{ pubsub: GossipSub }>
 
-/** Listens, and connects with the nodes at these addresses. @returns the address of this node */
+/** Starts listening, and connects to the nodes at the given addresses. @returns the address of this node */
 export async function start(others: readonly string[]): Promise<string> {
   node = (await createLibp2p({
     addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },

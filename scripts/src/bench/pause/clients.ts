@@ -1,18 +1,18 @@
-/** Clients that change entries at a fixed rate, whatever the answers take, and that know afterwards what the entries must hold. */
+/** Clients that change entries at a fixed rate, regardless of latency, and later verify that no change was lost. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Value } from '../../../../src/index.ts'
 
 export type CallHeap = (method: string, ...args: Value[]) => Promise<Value>
 
 export interface TimedCall {
-  /** Unix ms. */
+  /** The start of the call, as a Unix time in milliseconds. */
   at: number
   tookMs: number
 }
 
 /** A prime, so that changes are spread over all entries. */
 const STRIDE = 7919
-/** Entries that nobody changed and that are read, too. */
+/** The number of additional entries that are sampled, to verify entries that no client changed. */
 const SAMPLES = 1000
 const READ_AT_ONCE = 4000
 
@@ -22,7 +22,7 @@ export class Clients {
   readonly calls: TimedCall[] = []
   readonly #call: CallHeap
   readonly #entries: number
-  /** Entry → acknowledged changes. */
+  /** Maps each entry to its number of acknowledged changes. */
   readonly #changes = new Map<number, number>()
 
   constructor(call: CallHeap, entries: number) {
@@ -58,12 +58,12 @@ export class Clients {
     this.#changes.set(entry, (this.#changes.get(entry) ?? 0) + 1)
   }
 
-  /** Times of the calls that began and ended between two moments, ms. */
+  /** Returns the latencies of the calls that began and ended within an interval, in milliseconds. */
   between(from: number, to: number): number[] {
     return this.calls.filter(({ at, tookMs }) => at >= from && at + tookMs <= to).map(({ tookMs }) => tookMs)
   }
 
-  /** @throws Error if an acknowledged change is lost, or a sample of the other entries */
+  /** @throws Error if an acknowledged change or a sampled entry has been lost */
   async check(): Promise<void> {
     const samples = Array.from({ length: Math.min(SAMPLES, this.#entries) }, (_, at) =>
       Math.floor((at * (this.#entries - 1)) / (SAMPLES - 1))

@@ -1,4 +1,7 @@
-/** One peer on a disk. Each state is filled once; a run begins with a copy of the data directory that it left. */
+/**
+ * Runs the cases on one peer whose data is on disk. Each state is filled once, and every run starts from a copy of the
+ * resulting data directory.
+ */
 import { execFile, execFileSync } from 'node:child_process'
 import { readFileSync, renameSync, rmSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -18,42 +21,42 @@ import { type CallHeap, Clients, unixMs } from './clients.ts'
 const run = promisify(execFile)
 
 const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
-/** Stored by one call. */
+/** The amount of data that one call stores. */
 const [ENTRIES_AT_ONCE, MIB_AT_ONCE] = [4000, 64]
 const LONGEST_MS = 3_600_000
-/** Calls that have the code compiled, and calls in quiet that the others are compared with. */
+/** The durations of the JIT warm-up, and of the quiet period in which the baseline latency is measured. */
 const [WARM_MS, QUIET_MS] = [1_000, 2_000]
-/** The peer is asked for its status rarely, and in quiet as often. */
+/** The peer's status is polled rarely, and at the same rate during the quiet period. */
 const POLL_MS = 250
 const HEAD = 'written when the object stopped'
 
 export interface State {
-  /** Of 1 KB each. */
+  /** The number of entries, each of 1 KB. */
   entries: number
   files: number
   fileMib: number
-  /** Whether a program has it, and no class. */
+  /** Whether the state belongs to a program rather than a class. */
   isOfProgram?: boolean
 }
 
 /**
- * `same`, `program-same`: a version without a TF. `form`, `hand`: each entry gets a field, by a form or by a TF written by hand. `undo`
- * follows `form`.
+ * `same` and `program-same` are upgrades without a transform function. `form` and `hand` add a field to each entry, using a
+ * form or a hand-written transform function. `undo` rolls back `form`.
  */
 export type Step = 'same' | 'program-same' | 'form' | 'hand' | 'undo' | 'backup'
-/** The versions 1, of the class and of the program. */
+/** Version 1 of the class, or version 1 of the program. */
 type First = 'v1' | 'program'
 
 export interface Measured {
   awayMs: number
-  /** From the order to the end of the step. */
+  /** The time from the operator's command to the end of the step. */
   tookMs: number
-  /** The start of a bare node process just before. */
+  /** The startup time of a bare Node process, measured just before the step. */
   startMs: number
-  /** Times of calls in quiet, and between the order and the pause. */
+  /** The latencies of calls during the quiet period, and between the operator's command and the pause. */
   quietMs: number[]
   meanwhileMs: number[]
-  /** The most resident memory of the process that converts. */
+  /** The peak resident memory of the process that converts the state. */
   peakMib: number
 }
 
@@ -103,10 +106,9 @@ export class PauseRuns {
   }
 
   /**
-   * Takes the steps one after another, while clients change entries.
-   *
-   * @param changedFiles so many are overwritten after the last round of the copy
-   * @param isLast whether no later run needs the state, which then is not copied
+   * Runs the steps in order, while clients change entries.
+   * @param changedFiles the number of files to overwrite after the last round of the copy
+   * @param isLast whether this is the last run that needs the state, in which case the state is moved instead of copied
    * @throws Error if a call fails or a write is lost
    */
   async run(state: State, steps: readonly Step[], init: { writes: number; changedFiles: number; isLast: boolean }) {
@@ -146,7 +148,7 @@ export class PauseRuns {
       renameSync(filled, this.#data)
       this.#filled.delete(state)
     } else execFileSync('cp', ['-a', filled, this.#data])
-    // The disk is at rest when the run begins.
+    // Flush pending writes, so that the disk is idle when the run begins.
     execFileSync('sync', ['-f', this.#data])
   }
 
@@ -181,7 +183,7 @@ export class PauseRuns {
 }
 
 interface Pause {
-  /** Unix ms. */
+  /** The start of the pause, as a Unix time in milliseconds. */
   awayAt: number
   awayMs: number
   peakMib: number
@@ -201,14 +203,14 @@ class MeasuredPeer {
       try {
         return await this.client.call({ class: 'Heap', version: 1, method, args, timeoutMs: LONGEST_MS })
       } catch (error) {
-        // Not executed: so many calls waited for a long pause that this one had no place.
+        // `Unavailable` means that the call was not executed, because the queue filled up during a long pause.
         if ((error as Error).name !== 'Unavailable') throw error
         await delay(POLL_MS)
       }
     }
   }
 
-  /** Polls the peer. @returns the most memory that the process of a TF had meanwhile, MiB */
+  /** Polls the peer until `isOver` returns true. @returns the peak memory of the transform function's process, in MiB */
   async watch(isOver: (servesAt: number) => boolean): Promise<number> {
     let peakMib = 0
     for (;;) {
@@ -238,7 +240,7 @@ class MeasuredPeer {
     return { awayAt: unavailableAt.at(-1)!, awayMs: unavailableMs.at(-1)!, peakMib }
   }
 
-  /** By the command, in a process of its own, so that the clients do not wait for its work. */
+  /** Runs `upstart backup` in a separate process, so that its work does not delay the clients. */
   async backUp(data: string): Promise<Pause> {
     const to = `${data}-backup`
     const { stdout } = await run(process.execPath, [UPSTART, 'backup', to, '--data', data, '--json'])

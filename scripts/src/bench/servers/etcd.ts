@@ -24,13 +24,13 @@ import {
 } from './restarts.ts'
 
 interface Times {
-  /** From the first stop until the last member is ready, ms. */
+  /** The time from the first stop until the last member is ready, in milliseconds. */
   rollOutMs: number
-  /** From the operator's first command until then, ms. */
+  /** The time from the operator's first command until the last member is ready, in milliseconds. */
   totalMs: number
 }
 
-/** The timeout is that of etcdctl. */
+/** The client uses the same timeout as etcdctl. */
 const CLIENT = { protocol: 'etcd', intervalMs: 5, timeoutMs: 5000 } as const
 
 async function underLoad(site: Site, upgrade: () => Promise<Times>) {
@@ -47,7 +47,7 @@ async function underLoad(site: Site, upgrade: () => Promise<Times>) {
   return { ...times, failed: failedOf(writes), downtimeMs }
 }
 
-/** etcd's guide: stop a member, start the new binary, wait until the member is healthy, and take the leader last. */
+/** Follows etcd's upgrade guide: stop a member, start the new binary, and wait until it is healthy. The leader is upgraded last. */
 async function byHand(site: Site, gb: number) {
   for (const member of site.members) {
     addBallast(site, member.home, gb)

@@ -1,4 +1,4 @@
-/** Sends the same traffic through the `ports` of a peer and through HAProxy in TCP mode, in turns: small requests to Redis, and a download. */
+/** Compares the `ports` of a peer with HAProxy in TCP mode. Both get the same traffic in turn: small requests to Redis, and a download. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Site } from '../../../../test/examples/servers/site.ts'
@@ -8,7 +8,7 @@ import { atLeast, type Row } from '../calls/table.ts'
 import { type Size, withSite } from './restarts.ts'
 
 const DOWNLOAD_MIB = 1024
-/** Each proxy has the port of Redis, and the next one for the download. */
+/** The ports for Redis traffic. The download uses the next higher port in each case. */
 const [PEER, HAPROXY, SERVER] = [6000, 7000, 8000]
 
 const SOURCE = `const piece = Buffer.alloc(2 ** 20)
@@ -30,7 +30,7 @@ const configuration = (address: string): string => `defaults
   timeout server 1m
 ${[0, 1].map((at) => `listen port${at}\n  bind ${address}:${HAPROXY + at}\n  server one 127.0.0.1:${SERVER + at}\n`).join('')}`
 
-/** Each resolves with requests or bytes a second. */
+/** Returns the workloads. Each workload resolves with its rate, in requests or bytes per second. */
 function loadsOf(site: Site): Record<string, (port: number) => Promise<number>> {
   const { address } = site.members[0]!
   const run = (line: string) => site.run(site.operator.inside, 'bash', '-ec', line)

@@ -1,4 +1,7 @@
-/** Restarts PostgreSQL 15 by hand, upgrades it without a migration, and then upgrades it to 18, under a client that connects for each request. */
+/**
+ * Restarts PostgreSQL 15 by hand, upgrades it without a migration, and then upgrades it to 18. Meanwhile a client opens a new
+ * connection for each request.
+ */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -22,7 +25,7 @@ import {
 } from './restarts.ts'
 
 const CLIENT = { protocol: 'postgres', intervalMs: 20, timeoutMs: 60_000 } as const
-/** A restart is short and varies, so each round has several. */
+/** A restart is short and its duration varies, so each round has several restarts. */
 const RESTARTS = 2
 
 async function underLoad(site: Site, restart: () => Promise<void>): Promise<Write[]> {

@@ -1,4 +1,7 @@
-/** What the benchmarks of servers share: a site, restarts by hand, data of a given size, and what a client has seen of a restart. */
+/**
+ * Helpers for the server benchmarks. They set up a site, restart servers by hand, create data of a given size, and evaluate
+ * what a client saw during a restart.
+ */
 import { execFileSync } from 'node:child_process'
 import { existsSync, linkSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,7 +11,7 @@ import type { Write } from '../../../../test/examples/servers/writer.ts'
 
 export interface Size {
   rounds: number
-  /** Of each server's data. */
+  /** The size of each server's data. */
   gb: number
 }
 
@@ -22,7 +25,10 @@ export async function withSite<Result>(system: System, use: (site: Site) => Prom
   }
 }
 
-/** Starts a server under a shell on its host, which starts the next one as soon as it exits, so that the baseline pays for no namespace. */
+/**
+ * Starts a server from a shell loop on its host. The loop starts the next server as soon as the previous server exits, so the
+ * baseline does not include the cost of entering a namespace.
+ */
 export function startInLoop(site: Site, member: Member, line: string): void {
   writeFileSync(join(member.home, 'next'), line)
   const server = `echo $$ > pid; line=$(cat next); rm next; eval "exec $line"`
@@ -30,7 +36,7 @@ export function startInLoop(site: Site, member: Member, line: string): void {
   site.startByHand(member, 'sh loop')
 }
 
-/** Signals a server of `startInLoop`, and resolves when the next one has been started. */
+/** Stops a server that `startInLoop` started, and resolves when its successor has been started. */
 export async function restartInLoop(site: Site, { home }: Member, line: string): Promise<void> {
   writeFileSync(join(home, 'next'), line)
   process.kill(Number(readFileSync(join(home, 'pid'), 'utf8')), site.system.stopSignal)
@@ -47,11 +53,11 @@ export function addBallast(site: Site, directory: string, gb: number): void {
   }
 }
 
-/** The directory of a server that has had no migration. */
+/** Returns the data directory of a server that has never been migrated. */
 export const directoryOf = ({ system }: Site, { data }: Member): string =>
   join(data, 'objects', system.name, '1/files/object')
 
-/** When the first member was told to stop, and when the last peer found its server ready, by `Date.now`. */
+/** Returns when the first member was told to stop, and when the last server became ready, as `Date.now` values. */
 export function rollOutTimes(site: Site, since: number): { stoppedAt: number; readyAt: number } {
   const lines = site.members.flatMap((member) => site.log(member)).filter(({ time }) => time >= since)
   const stops = lines.filter(({ command }) => command === 'drain').map(({ time }) => time)
@@ -63,7 +69,7 @@ export function rollOutTimes(site: Site, since: number): { stoppedAt: number; re
   return { stoppedAt: Math.min(...stops), readyAt: Math.max(...site.members.map(firstReady)) }
 }
 
-/** The longest time between two acknowledgements of a member, ms. */
+/** Returns the longest gap between two writes that a member acknowledged, in milliseconds. */
 export function downtimeOf(writes: readonly Write[], member: Member): number {
   const own = writes.filter(({ address, failure }) => address === member.address && failure === null)
   const times = own.map(({ overAt }) => overAt).toSorted((a, b) => a - b)

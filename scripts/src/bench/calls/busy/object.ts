@@ -1,4 +1,4 @@
-/** Works for a fixed time at each call, so that a few hundred calls a second are all that it bears. */
+/** Uses a fixed amount of CPU time per call, so that it can handle only a few hundred calls per second. */
 export default class Busy {
   static methods = { work: 'observer' } as const
   work(ms: number) {

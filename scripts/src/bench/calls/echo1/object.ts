@@ -1,4 +1,4 @@
-/** Answers with what it was given: what a call costs beside the object's own work. */
+/** Returns its argument, so that a call measures only the overhead. */
 export default class Echo {
   static methods = { echo: 'observer' } as const
   echo(value: unknown) {

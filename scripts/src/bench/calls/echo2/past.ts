@@ -1,4 +1,4 @@
-/** The version before, on this one. */
+/** The past simulation object, which serves version 1 on top of version 2. */
 import type { SimulationContext } from '../../../../../src/versions/author-api.ts'
 
 export default class PastEcho {

@@ -2,7 +2,7 @@ import type { ObjectContext } from '../../../../../src/index.ts'
 
 export type Row = { price: number; seat: string }
 
-/** Reads one entry, and a hundred. */
+/** An object with observers that read one entry or a hundred entries. */
 export default class Rows {
   static methods = { one: 'observer', hundred: 'observer', put: 'mutator' } as const
   readonly context: ObjectContext

@@ -1,4 +1,4 @@
-/** The service of the benchmark: answers of one kilobyte, downloads and uploads of any length. */
+/** The benchmark's service. It serves 1 KiB responses, and downloads and uploads of any length. */
 import { createServer } from 'node:http'
 
 const ANSWER = Buffer.alloc(1024, 'x')

@@ -1,6 +1,6 @@
 import { HttpSimulation } from '../../../../../node/library/program/http.ts'
 
-/** Clients of version 1 know the texts of notes only. */
+/** Clients of version 1 expect only the text of each note. */
 export default class PastService extends HttpSimulation {
   async fetch(request: Request): Promise<Response> {
     const response = await this.next(request)

@@ -1,4 +1,4 @@
-/** The same object as a program. Its few entries are in one file, which each change replaces. */
+/** The Heap object as a standalone program. It keeps its few entries in one file, which it replaces on every change. */
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'

@@ -5,7 +5,7 @@ import type { ObjectContext } from '../../../../../src/index.ts'
 
 const MIB = 2 ** 20
 
-/** As much state as it is told to write, in the store or in files. */
+/** An object that holds any requested amount of state, either in the store or in files. */
 export default class Heap {
   static methods = {
     change: 'mutator',
@@ -26,7 +26,7 @@ export default class Heap {
     const entry = this.context.state.get(`entry/${at}`) as { text: string; changes: number } | undefined
     this.context.state.put(`entry/${at}`, { text: entry?.text ?? '', changes: (entry?.changes ?? 0) + 1 })
   }
-  /** How often entries were changed. */
+  /** Returns the total number of changes to a range of entries. */
   changes(from: number, to: number): number {
     let changes = 0
     for (let at = from; at < to; at++)
@@ -38,7 +38,7 @@ export default class Heap {
     const text = randomBytes(490).toString('hex')
     for (let at = from; at < to; at++) this.context.state.put(`entry/${at}`, { text, changes: 0 })
   }
-  /** How often each of these entries was changed; -1 for one that is missing. */
+  /** Returns the number of changes to each of the given entries, or -1 for a missing entry. */
   counts(places: number[]): number[] {
     return places.map((at) => (this.context.state.get(`entry/${at}`) as { changes: number } | undefined)?.changes ?? -1)
   }
@@ -46,7 +46,7 @@ export default class Heap {
     const contents = randomBytes(MIB)
     for (let done = 0; done < mib; done++) appendFileSync(join(this.context.directory, name), contents)
   }
-  /** The first MiB of these files is overwritten when the object stops, which is after the last round of any copy. */
+  /** Overwrites the first MiB of each given file when the object stops, which is after the last round of any copy. */
   writeAtStop(names: string[], head: string): void {
     const contents = randomBytes(MIB)
     contents.write(head)
@@ -57,7 +57,7 @@ export default class Heap {
     const { names, contents } = this.#atStop
     for (const name of names) writeFileSync(join(this.context.directory, name), contents, { flag: 'r+' })
   }
-  /** The text with which each file begins. */
+  /** Returns the first `length` bytes of each file as a string. */
   heads(names: string[], length: number): string[] {
     return names.map((name) => {
       const [file, head] = [openSync(join(this.context.directory, name), 'r'), Buffer.alloc(length)]

@@ -4,7 +4,7 @@ import type { ObjectContext } from '../../../../../src/index.ts'
 
 const textOf = (number: number): string => `note ${number}\n`.repeat(100)
 
-/** Numbers in the store, and files that the store knows of. */
+/** Keeps numbers in the store. It also writes files, and records each file in the store. */
 export default class Notes {
   static methods = { insert: 'mutator', file: 'mutator', numbers: 'observer', lostFiles: 'observer' } as const
   readonly context: ObjectContext
@@ -15,7 +15,7 @@ export default class Notes {
   insert(number: number): void {
     this.context.state.put(`note/${number}`, { number })
   }
-  /** Writes a file, and another one when the object stops, which is after the last round of a copy. */
+  /** Writes one file now, and another file when the object stops, which is after the last round of a copy. */
   file(now: number, atStop: number): void {
     this.#write(now)
     this.#files.push(atStop)
