@@ -1,23 +1,23 @@
-# Three peers of one group on Kubernetes; docs/deploying.md says how to begin: the fleet's root and the first peer's id come first.
+# Runs three peers of one group on Kubernetes. You first need the fleet's root and the first peer's id; see docs/deploying.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: upstart-peer
 data:
   peer.yaml: |
-    # Not the volume itself, whose rights are the cluster's affair: a directory that the peer makes there for itself alone.
+    # The peer creates a private directory inside the volume, because the cluster controls the permissions of the volume itself.
     data: /var/lib/upstart-peer/data
     root: /etc/upstart-peer/root.json
     listen: [/ip4/0.0.0.0/tcp/4001]
-    # Of the first peer, by its name, which stays: /dns4/upstart-peer-0.upstart-peer/tcp/4001/p2p/ID
+    # Add the first peer's address, using its stable DNS name: /dns4/upstart-peer-0.upstart-peer/tcp/4001/p2p/ID
     bootstrap: []
     group: shop
-    # The container is what confines the code of upgrades, together with the peer.
+    # There is no separate sandbox. The container confines both the peer and the code of upgrades.
     sandbox: none
-    # For the probes and for Prometheus. Whoever reaches it reads the status: see the NetworkPolicy.
+    # For the probes and for Prometheus. Anyone who can reach this port can read the status, so see the NetworkPolicy below.
     http: 0.0.0.0:7070
 ---
-# A name for each pod, also before it is ready: peers find each other by it.
+# Gives each pod a DNS name, even before the pod is ready. Peers use these names to find each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,9 +39,9 @@ metadata:
 spec:
   serviceName: upstart-peer
   replicas: 1
-  # Pods start at once: a peer is ready when it has joined, which it does through others that may not be ready either.
+  # Pods start in parallel. A peer is ready only once it has joined, and it joins through peers that may not be ready yet.
   podManagementPolicy: Parallel
-  # A new image goes to one pod after another, each only when the one before serves.
+  # A new image is rolled out one pod at a time, and only after the previous pod is serving.
   minReadySeconds: 10
   selector:
     matchLabels: { app: upstart-peer }
@@ -58,7 +58,7 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
-        # Else every start would open the peer's directory to the group, and the peer would refuse it.
+        # Otherwise every start would give the group access to the peer's directory, and the peer would refuse to use it.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       affinity:
@@ -80,8 +80,8 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          # Only the readiness probe may ask /readyz: no member of a cluster is ready before a quorum runs.
-          # After a crash an object may have much to look through.
+          # Only the readiness probe may use /readyz, because no member of a cluster is ready until a quorum is running.
+          # The startup probe is generous, because an object may need a long time to recover after a crash.
           startupProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 2
@@ -109,7 +109,7 @@ spec:
               - configMap: { name: upstart-root }
         - name: tmp
           emptyDir: {}
-  # Key, log and state of a peer: they are its identity, and outlive every pod.
+  # The volume holds the peer's key, upgrade log and state. These form the peer's identity, and must outlive any pod.
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -117,19 +117,19 @@ spec:
         resources:
           requests: { storage: 10Gi }
 ---
-# Nodes are emptied one replica at a time, as upgrades take them.
+# Draining nodes evicts one replica at a time, just as upgrades stop one replica at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: upstart-peer
 spec:
   maxUnavailable: 1
-  # Without a quorum no pod is ready, and no node could ever be drained.
+  # Without a quorum no pod is ready, so without this policy no node could ever be drained.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app: upstart-peer }
 ---
-# In an open fleet whoever reaches a peer may call it. Add here who else may: callers to 4001, Prometheus to 7070.
+# In an open fleet, anyone who can reach a peer can call it. Allow your callers on port 4001, and Prometheus on port 7070.
 # Add the ports of your servers, too. Members that cannot reach each other never become ready.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

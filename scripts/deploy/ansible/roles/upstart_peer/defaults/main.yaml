@@ -2,10 +2,11 @@
 fleet: "{{ playbook_dir }}/.."
 # The name of the admission key's file in that directory.
 key: ops
-# Debian's packages there, for hosts without a network.
+# The Debian packages in that directory, for hosts without network access.
 packages: "{{ query('fileglob', fleet + '/*.deb') | map('basename') | list }}"
-# The group of the hosts, and further options of upstart-peer.
+# The group of the hosts, and additional options for upstart-peer.
 group: shop
 options: ''
-# How long the play waits at each host until its servers are ready. With an empty value it does not wait, for a cluster that is down already.
+# How long the play waits for each host's servers to become ready. Use an empty value to skip the wait if the cluster is already
+# down.
 ready_within: 30m

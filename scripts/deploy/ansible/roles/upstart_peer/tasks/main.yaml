@@ -10,7 +10,7 @@
     dest: ~/
   loop: "{{ ['install', 'upstart-peer.tar.gz'] + packages }}"
 
-# The checksum is written last, so that a run which failed in between is repeated.
+# The checksum is written last, so that an installation that failed halfway is retried.
 - name: install it
   ansible.builtin.shell: |
     set -e
@@ -37,7 +37,7 @@
   register: id
   changed_when: false
 
-# A host that was installed again has another id than its ticket.
+# A reinstalled host has a new peer id, which no longer matches its ticket.
 - name: admit it
   ansible.builtin.shell: >-
     mkdir -p tickets && grep -qs {{ id.stdout }} tickets/{{ inventory_hostname }}
@@ -73,7 +73,7 @@
   register: configured
   changed_when: "'changed' in configured.stdout_lines"
 
-# A handler would be forgotten when a task before it fails. So the host records what the peer was last restarted with.
+# Ansible would skip a handler if an earlier task failed. Instead, the host records what the peer was last restarted with.
 - name: restart it if its release, root or configuration has changed since
   ansible.builtin.shell: |
     set -e
@@ -93,8 +93,8 @@
     enabled: true
     state: started
 
-# This also runs if nothing has changed, so that a repeated play does not pass a host at which the last play stopped. A new host is not
-# waited for, because its servers may need the hosts that come after it for a quorum.
+# This task runs even if nothing has changed, so that a rerun does not skip the host at which the last play stopped. The play does
+# not wait for a new host, because its servers may need the later hosts to form a quorum.
 - name: wait until its servers are ready
   ansible.builtin.command: sh install --wait {{ ready_within | quote }}
   args:
