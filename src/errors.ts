@@ -85,7 +85,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   ApplicationError: {
     meaning: 'The code of the object threw an error. Its changes to `context.state` were rolled back.',
     retry: 'depends on the application',
-    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, run `upstart abort VERSION` and replace that version.'
+    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, roll it back with `upstart undo`.'
   },
   NotStateless: {
     meaning:

@@ -23,7 +23,7 @@ const OWN_ALARMS = {
   },
   ObjectFailing: {
     meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
-    fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty, run `upstart abort VERSION` and replace it.'
+    fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty, roll it back with `upstart undo`, or abort and replace it.'
   },
   SimulationFailed: {
     meaning:
