@@ -117,18 +117,12 @@ const historySchema = z.looseObject({ peer: peerIdSchema, items: z.array(z.loose
 export async function createClient(init: ClientInit): Promise<Client> {
   const root = typeof init.root === 'string' ? await readFile(init.root) : init.root
   const trust = openTrust(root)
-  const { fleet } = trust
-  const seeds = new Map<string, string[]>()
-  for (const address of init.peers) {
-    const peer = peerOfAddress(address)
-    seeds.set(peer, [...(seeds.get(peer) ?? []), address])
-  }
+  const seeds = Map.groupBy(init.peers, (address) => peerOfAddress(address))
   if (seeds.size === 0)
     throw new Refusal('Usage', 'there is no peer to connect to; pass the address of at least one peer')
   const credentials = await readCredentials(init.credentials)
-  const { wires, close } = await openWires(fleet, credentials?.seed)
-  const ticket = () => credentials?.ticket
-  return new LightClient(wires, createCalls({ wires, ticket }), seeds, trust, ticket, close)
+  const { wires, close } = await openWires(trust.fleet, credentials?.seed)
+  return new LightClient(wires, seeds, trust, credentials?.ticket, close)
 }
 
 /** Opens a transport that only makes outgoing connections. @param seed the private key. A temporary key is used by default. */
@@ -179,7 +173,7 @@ class LightClient implements Client {
   readonly #calls: Calls
   readonly #router: Router
   readonly #seeds: ReadonlyMap<string, string[]>
-  readonly #ticket: () => string | undefined
+  readonly #ticket: string | undefined
   readonly #end: () => Promise<void>
   #trust: Trust
   #control: Control | undefined
@@ -196,21 +190,20 @@ class LightClient implements Client {
 
   constructor(
     wires: Wires,
-    calls: Calls,
     seeds: ReadonlyMap<string, string[]>,
     trust: Trust,
-    ticket: () => string | undefined,
+    ticket: string | undefined,
     end: () => Promise<void>
   ) {
     this.#trust = trust
     this.#ticket = ticket
     this.#wires = wires
-    this.#calls = calls
+    this.#calls = createCalls({ wires, ticket: () => ticket })
     this.#seeds = seeds
     this.#end = end
     this.#router = new Router({
       self: null,
-      calls,
+      calls: this.#calls,
       reachable: (peer) => wires.reachable(peer),
       candidates: (className, version, to) => this.#candidates(className, version, to),
       roster: (group, number) => this.#roster(group, number),
@@ -426,8 +419,7 @@ class LightClient implements Client {
       try {
         const control = await openControl(this.#wires, peer, addresses)
         this.#control = control
-        const ticket = this.#ticket()
-        if (ticket !== undefined) await control.ticket(ticket)
+        if (this.#ticket !== undefined) await control.ticket(this.#ticket)
         return control
       } catch (error) {
         if (!(error instanceof Refusal)) throw error

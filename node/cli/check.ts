@@ -256,8 +256,8 @@ async function devCommand(
   await dev({
     source,
     data: options.data,
-    state: options.state === undefined ? undefined : { directory: options.state, parents: options.parent ?? [] },
-    parents: options.parent,
+    state: options.state,
+    parents: options.parent ?? [],
     port: options.port,
     inspector: options.inspector,
     say,

@@ -3,7 +3,8 @@
  * data, so they are cleaned up no matter how the command exits, unless it is killed with SIGKILL.
  */
 import { mkdtempSync } from 'node:fs'
-import { constants } from 'node:os'
+import { constants, tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { removeTree, removeTreeSync } from './removed-trees.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
@@ -77,6 +78,11 @@ export async function withTemporaryDirectory<Result>(
     await removeTree(path)
     release(directories, path)
   }
+}
+
+/** Like `withTemporaryDirectory`, in the system's temporary directory. @param purpose a word for the name of the directory */
+export function withScratchDirectory<Result>(purpose: string, use: (directory: string) => Promise<Result>) {
+  return withTemporaryDirectory(join(tmpdir(), `upstart-${purpose}-`), use)
 }
 
 /** Removes an incomplete file or directory if this process exits before `write` has finished. */

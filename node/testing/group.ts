@@ -1,7 +1,9 @@
 /** An in-memory group of peers for tests. Every peer hosts one object of each class. */
 import { AsyncResource } from 'node:async_hooks'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { CallError } from '../../src/errors.ts'
-import { MemoryNode } from '../../src/spec/memory-stage.ts'
+import { MemoryNode, type NodeFiles } from '../../src/spec/memory-stage.ts'
 import type { CheckedCode } from '../../src/spec/stage.ts'
 import type {
   Declared,
@@ -21,13 +23,14 @@ import { simulationSpace } from '../../src/versions/state-store.ts'
 import { readStatics } from '../authoring/pack/interfaces.ts'
 import { staticsOf } from '../authoring/pack/module-exports.ts'
 import { memberOf } from '../calls/router.ts'
+import { makeTemporaryDirectory, type TemporaryDirectory } from '../files/temporary-directories.ts'
+import { upgradeDirectories } from '../files/upgrade-directories.ts'
 import { encoded } from '../host-protocol/ipc.ts'
 import { formNumberOf } from '../library/forms/form.ts'
 import { linkedClass } from '../library/forms/linked-class.ts'
 import { RESERVED } from '../library/forms/side-rows.ts'
 import { futureOf, pastOf } from '../library/forms/simulation.ts'
 import { stepTo, transformBy } from '../library/forms/transform.ts'
-import { TestFiles } from './files.ts'
 
 export type ObjectClass = ObjectStatics & (new (context: any) => object)
 export type SimulationClass = SimulationStatics & (new (context: any) => object)
@@ -227,12 +230,12 @@ class MemoryPeer implements TestPeer {
   }
 
   /** Starts the peer's objects. The group calls this once. */
-  async start(files: TestFiles): Promise<void> {
+  async start(): Promise<void> {
     for (const lineage of this.#group.lineages) {
       const [name] = lineage.names
       const node = new MemoryNode(lineage.codes, {
         defer: queueMicrotask,
-        files: files.of(`${this.peer}/${name}`),
+        files: this.#group.filesFor(`${this.peer}/${name}`),
         state: lineage.state,
         outside: {
           peer: this.peer,
@@ -258,7 +261,8 @@ export class MemoryGroup implements TestGroup {
   readonly name: string
   readonly peers: readonly MemoryPeer[]
   readonly lineages: readonly Lineage[]
-  readonly #files = new TestFiles()
+  /** The directory for the files of all objects. It is created on first use. */
+  #directory: TemporaryDirectory | undefined
   /** A neutral async context for calls between objects. The callee must not run in the caller's context. */
   readonly #outside = new AsyncResource('MemoryGroup')
 
@@ -269,12 +273,13 @@ export class MemoryGroup implements TestGroup {
   }
 
   async start(): Promise<void> {
-    for (const peer of this.peers) await peer.start(this.#files)
+    for (const peer of this.peers) await peer.start()
   }
 
   async close(): Promise<void> {
     for (const peer of this.peers) await peer.close()
-    this.#files.remove()
+    this.#directory?.remove()
+    this.#directory = undefined
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -286,6 +291,14 @@ export class MemoryGroup implements TestGroup {
     if (found !== undefined) return found
     const known = this.lineages.flatMap(({ names }) => names).join(', ')
     throw new CallError('Unavailable', `no peer hosts ${className}; add it to "classes", which has only ${known}`)
+  }
+
+  /** Returns the directories for one object. @param object the name of the object's subdirectory */
+  filesFor(object: string): NodeFiles {
+    return upgradeDirectories(() => {
+      this.#directory ??= makeTemporaryDirectory(join(tmpdir(), 'upstart-test-'))
+      return join(this.#directory.path, object)
+    })
   }
 
   membersFor(peer: MemoryPeer): GroupMember[] {

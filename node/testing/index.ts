@@ -54,14 +54,10 @@ export async function runTransform(
     }
   }
   const upgrade = { object: Old, transform, ...(future === undefined ? {} : { future: Future }) }
-  const group = new MemoryGroup({ classes: { Old: { object: Old, state: old, upgrades: [upgrade] } } })
-  try {
-    await group.start()
-    const [peer] = group.peers
-    if (future !== undefined) await peer!.simulate('Old', 2)
-    await peer!.upgrade('Old')
-    return { new: peer!.stored('Old'), past: peer!.stored('Old', 1) }
-  } finally {
-    await group.close()
-  }
+  await using group = new MemoryGroup({ classes: { Old: { object: Old, state: old, upgrades: [upgrade] } } })
+  await group.start()
+  const [peer] = group.peers
+  if (future !== undefined) await peer!.simulate('Old', 2)
+  await peer!.upgrade('Old')
+  return { new: peer!.stored('Old'), past: peer!.stored('Old', 1) }
 }

@@ -6,14 +6,13 @@
 import { fork } from 'node:child_process'
 import { mkdir, realpath } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
-import { tmpdir } from 'node:os'
 import { dirname, extname, join } from 'node:path'
 import type { InvisibilityReport } from '../../../src/spec/invisibility.ts'
-import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
-import { ended } from '../../os/process-exit.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { LOADING } from '../../startup/loading.ts'
-import type { ChainMessage, ChainWork } from './chain-child.ts'
+import type { ChainOutcome, ChainWork } from './chain-child.ts'
 import { type ChainInput, type ChainPlan, planChains } from './chain-input.ts'
+import { awaitOutcome, type Progress } from './child-process.ts'
 import { stuckIn } from './watchdog.ts'
 
 export interface ChainReport extends InvisibilityReport {
@@ -26,26 +25,20 @@ export interface ChainReport extends InvisibilityReport {
 export interface ChainEffort {
   histories: number
   seed: number
-  /** The CPU time in milliseconds after which a call is treated as an infinite loop. @default 3,000 */
-  stuckMs?: number
 }
 
-type Progress = (text: string, share: number) => void
-
 const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
-const STUCK_MS = 3_000
 /** When a method loops, the check restarts without that method. This is the maximum number of such restarts. */
 const MAX_EXCLUDED = 3
 const NOTHING = { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings: [], intended: [] }
 
 export async function checkChains(input: ChainInput, effort: ChainEffort, progress: Progress): Promise<ChainReport[]> {
   if (input.upgrade.content.classes.every(({ from }) => from === null)) return []
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-chain-'), async (directory) => {
+  return await withScratchDirectory('chain', async (directory) => {
     const reports: ChainReport[] = []
     for (const plan of await planChains(input, directory)) {
       const { className, version, changes } = plan
-      const shown = (share: number) => progress(`${className}: comparing responses`, share)
-      const found = plan.versions.length === 0 ? undefined : await checkChain(plan, directory, effort, shown)
+      const found = plan.versions.length === 0 ? undefined : await checkChain(plan, directory, effort, progress)
       reports.push({ className, version, changes, ...NOTHING, ...found, gaps: [...plan.gaps, ...(found?.gaps ?? [])] })
     }
     return reports
@@ -55,15 +48,15 @@ export async function checkChains(input: ChainInput, effort: ChainEffort, progre
 async function checkChain(
   plan: ChainPlan,
   parent: string,
-  { histories, seed, stuckMs = STUCK_MS }: ChainEffort,
-  progress: (share: number) => void
+  { histories, seed }: ChainEffort,
+  progress: Progress
 ): Promise<Partial<InvisibilityReport>> {
   const excluded = new Map<string, string>()
   const methods = plan.versions.flatMap(({ version, methods }) => Object.keys(methods).map((one) => [one, version]))
   for (let attempt = 0; ; attempt++) {
     const directory = join(await realpath(parent), `${plan.className}.${attempt}`)
     await mkdir(directory)
-    const outcome = await runChild({ plan, directory, histories, seed, excluded, stuckMs }, progress)
+    const outcome = await runChild({ plan, directory, histories, seed, excluded }, progress)
     if ('report' in outcome) return outcome.report
     const stuck = stuckIn(directory)
     const [name] = methods.find(([one, version]) => stuck?.startsWith(`${one}@${version} `)) ?? []
@@ -74,7 +67,7 @@ async function checkChain(
   }
 }
 
-async function runChild(work: ChainWork, progress: (share: number) => void) {
+async function runChild(work: ChainWork, progress: Progress) {
   const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${work.directory}`, '--allow-worker']
   // Node uses its compile cache only if it may write to it. The cache saves about half a second of CPU time.
   const cache = getCompileCacheDir()
@@ -88,18 +81,6 @@ async function runChild(work: ChainWork, progress: (share: number) => void) {
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
     serialization: 'advanced'
   })
-  const kill = () => child.kill('SIGKILL')
-  const { promise, resolve, reject } = Promise.withResolvers<Exclude<ChainMessage, { share: number }>>()
-  child.on('message', (message: ChainMessage) => ('share' in message ? progress(message.share) : resolve(message)))
-  const end = ended(child).then((how) => resolve({ failed: `the code made the check's process exit (${how})` }), reject)
-  // Sending fails only if the process has exited, which is reported above.
-  child.send(work, () => undefined)
-  return await withProcesses(kill, async () => {
-    try {
-      return await promise
-    } finally {
-      kill()
-      await end
-    }
-  })
+  const outcome = await awaitOutcome<ChainOutcome>(child, work, progress)
+  return 'exit' in outcome ? { failed: `the code made the check's process exit (${outcome.exit})` } : outcome
 }

@@ -12,6 +12,7 @@ import { textOf } from '../../../src/versions/execution.ts'
 import { ChainCode } from './chain-code.ts'
 import type { ChainPlan } from './chain-input.ts'
 import { MemoryPeer } from './chain-peer.ts'
+import { type ProgressMessage, SHORT_CHECK_FLAGS } from './child-process.ts'
 import { detachTimers } from './code-clock.ts'
 import { interceptChance } from './repeatable.ts'
 import { Watchdog } from './watchdog.ts'
@@ -24,12 +25,12 @@ export interface ChainWork {
   seed: number
   /** The methods that must not be called. Maps `method@version` to the reason. */
   excluded: Map<string, string>
-  /** The CPU time in milliseconds after which a step is treated as an infinite loop. */
-  stuckMs: number
 }
 
-export type ChainMessage = { share: number } | { report: InvisibilityReport } | { failed: string }
+export type ChainOutcome = { report: InvisibilityReport } | { failed: string }
 
+/** The CPU time after which a step is treated as an infinite loop. */
+const STUCK_MS = 3_000
 /** A history takes 10 to 40 ms of CPU time. Code that takes much longer, such as a password hash, gets fewer histories. */
 const CPU_MS_PER_HISTORY = 250
 /** The corresponding limit in elapsed time, for code that waits instead of using the CPU. */
@@ -60,9 +61,11 @@ async function replaceForbidden(): Promise<void> {
   syncBuiltinESMExports()
 }
 
-async function run(work: ChainWork, send: (message: ChainMessage) => void): Promise<InvisibilityReport> {
+const send = (message: ChainOutcome | ProgressMessage) => void process.send!(message)
+
+async function run(work: ChainWork): Promise<InvisibilityReport> {
   const { plan, directory, seed, excluded } = work
-  const watchdog = new Watchdog(directory, work.stuckMs)
+  const watchdog = new Watchdog(directory, STUCK_MS)
   delete process.env['NODE_COMPILE_CACHE']
   await replaceForbidden()
   interceptChance()
@@ -88,7 +91,7 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
       },
       changes: new Set(plan.changes),
       needsHost: Boolean(needs.network) || (needs.files ?? []).length > 0,
-      progress: (share) => send({ share }),
+      progress: (share) => send({ progress: `${plan.className}: comparing responses`, share }),
       ...{ through, hasNewStart, histories, seed, excluded, isOutOfTime }
     })
   try {
@@ -100,12 +103,10 @@ async function run(work: ChainWork, send: (message: ChainMessage) => void): Prom
 }
 
 process.once('message', async (work: ChainWork) => {
-  const send = (message: ChainMessage) => void process.send!(message)
   // Save the compile cache now, before the code under check is loaded. That code should not be cached, because its paths change
   // with every run. The process is killed at the end, so the cache is not saved again.
   flushCompileCache()
-  if (work.histories <= FEW_HISTORIES)
-    for (const flag of ['--no-turbofan', '--no-maglev-inlining']) setFlagsFromString(flag)
+  if (work.histories <= FEW_HISTORIES) for (const flag of SHORT_CHECK_FLAGS) setFlagsFromString(flag)
   // Many generated calls throw, and no report shows a stack.
   Error.stackTraceLimit = 0
   // Generated input may make one of the code's timers throw. A real peer would just restart the object, so the check continues.
@@ -113,7 +114,7 @@ process.once('message', async (work: ChainWork) => {
   process.on('uncaughtException', (error) => strays.add(textOf(error)))
   process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
   try {
-    const report = await run(work, send)
+    const report = await run(work)
     const [stray] = strays
     if (stray !== undefined)
       report.gaps.push(`the effects of an uncaught error outside any call, which the check ignored: ${stray}`)

@@ -6,9 +6,10 @@ import type { Signature } from '../../../src/spec/value-types.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { completedRollback, type Hashed, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { loadRollback } from '../pack/stored-rollback.ts'
+import type { Hashed } from '../../bundles/rollback.ts'
+import { isInternal, isProgram } from '../pack/former-code.ts'
+import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
+import { readRollback } from '../pack/stored-rollback.ts'
 import { methodsForClients, typesFile } from '../types/client-plan.ts'
 import { signaturesIn } from '../types/method-types.ts'
 
@@ -64,39 +65,28 @@ interface Link {
 /** Whether this release of Node can deny a process access to the network. */
 const CAN_DENY_NETWORK = process.allowedNodeEnvironmentFlags.has('--allow-net')
 
-const isProgram = ({ object }: ClassUpgrade): boolean => object.endsWith('.object.js')
-
 function createSource(entry: Hashed, directory: string, unpack: (into: string) => Promise<unknown>): Source {
   const into = join(directory, entry.hash.slice(0, 16))
   let unpacking: Promise<string> | undefined
   return { hash: entry.hash, content: entry.content, unpacked: () => (unpacking ??= unpack(into).then(() => into)) }
 }
 
-async function openParent(path: string, directory: string): Promise<Source> {
-  const opened = await openUpgradeFile(path)
-  const { envelope } = opened
-  await opened.close()
-  return createSource(envelope, directory, async (into) => {
-    const file = await openUpgradeFile(path)
-    await unpackBundle(file.bundle(), into, envelope.content.bundle).finally(() => file.close())
-  })
-}
-
 async function openRollback(own: Source, directory: string): Promise<Source | undefined> {
-  const unpacked = await own.unpacked()
-  if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
-  const content: Manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), own)
-  const unpack = async (into: string) => await unpackBundle(await loadRollback(unpacked, content), into, content.bundle)
-  return createSource({ hash: 'rollback', content }, directory, unpack)
+  const found = await readRollback(await own.unpacked(), own)
+  if (found === undefined) return undefined
+  const { manifest: content, code } = found
+  return createSource({ hash: 'rollback', content }, directory, (into) => unpackBundle(code, into, content.bundle))
 }
 
 /** Returns a plan for each class that replaces an earlier class. @param directory the directory into which the code is unpacked */
 export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
   const { upgrade: entry, bundle, changes, retired } = input
-  const parents = await Promise.all(input.parents.map((path) => openParent(path, directory)))
+  const parents = (await readParents(input.parents)).map((one) =>
+    createSource(one, directory, (into) => unpackUpgrade(one.path, into))
+  )
   const own = createSource(entry, directory, (into) => unpackBundle(bundle, into, entry.content.bundle))
   const plans: ChainPlan[] = []
-  let rollback: Promise<Source | undefined> | undefined
+  let rollback: Source | undefined
   for (const upgrade of entry.content.classes) {
     if (upgrade.from === null) continue
     const { links, gaps } = listServedVersions({ source: own, upgrade }, parents, retired)
@@ -107,10 +97,9 @@ export async function planChains(input: ChainInput, directory: string): Promise<
       continue
     }
     const target = links.length - 1
-    rollback ??= openRollback(own, directory)
-    const source = await rollback
-    const back = source?.content.classes.find(({ from }) => from === upgrade.to)
-    if (source !== undefined && back !== undefined) links.push({ source, upgrade: back })
+    rollback ??= await openRollback(own, directory)
+    const back = rollback?.content.classes.find(({ from }) => from === upgrade.to)
+    if (rollback !== undefined && back !== undefined) links.push({ source: rollback, upgrade: back })
     else gaps.push('the rollback, because the upgrade has none')
     const versions: PlannedVersion[] = []
     for (const link of links) versions.push(await planVersion(link, links))
@@ -168,11 +157,7 @@ async function planVersion({ source, upgrade }: Link, links: readonly Link[]): P
   const undone = links.findIndex((one) => source.content.replaces?.includes(one.source.hash))
   if (signatures === undefined && undone > 0)
     signatures = (await planVersion(links[undone - 1]!, links)).methods as Record<string, Signature>
-  const isInternal = (name: string): boolean => {
-    const { classes, peers, operators } = upgrade.access?.[name] ?? {}
-    return classes?.every((one) => one === upgrade.to) === true && peers === undefined && operators === undefined
-  }
-  const names = methodsForClients(upgrade.interface, undefined).filter(({ name }) => !isInternal(name))
+  const names = methodsForClients(upgrade.interface, undefined).filter(({ name }) => !isInternal(upgrade, name))
   return {
     version: source.content.version,
     upgrade,

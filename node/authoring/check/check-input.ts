@@ -1,23 +1,16 @@
-/**
- * Prepares the input of a check in one temporary directory (SPEC Q11). It builds the author's modules as it would for a bundle,
- * and unpacks the old object's code from its upgrade file.
- */
-import { mkdir, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
-import { findUpgrade, readDefinition } from '../pack/author-modules.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { findUpgrade, readDefinition, writeModules } from '../pack/author-modules.ts'
 import { buildModules, bundledPath } from '../pack/build.ts'
 import { buildUpgrade } from '../pack/built-upgrade.ts'
-import type { ClassInForce } from '../pack/former-code.ts'
+import { type ClassInForce, isInternal } from '../pack/former-code.ts'
 import { checkInterception } from '../pack/interfaces.ts'
 import { classUpgrade } from '../pack/pack.ts'
+import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
 
 export interface ClassPlan {
   from: number
@@ -50,7 +43,7 @@ export async function withPlan<Result>(
   use: (plan: CheckPlan) => Promise<Result>,
   retired = 0
 ): Promise<Result> {
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-check-'), async (directory) =>
+  return await withScratchDirectory('check', async (directory) =>
     use(await createPlan(source, parents, directory, retired))
   )
 }
@@ -85,26 +78,17 @@ async function buildNew(
 ): Promise<{ classes: readonly ClassDefinition[]; upgrades: ClassUpgrade[] }> {
   // The check covers only the upgrade from the previous version, so `ways` is dropped.
   const steps = { ...definition, classes: definition.classes.map((one) => ({ ...one, ways: [] })) }
-  const before = new Map([...old].map(([name, { inForce }]) => [name, inForce]))
-  const { classes, declared, modules } = await buildUpgrade(steps, source, before, parents, retired)
-  const upgrades = classes.map((one) => classUpgrade(one, declared, before, []))
+  const { classes, declared, modules } = await buildUpgrade(steps, source, old, parents, retired)
+  const upgrades = classes.map((one) => classUpgrade(one, declared, old, []))
   const specs = classes.flatMap((one) => (one.spec === null ? [] : [one.spec]))
   for (const [path, bytes] of specs.length === 0 ? [] : await buildModules(source, specs, 'linked'))
     modules.set(path, bytes)
-  for (const [path, bytes] of modules) {
-    await mkdir(dirname(join(directory, path)), { recursive: true })
-    await writeFile(join(directory, path), bytes)
-  }
+  await writeModules(directory, modules)
   return { classes, upgrades }
 }
 
-interface OldObject {
-  className: string
-  interface: Interface
-  module: string
-  version: number
-  inForce: ClassInForce
-}
+/** The previous version of a class, with the path of its unpacked module. */
+type OldObject = ClassInForce & { module: string }
 
 /** Unpacks the code of the class. Of the earlier upgrade files that contain the class, the newest is used. */
 async function oldObject(
@@ -113,49 +97,35 @@ async function oldObject(
   parents: readonly string[],
   directory: string
 ): Promise<OldObject> {
-  let newest: UpgradeFile | undefined
-  for (const path of parents) {
-    const file = await openUpgradeFile(path)
-    const { content } = file.envelope
-    const isNewer = content.version < version && content.version > (newest?.envelope.content.version ?? 0)
-    if (isNewer && content.classes.some((one) => one.to === name)) {
-      await newest?.close()
-      newest = file
-    } else await file.close()
-  }
+  const newest = (await readParents(parents)).findLast(
+    ({ content }) => content.version < version && content.classes.some((one) => one.to === name)
+  )
   if (newest === undefined) {
     const given = parents.map((path) => basename(path)).join(', ') || 'none were given'
     throw new Refusal('UnknownClass', `class ${name} is not in any of the earlier upgrade files (${given})`, {
       fix: 'pass the upgrade file that contains it as --parent'
     })
   }
-  try {
-    const { content, hash } = newest.envelope
-    const unpacked = join(directory, `version-${content.version}`)
-    await unpackBundle(newest.bundle(), unpacked, content.bundle)
-    const found = content.classes.find((one) => one.to === name)!
-    const module = join(unpacked, found.object)
-    const inForce = { upgrade: found, entry: { hash, content } }
-    return { className: name, interface: found.interface, module, version: content.version, inForce }
-  } finally {
-    await newest.close()
-  }
+  const unpacked = join(directory, `version-${newest.content.version}`)
+  await unpackUpgrade(newest.path, unpacked)
+  const upgrade = newest.content.classes.find((one) => one.to === name)!
+  return { upgrade, entry: newest, module: join(unpacked, upgrade.object) }
 }
 
 function classPlan(
   definition: ClassDefinition,
   upgrade: ClassUpgrade,
   version: number,
-  old: OldObject,
+  former: OldObject,
   next: string
 ): ClassPlan {
-  const built = (module: string): string => join(next, bundledPath(module))
+  const old = { className: former.upgrade.to, interface: former.upgrade.interface, module: former.module }
   const { future, past } = upgrade
   if (future !== null) checkInterception(`${definition.future} (the future adapter)`, future, old.interface)
   if (past !== null && past !== 'subtype')
     checkInterception(`${definition.past} (the past adapter)`, past, upgrade.interface)
   return {
-    from: old.version,
+    from: former.entry.content.version,
     to: version,
     old,
     new: { className: upgrade.to, interface: upgrade.interface, module: join(next, upgrade.object) },
@@ -163,9 +133,7 @@ function classPlan(
     past: past === null || past === 'subtype' ? past : { ...past, module: join(next, past.module) },
     transform: upgrade.transform === null ? null : join(next, upgrade.transform),
     needs: upgrade.needs,
-    internal: Object.entries(upgrade.access ?? {}).flatMap(([method, { classes, peers, operators }]) =>
-      classes?.every((one) => one === upgrade.to) && peers === undefined && operators === undefined ? [method] : []
-    ),
-    spec: definition.spec === null ? null : built(definition.spec)
+    internal: Object.keys(upgrade.access ?? {}).filter((method) => isInternal(upgrade, method)),
+    spec: definition.spec === null ? null : join(next, bundledPath(definition.spec))
   }
 }

@@ -2,10 +2,11 @@
  * Runs checks in a child process, because the author's code may loop, print or exit (SPEC Q11). The parent calls `runChecks`,
  * which starts this same file as the child.
  */
-import { fork } from 'node:child_process'
+import { type ChildProcess, fork } from 'node:child_process'
 import { flushCompileCache, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
+import { errorCode } from '../../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import { type CheckReport, check, type Effort, interceptionsOf } from '../../../src/spec/check.ts'
 import { keyOf } from '../../../src/spec/deep-equality.ts'
@@ -20,11 +21,11 @@ import { type CheckedCode, NeedsDirectory, type Stage } from '../../../src/spec/
 import { isOfGroup } from '../../../src/spec/steps.ts'
 import { suggest, suggestInterceptors } from '../../../src/spec/suggest.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
-import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
-import { ended } from '../../os/process-exit.ts'
+import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
 import { importDefault } from '../../runtime/object-runtime.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { ClassPlan } from './check-input.ts'
+import { awaitOutcome, type Progress, type ProgressMessage, SHORT_CHECK_FLAGS } from './child-process.ts'
 import { linkedCode, loadCode } from './code.ts'
 import { codeClock } from './code-clock.ts'
 import { DiskStage, parentDirectory } from './disk-stage.ts'
@@ -32,8 +33,6 @@ import { ProcessStage } from './process-stage.ts'
 import { interceptChance, repeatably } from './repeatable.ts'
 import { type ClassReport, type KeptHistory, type Replay, stepText, type TracedStep } from './report.ts'
 import { STUCK_MS, stuckIn, Watchdog } from './watchdog.ts'
-
-export type { ClassReport }
 
 interface Work {
   classes: ClassPlan[]
@@ -51,11 +50,7 @@ interface Work {
   stuckMs?: number
 }
 
-type Message =
-  | { progress: string; share: number }
-  | { reports: ClassReport[] }
-  | { replay: Replay }
-  | { failed: { name: string; message: string } }
+type Outcome = { result: ClassReport[] | Replay } | { failed: { name: string; message: string } }
 
 /** Histories of this size are enough to reveal most violations. */
 const SUGGEST_BOUNDS = { mutators: 4, alike: 1 }
@@ -78,32 +73,36 @@ const SHARED_CACHE_FLAG = '--lent-cache'
  * collections are needed, and they need no helper threads.
  */
 const HEAP_FLAGS = ['--semi-space-growth-factor=16', '--no-parallel-scavenge']
-/** A check with at most this many calls is too short to benefit from the optimizing compiler. Disabling it saves about 20% of the time. */
+/** A check with at most this many calls is too short to benefit from the optimizing compiler. */
 const FEW_CALLS = 20_000
-const FEW_CALLS_FLAGS = ['--no-turbofan', '--no-maglev-inlining']
 
 /** Checks each class and returns the reports. @throws Refusal if something cannot be checked */
-export async function runChecks(work: Work, progress: (text: string, share: number) => void): Promise<ClassReport[]> {
-  const ended = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
-    runChild({ ...work, stateDirectory }, progress)
-  )
-  return (ended as { reports: ClassReport[] }).reports
+export async function runChecks(work: Work, progress: Progress): Promise<ClassReport[]> {
+  return (await runChild(work, progress)) as ClassReport[]
 }
 
 /** Replays one history, and returns a trace of what each link did. */
 export async function replay(work: Omit<Work, 'effort' | 'suggest'> & { replay: KeptHistory }): Promise<Replay> {
   const effort = { calls: 0, histories: 0, killed: 0, seed: 0 }
-  const ended = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
-    runChild({ ...work, effort, suggest: false, stateDirectory }, () => undefined)
-  )
-  return (ended as { replay: Replay }).replay
+  return (await runChild({ ...work, effort, suggest: false }, () => undefined)) as Replay
 }
 
-type Ended = Extract<Message, { reports: unknown } | { replay: unknown }>
+async function runChild(work: Work, progress: Progress): Promise<ClassReport[] | Replay> {
+  const outcome = await withTemporaryDirectory(join(await parentDirectory(), 'upstart-states-'), (stateDirectory) =>
+    awaitOutcome<Outcome>(startChild(), { ...work, stateDirectory }, progress)
+  )
+  if ('result' in outcome) return outcome.result
+  if ('failed' in outcome) throw receivedRefusal(outcome.failed.name, outcome.failed.message)
+  const stuck = stuckIn(work.directory)
+  if (stuck !== null) throw new Refusal('Malformed', `the code under check hangs: ${stuck}`)
+  throw new Refusal('Malformed', `the code under check made its process exit (${outcome.exit})`, {
+    fix: 'remove the code that exits the process'
+  })
+}
 
-async function runChild(work: Work, progress: (text: string, share: number) => void): Promise<Ended> {
+function startChild(): ChildProcess {
   const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
-  const child = fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [SHARED_CACHE_FLAG])], {
+  return fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [SHARED_CACHE_FLAG])], {
     execArgv: [...LOADING],
     // Node appends a subdirectory for its own version, so pass the parent directory.
     env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
@@ -111,24 +110,6 @@ async function runChild(work: Work, progress: (text: string, share: number) => v
     // Arguments may be bigints, dates or infinities, which JSON cannot represent.
     serialization: 'advanced'
   })
-  const kill = () => child.kill('SIGKILL')
-  const checked = Promise.withResolvers<Ended>()
-  child.on('message', (message: Message) => {
-    if ('progress' in message) progress(message.progress, message.share)
-    else if ('reports' in message || 'replay' in message) checked.resolve(message)
-    else checked.reject(receivedRefusal(message.failed.name, message.failed.message))
-  })
-  ended(child)
-    .then((how) => {
-      const stuck = stuckIn(work.directory)
-      if (stuck !== null) throw new Refusal('Malformed', `the code under check hangs: ${stuck}`)
-      throw new Refusal('Malformed', `the code under check made its process exit (${how})`, {
-        fix: 'remove the code that exits the process'
-      })
-    })
-    .catch(checked.reject)
-  child.send(work)
-  return await withProcesses(kill, () => checked.promise.finally(kill))
 }
 
 const arities = (code: { prototype?: Record<string, unknown> }, names: readonly string[]): Record<string, number> =>
@@ -160,7 +141,7 @@ async function checkClass(
   plan: ClassPlan,
   { directory, stateDirectory, effort, known: kept = [], suggest: isAsked }: Work,
   watchdog: Watchdog,
-  progress: (text: string, share: number) => void
+  progress: Progress
 ): Promise<ClassReport> {
   const [Old, New] = [await importDefault(plan.old.module), await importDefault(plan.new.module)]
   const code = await loadCode(plan)
@@ -237,15 +218,12 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
       'Usage',
       'this history needs a replica group, but the class is no longer checked in one; the next check will delete the history'
     )
-  try {
-    const violation = await judge({ ...setup, stage }, steps, { trace })
-    return { steps: traced, violates: violation === undefined ? null : `${violation.rule}: ${violation.text}` }
-  } catch (error) {
+  const violation = await judge({ ...setup, stage }, steps, { trace }).catch((error: unknown) => {
     if (!(error instanceof NeedsDirectory)) throw error
     traced.length = 0
-    const violation = await judge({ ...setup, stage: disk }, steps, { trace })
-    return { steps: traced, violates: violation === undefined ? null : `${violation.rule}: ${violation.text}` }
-  }
+    return judge({ ...setup, stage: disk }, steps, { trace })
+  })
+  return { steps: traced, violates: violation === undefined ? null : `${violation.rule}: ${violation.text}` }
 }
 
 interface Stages {
@@ -290,7 +268,7 @@ async function checkInStage(
   code: CheckedCode,
   { memory, group, disk, processes }: Stages,
   effort: Effort,
-  progress: (pass: string, share: number) => void
+  progress: Progress
 ): Promise<{ stage: string; report: CheckReport }> {
   try {
     const stages = { main: memory(code), processes, stacked: memory, group: group(code) }
@@ -318,11 +296,11 @@ async function loadSpec(path: string): Promise<Specification> {
 }
 
 if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename && process.send !== undefined) {
-  const send = (message: Message) => process.send!(message)
+  const send = (message: Outcome | ProgressMessage) => process.send!(message)
   process.once('message', async (work: Work) => {
     // Save the compile cache now, because the parent kills this process at the end.
     flushCompileCache()
-    for (const flag of [...HEAP_FLAGS, ...(work.effort.calls <= FEW_CALLS ? FEW_CALLS_FLAGS : [])])
+    for (const flag of [...HEAP_FLAGS, ...(work.effort.calls <= FEW_CALLS ? SHORT_CHECK_FLAGS : [])])
       setFlagsFromString(flag)
     interceptChance()
     try {
@@ -333,13 +311,13 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
       const played = replay && work.classes.find((plan) => plan.new.className === replay.className)
       if (replay !== undefined && played === undefined)
         throw new Refusal('UnknownClass', `the upgrade has no class ${replay.className}, to which the history belongs`)
-      if (replay !== undefined) return void send({ replay: await play(played!, work, replay, watchdog) })
+      if (replay !== undefined) return void send({ result: await play(played!, work, replay, watchdog) })
       for (const plan of work.classes)
         reports.push(await checkClass(plan, work, watchdog, (progress, share) => send({ progress, share })))
-      send({ reports })
+      send({ result: reports })
     } catch (error) {
       const { name, message } = error as Error
-      const isOurs = typeof (error as Refusal).code === 'string' && (error as Refusal).code === name
+      const isOurs = errorCode(error) === name
       send({ failed: { name: isOurs ? name : 'Malformed', message: isOurs ? message : `${name}: ${message}` } })
     } finally {
       // Stay alive until the parent kills this process. A normal exit would add the code under check to the compile cache.

@@ -9,21 +9,21 @@ import type { LinkPlan } from '../../host-protocol/host.ts'
 import { importDefault } from '../../runtime/object-runtime.ts'
 import type { ClassPlan } from './check-input.ts'
 
+async function importClass<Link extends { module: string }>(link: Link) {
+  const Class = await importDefault(link.module)
+  return { ...link, construct: (context: unknown) => new Class(context) }
+}
+
 export async function loadCode(plan: ClassPlan): Promise<CheckedCode> {
-  const [Old, New] = [await importDefault(plan.old.module), await importDefault(plan.new.module)]
-  const Future = plan.future === null ? null : await importDefault(plan.future.module)
-  const Past = plan.past === null || plan.past === 'subtype' ? null : await importDefault(plan.past.module)
+  const { future, past, transform } = plan
   return {
     from: plan.from,
     to: plan.to,
-    old: { ...plan.old, construct: (context) => new Old(context) },
-    new: { ...plan.new, construct: (context) => new New(context) },
-    future: plan.future === null ? null : { ...plan.future, construct: (context) => new Future(context) },
-    past:
-      plan.past === null || plan.past === 'subtype'
-        ? plan.past
-        : { ...plan.past, construct: (context) => new Past(context) },
-    transform: plan.transform === null ? null : await importDefault(plan.transform)
+    old: await importClass(plan.old),
+    new: await importClass(plan.new),
+    future: future === null ? null : await importClass(future),
+    past: past === null || past === 'subtype' ? past : await importClass(past),
+    transform: transform === null ? null : await importDefault(transform)
   }
 }
 
@@ -57,6 +57,15 @@ export function linksOf(code: LinkedCode, isUpgraded: boolean, isSimulated: bool
   const { old, new: next, past, future } = code
   if (isUpgraded) return past === null ? [next] : [past, next]
   return isSimulated && future !== null ? [old, future] : [old]
+}
+
+/** The identity of the object under check. */
+export const CHECKED = { object: 'checked', peer: 'peer-under-check', group: null }
+
+/** Plans the transform function. @param isSimulated whether the future simulation object has been started */
+export function planTransform({ old, new: next, transform }: LinkedCode, isSimulated: boolean) {
+  const futures = isSimulated ? [next.version] : []
+  return { ...CHECKED, module: transform, from: old.version, to: next.version, skipped: [], carried: [], futures }
 }
 
 /** The errors after which a client retries a call with the same id (SPEC N14, Q25). */

@@ -16,14 +16,12 @@ import { type Hooks, RerunDiffers, type Stage, type Subject } from '../../../src
 import type { Value } from '../../../src/versions/author-api.ts'
 import { simulationSpace } from '../../../src/versions/state-store.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
-import type { TransformPlan } from '../../host-protocol/host.ts'
 import { ObjectRuntime, type RuntimeOutward } from '../../runtime/object-runtime.ts'
 import { Transform } from '../../runtime/transform.ts'
 import { ObjectState } from '../../sqlite/object-state.ts'
-import { isIdempotent, type LinkedCode, linksOf, withRetries } from './code.ts'
+import { CHECKED, isIdempotent, type LinkedCode, linksOf, planTransform, withRetries } from './code.ts'
 import { SimulatedProcess } from './file-crash-points.ts'
 
-const PEER = 'peer-under-check'
 const STOP_MS = 1_000
 /** A call finishes within this time if its files are on an in-memory file system. */
 const PATIENCE_MS = 25
@@ -51,7 +49,7 @@ export class DiskStage implements Stage {
     const parent = this.#around.parent ?? (await parentDirectory())
     const directory = await mkdtemp(join(parent, 'upstart-check-'))
     const subject = new DiskSubject(this.#code, directory, hooks, this.#around)
-    await subject.begin()
+    await subject.start()
     return subject
   }
 
@@ -112,10 +110,6 @@ class DiskSubject implements Subject {
     this.#process = new SimulatedProcess(hooks)
   }
 
-  begin(): Promise<void> {
-    return this.#start()
-  }
-
   async call(version: number, method: string, args: readonly Value[]): Promise<Value> {
     this.#calls += 1
     const call = { version, method, args: passed(args) as Value[], callId: `call-${this.#calls}`, held: false }
@@ -143,7 +137,7 @@ class DiskSubject implements Subject {
     }
     this.#attempt = attempt
     this.#upgraded = true
-    await this.#start()
+    await this.start()
   }
 
   async restart(): Promise<void> {
@@ -151,7 +145,7 @@ class DiskSubject implements Subject {
     this.#running.crash(new Error('the check killed it'))
     this.#runtime = null
     await ended
-    await this.#start()
+    await this.start()
   }
 
   async elapse(ms: number): Promise<void> {
@@ -166,10 +160,10 @@ class DiskSubject implements Subject {
     removeTreeSync(this.#directory)
   }
 
-  async #start(): Promise<void> {
+  async start(): Promise<void> {
     this.#clock?.begin()
     const links = linksOf(this.#code, this.#upgraded, this.#simulated)
-    const plan = { object: 'checked', peer: PEER, group: null, attemptDirectory: this.#at(this.#attempt), links }
+    const plan = { ...CHECKED, attemptDirectory: this.#at(this.#attempt), links }
     const runtime = await ObjectRuntime.warm(plan, this.#outward, (construct, link) =>
       withHooks(construct, link.interface, this.#hooks)
     )
@@ -193,22 +187,10 @@ class DiskSubject implements Subject {
 
   /** Runs the transform function into a new attempt directory, and returns the number of that attempt. */
   async #transform(): Promise<number> {
-    const { old, new: next, transform } = this.#code
     const attempts = (await readdir(this.#directory)).map(Number)
     const attempt = Math.max(this.#attempt, ...attempts) + 1
-    const plan: TransformPlan = {
-      object: 'checked',
-      peer: PEER,
-      group: null,
-      module: transform,
-      from: old.version,
-      to: next.version,
-      skipped: [],
-      carried: [],
-      futures: this.#simulated ? [next.version] : [],
-      oldDirectory: this.#at(this.#attempt),
-      newDirectory: this.#at(attempt)
-    }
+    const directories = { oldDirectory: this.#at(this.#attempt), newDirectory: this.#at(attempt) }
+    const plan = { ...planTransform(this.#code, this.#simulated), ...directories }
     const running = await Transform.warm(plan, { log: () => undefined, progress: () => undefined })
     await running.run(0)
     return attempt

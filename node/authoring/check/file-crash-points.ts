@@ -159,12 +159,7 @@ const interceptOpen = (original: Operation): Operation =>
 const interceptWriteFile = (original: Operation, openFile: Operation, defaultFlag: string): Operation =>
   async function (this: unknown, file, content, options) {
     const process = processes.getStore()
-    const {
-      encoding,
-      mode,
-      flag = defaultFlag,
-      flush = false
-    } = typeof options === 'string' ? { encoding: options } : (options ?? {})
+    const { encoding, mode, flag = defaultFlag, flush = false } = parseOptions(options)
     if (process === undefined || bytesOf(content, encoding) === null)
       return await original.call(this, file, content, options)
     if (typeof file === 'object' && typeof file.writeFile === 'function') return await file.writeFile(content, options)
@@ -182,7 +177,7 @@ const interceptWriteFile = (original: Operation, openFile: Operation, defaultFla
 const interceptWriteFileSync = (original: Operation, defaultFlag: string): Operation =>
   function (this: unknown, file, content, options) {
     const process = processes.getStore()
-    const { encoding, mode, flag = defaultFlag } = typeof options === 'string' ? { encoding: options } : (options ?? {})
+    const { encoding, mode, flag = defaultFlag } = parseOptions(options)
     const bytes = process === undefined || typeof file === 'number' ? null : bytesOf(content, encoding)
     if (process === undefined || bytes === null) return original.call(this, file, content, options)
     const opened = process.changeNow(() => fs.openSync(file, flag, mode))
@@ -194,6 +189,9 @@ const interceptWriteFileSync = (original: Operation, defaultFlag: string): Opera
       processes.exit(() => fs.closeSync(opened))
     }
   }
+
+/** The options of a write may be given as an object or as just the encoding. */
+const parseOptions = (options: any) => (typeof options === 'string' ? { encoding: options } : (options ?? {}))
 
 function bytesOf(content: unknown, encoding: unknown): Buffer | null {
   if (typeof content === 'string') return Buffer.from(content, (encoding ?? 'utf8') as BufferEncoding)
@@ -218,7 +216,7 @@ function interceptHandles(handle: FileHandle): void {
 const writeInHalves = (original: Operation): Operation =>
   async function (this: FileHandle, content, options) {
     const process = processes.getStore()
-    const bytes = bytesOf(content, typeof options === 'string' ? options : options?.encoding)
+    const bytes = bytesOf(content, parseOptions(options).encoding)
     if (process === undefined || bytes === null) return await original.call(this, content, options)
     const half = bytes.length >> 1
     if (half > 0) await process.change(() => original.call(this, bytes.subarray(0, half)))

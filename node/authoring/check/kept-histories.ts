@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCode, onCode } from '../../../src/error-codes.ts'
+import { onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { stepsOf } from '../../../src/spec/shorten.ts'
 import { FAILED_BEFORE, type Step } from '../../../src/spec/steps.ts'
@@ -19,7 +19,7 @@ const SUFFIX = '.json'
 const ID_LENGTH = 8
 
 /** The error codes for a directory that is not writable, for example because it belongs to another user. */
-const READ_ONLY: ReadonlySet<string | undefined> = new Set(['EACCES', 'EPERM', 'EROFS'])
+const READ_ONLY = ['EACCES', 'EPERM', 'EROFS']
 
 export class KeptHistories {
   readonly #directory: string
@@ -93,8 +93,7 @@ export class KeptHistories {
       await writeFile(join(this.#directory, name), text)
       return true
     } catch (error) {
-      if (READ_ONLY.has(errorCode(error))) return false
-      throw error
+      return onCode(false, ...READ_ONLY)(error)
     }
   }
 }

@@ -13,9 +13,8 @@ import { Encoded } from '../../encoding/encoded-value.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import type { ObjectProcess, Outward } from '../../host-protocol/host.ts'
-import { isIdempotent, type LinkedCode, linksOf, withRetries } from './code.ts'
+import { CHECKED, isIdempotent, type LinkedCode, linksOf, planTransform, withRetries } from './code.ts'
 
-const PEER = 'peer-under-check'
 const STOP_MS = 5_000
 /**
  * The timeout of a call. It is as long as the watchdog's limit for in-memory calls, so that a busy machine does not cause a
@@ -50,7 +49,7 @@ export class ProcessStage implements Stage {
   async open(): Promise<Subject> {
     const directory = await mkdtemp(join(this.#directory, 'history-'))
     const subject = new ProcessSubject(this.#code, this.#host, directory, this.#outward)
-    await subject.begin()
+    await subject.start()
     return subject
   }
 }
@@ -73,10 +72,6 @@ class ProcessSubject implements Subject {
     this.#directory = directory
   }
 
-  begin(): Promise<void> {
-    return this.#start()
-  }
-
   call(version: number, method: string, args: readonly Value[]): Promise<Value> {
     const callId = `call-${++this.#calls}`
     const call = { version, method, args: Encoded.of(args), callId, held: false, timeoutMs: CALL_MS }
@@ -94,30 +89,17 @@ class ProcessSubject implements Subject {
   }
 
   async upgrade(): Promise<void> {
-    const { old, new: next, transform } = this.#code
     await this.#process.stop(STOP_MS)
-    const plan = {
-      object: 'checked',
-      peer: PEER,
-      group: null,
-      module: transform,
-      from: old.version,
-      to: next.version,
-      skipped: [],
-      carried: [],
-      futures: this.#simulated ? [next.version] : [],
-      oldDirectory: this.#at(1),
-      newDirectory: this.#at(2),
-      needs: this.#code.needs
-    }
+    const directories = { oldDirectory: this.#at(1), newDirectory: this.#at(2) }
+    const plan = { ...planTransform(this.#code, this.#simulated), ...directories, needs: this.#code.needs }
     await (await this.#host.warmTransform(plan)).run(() => undefined)
     this.#attempt = 2
-    await this.#start()
+    await this.start()
   }
 
   async restart(): Promise<void> {
     await this.#process.kill()
-    await this.#start()
+    await this.start()
   }
 
   elapse(): Promise<void> {
@@ -129,11 +111,11 @@ class ProcessSubject implements Subject {
     await removeTree(this.#directory)
   }
 
-  async #start(): Promise<void> {
+  async start(): Promise<void> {
     const links = linksOf(this.#code, this.#attempt > 1, this.#simulated)
     const attemptDirectory = this.#at(this.#attempt)
     this.#process = await this.#host.warm(
-      { object: 'checked', peer: PEER, group: null, attemptDirectory, links, needs: this.#code.needs },
+      { ...CHECKED, attemptDirectory, links, needs: this.#code.needs },
       this.#outward
     )
     await this.#process.start()

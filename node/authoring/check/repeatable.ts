@@ -7,8 +7,6 @@ import { syncBuiltinESMExports } from 'node:module'
 import { Generator } from '../../../src/prng.ts'
 import { codeTime, interceptTimers } from './code-clock.ts'
 
-type Fill = <View extends ArrayBufferView>(view: View) => View
-
 interface Conditions {
   draws: Generator
   /** The current time. It advances on every read, so that a busy-wait loop terminates. */
@@ -52,17 +50,18 @@ export function interceptChance(): void {
   globalThis.Date = new Proxy(Date, {
     construct: (target, args, made) => Reflect.construct(target, args.length === 0 ? [now(clock)] : args, made)
   })
-  const fill: Fill = (view) => {
-    const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength)
-    for (let at = 0; at < bytes.length; at++) bytes[at] = conditions!.draws.below(256)
-    return view
-  }
   interceptTimers()
-  interceptRandom(crypto, fill)
+  interceptRandom()
+}
+
+function fill<View extends ArrayBufferView>(view: View): View {
+  const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength)
+  for (let at = 0; at < bytes.length; at++) bytes[at] = conditions!.draws.below(256)
+  return view
 }
 
 /** Replaces the random functions of `node:crypto` and `globalThis.crypto`. */
-function interceptRandom(module: typeof crypto, fill: Fill): void {
+function interceptRandom(): void {
   const bytesOf = (length: number) => fill(Buffer.alloc(length))
   const uuid = (): string => {
     const hex = bytesOf(16).toString('hex')
@@ -77,10 +76,10 @@ function interceptRandom(module: typeof crypto, fill: Fill): void {
   }
   replace(globalThis.crypto, 'randomUUID', uuid)
   replace(globalThis.crypto, 'getRandomValues', fill)
-  replace(module, 'randomUUID', uuid)
-  replace(module, 'randomBytes', bytesOf)
-  replace(module, 'randomFillSync', fill)
-  replace(module, 'randomInt', (least: number, most?: number) =>
+  replace(crypto, 'randomUUID', uuid)
+  replace(crypto, 'randomBytes', bytesOf)
+  replace(crypto, 'randomFillSync', fill)
+  replace(crypto, 'randomInt', (least: number, most?: number) =>
     most === undefined ? conditions!.draws.below(least) : conditions!.draws.between(least, most - 1)
   )
   syncBuiltinESMExports()

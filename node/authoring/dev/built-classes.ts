@@ -1,18 +1,18 @@
 /** Builds the classes of an upgrade for `upstart dev` (SPEC C34). The source maps point to the author's original files. */
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
-import { findUpgrade, modulesOf, PACKAGE, readDeclarations, readDefinition } from '../pack/author-modules.ts'
+import { findUpgrade, modulesOf, readDeclarations, readDefinition, writeModules } from '../pack/author-modules.ts'
 import { buildFiles, bundledPath } from '../pack/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
 import { linkedObjectText, withExactValues } from '../pack/derived.ts'
 import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
+import { readParents } from '../pack/parent-files.ts'
 import { refuseServersInDev } from '../pack/server-checks.ts'
-import { olderLinks, readParents, sourcePastText } from './past-links.ts'
+import { olderLinks, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {
   name: string
@@ -42,7 +42,7 @@ function withAddresses(map: Uint8Array, file: string): { bytes: Uint8Array; file
   return { bytes: new TextEncoder().encode(JSON.stringify({ ...parsed, sources })), files }
 }
 
-type Build = Pick<BuiltUpgrade, 'classes' | 'declared' | 'modules' | 'archives'>
+type Build = Pick<BuiltUpgrade, 'classes' | 'declared' | 'modules'>
 
 /** Builds the classes without the code of earlier versions. */
 async function buildAlone({ classes: defined, programs }: UpgradeDefinition, directory: string): Promise<Build> {
@@ -56,10 +56,8 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
     texts[derived] = sourcePastText(object)
     return { ...one, past: derived }
   })
-  const { modules, archives } = await buildFiles(directory, modulesOf(classes), 'copied', programs, { texts })
-  modules.set('package.json', PACKAGE)
-  const declared = await readDeclarations(classes, new Map([...modules].filter(([path]) => !archives.has(path))))
-  return { classes, declared, modules, archives }
+  const built = await buildFiles(directory, modulesOf(classes), 'copied', programs, { texts })
+  return { classes, declared: await readDeclarations(classes, built), modules: built.modules }
 }
 
 /**
@@ -67,13 +65,13 @@ async function buildAlone({ classes: defined, programs }: UpgradeDefinition, dir
  * @param paths the upgrade files of earlier versions. If they are given, the adapters are the same as those that `pack` would
  * generate.
  */
-export async function buildClasses(source: string, work: string, paths: readonly string[] = []): Promise<BuiltClasses> {
+export async function buildClasses(source: string, work: string, paths: readonly string[]): Promise<BuiltClasses> {
   const upgrade = await findUpgrade(source)
   const directory = dirname(upgrade)
   const definition = await readDefinition(upgrade)
   refuseServersInDev(definition.classes)
-  const parents = (await readParents(paths)).filter(({ envelope }) => envelope.content.version < definition.version)
-  const before = classesInForce(parents.map(({ envelope }) => envelope))
+  const parents = (await readParents(paths)).filter(({ content }) => content.version < definition.version)
+  const before = classesInForce(parents)
   const hasParents = parents.length > 0 && definition.classes.every(({ from }) => from === null || before.has(from))
   const build = await (hasParents
     ? buildUpgrade(definition, directory, before, paths)
@@ -131,12 +129,5 @@ function linksOf(
   return {
     current,
     past: { role: 'past', version: former?.entry.content.version ?? version - 1, className: from, ...code }
-  }
-}
-
-async function writeModules(directory: string, modules: ReadonlyMap<string, Uint8Array>): Promise<void> {
-  for (const [path, bytes] of modules) {
-    await mkdir(dirname(join(directory, path)), { recursive: true })
-    await writeFile(join(directory, path), bytes)
   }
 }

@@ -3,9 +3,8 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { move } from '../../files/directories.ts'
 import { removeTree } from '../../files/removed-trees.ts'
-import { pack } from '../pack/pack.ts'
+import { draftOptions, pack } from '../pack/pack.ts'
 import { rehearse } from '../rehearse/rehearse.ts'
-import { readParents } from './past-links.ts'
 
 export interface ConvertedStateInit {
   /** The directory that contains `upgrade.ts`. */
@@ -28,15 +27,13 @@ export async function convertState(
   { source, state, parents, work, say }: ConvertedStateInit,
   place: (className: string) => string
 ): Promise<void> {
-  const earlier = (await readParents(parents)).map(({ envelope }) => envelope)
-  const fleet = earlier[0]?.content.fleet
-  if (fleet === undefined)
+  if (parents.length === 0)
     throw new Refusal('Usage', '--state needs the code of the earlier versions', {
       fix: 'pass their upgrade files as --parent'
     })
   say(`upgrading a copy of ${state} first`)
   const upgrade = join(work, 'this.upgrade')
-  await pack({ source, fleet, parents: earlier, files: parents, expiresMs: 0, out: upgrade })
+  await pack(await draftOptions(source, parents, upgrade))
   const leave = async (className: string, directory: string): Promise<void> => {
     await removeTree(place(className))
     move(directory, place(className))

@@ -4,7 +4,6 @@
  */
 import { existsSync, type FSWatcher, mkdirSync, watch } from 'node:fs'
 import type { Server } from 'node:http'
-import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pino } from 'pino'
 import { CallError, Refusal } from '../../../src/errors.ts'
@@ -12,7 +11,7 @@ import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
 import { asCalled, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { encodeArguments, MAX_TIMEOUT_MS } from '../../encoding/call.ts'
-import { interruption, withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { interruption, withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
 import type { Outward } from '../../host-protocol/host.ts'
 import { createApplication } from '../../http/base-server.ts'
 import { addCalls } from '../../http/gateway/calls.ts'
@@ -29,10 +28,10 @@ export interface DevInit {
   source: string
   /** The directory for the state of the objects. @default a temporary directory */
   data: string | undefined
-  /** Real state to start from. A copy of it is upgraded first. @default none */
-  state?: { directory: string; parents: readonly string[] } | undefined
-  /** The upgrade files of earlier versions. If they are given, callers of those versions are served too. @default `state.parents` */
-  parents?: readonly string[] | undefined
+  /** The directory with real state to start from. A copy of that state is upgraded first. */
+  state: string | undefined
+  /** The upgrade files of earlier versions. If they are given, callers of those versions are served too. */
+  parents: readonly string[]
   /** The port for calls to the first class. Further classes get consecutive ports. @default 4400, or any free port */
   port: number | undefined
   /**
@@ -80,7 +79,7 @@ async function portFor(given: number | undefined, preferred: number): Promise<nu
 
 /** Runs until the user interrupts it. */
 export async function dev(init: DevInit): Promise<void> {
-  await withTemporaryDirectory(join(tmpdir(), 'upstart-dev-'), async (work) => {
+  await withScratchDirectory('dev', async (work) => {
     const interrupted = interruption()
     const session = new Session(init, work)
     await withProcesses(
@@ -126,7 +125,7 @@ class Session {
   }
 
   async start(): Promise<void> {
-    const { source, state, data } = this.#init
+    const { state, data } = this.#init
     if (state !== undefined) {
       if (data !== undefined && existsSync(data))
         throw new Refusal('Usage', `--data ${data} already exists, and --state would overwrite its contents`, {
@@ -134,9 +133,7 @@ class Session {
         })
       const { convertState } = await import('./converted-state.ts')
       mkdirSync(this.#data, { recursive: true, mode: 0o700 })
-      const say = (line: string): void => this.#init.say(line)
-      const init = { source, state: state.directory, parents: state.parents, work: this.#work, say }
-      await convertState(init, (className) => join(this.#data, className))
+      await convertState({ ...this.#init, state, work: this.#work }, (className) => join(this.#data, className))
     }
     await this.#build()
   }
@@ -164,7 +161,7 @@ class Session {
   }
 
   async #build(): Promise<void> {
-    const { source, state, parents = state?.parents } = this.#init
+    const { source, parents } = this.#init
     const { classes, sources, hash } = await buildClasses(source, join(this.#work, 'built'), parents)
     if (this.#isClosed) return
     this.#watch(sources)
@@ -215,7 +212,7 @@ class Session {
       outward: this.#outwardOf(built.name)
     })
     this.#running.set(built.name, running)
-    await running.started()
+    await running.process
     await this.#open(running, running.versions.slice(0, built.required))
   }
 
@@ -269,7 +266,7 @@ class Session {
   }
 
   #at(className: string): RunningClass {
-    const running = [...this.#running.values()].find(({ name }) => name === className)
+    const running = this.#running.get(className)
     if (running !== undefined) return running
     throw new CallError(
       'Unavailable',

@@ -59,14 +59,9 @@ export class RunningClass {
     this.#process = this.#start(built)
   }
 
-  /** The process that runs the newest code. */
+  /** The process that runs the newest code. The promise rejects if the object fails to start. */
   get process(): Promise<ObjectProcess> {
     return this.#process
-  }
-
-  /** Waits until the object has started, and rejects if it fails to start. */
-  async started(): Promise<void> {
-    await this.#process
   }
 
   /** The versions that are served, newest first. */
@@ -92,7 +87,7 @@ export class RunningClass {
     const changed = (async () => {
       await before.then(
         (process) => process.stop(STOP_MS),
-        () => undefined // a failure to start was already reported by `reload` or `started`
+        () => undefined // a failure to start was already reported by `reload` or by the session
       )
       return await this.#start(built)
     })()

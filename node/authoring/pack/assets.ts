@@ -9,7 +9,7 @@ import { dirname, join, relative } from 'node:path'
 import type { Metafile } from 'esbuild'
 import { pathSchema } from '../../../src/names.ts'
 import { findFiles, packageOf } from './file-trees.ts'
-import { isPublished, secretIn } from './secrets.ts'
+import { describeFiles, isPublished, secretIn } from './secrets.ts'
 
 /** The advice for code that needs its own files or a native addon. */
 export const AS_PROGRAM =
@@ -137,9 +137,8 @@ function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet
   const warnings: string[] = []
   if (left.size > 0) {
     const [first] = left.keys()
-    const named = [...left].map(([path, reason]) => `${path} (${reason})`)
     warnings.push(
-      `left out of the bundle, which every peer receives: ${named.join(', ')}; to include such a file, run the class as a program and list the file: object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
+      `left out of the bundle, which every peer receives: ${describeFiles(left)}; to include such a file, run the class as a program and list the file: object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
     )
   }
   if (shared.size > 0)

@@ -1,22 +1,19 @@
 /** Finds and reads the modules that the author writes for an upgrade: `upgrade.ts` and the modules that it names (SPEC U9). */
 import { mkdir, stat, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
+import { onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { combinedCondition, conditionsOf } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
-import { buildModules, bundledPath } from './build.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { type Built, buildModules, bundledPath } from './build.ts'
 import { type DeclaredClass, readStatics } from './interfaces.ts'
-import { inspect, type ModuleRole, type Statics } from './module-exports.ts'
+import { type Inspection, inspect, type ModuleRole, type Statics } from './module-exports.ts'
 
 export async function findUpgrade(source: string): Promise<string> {
   const candidates = [source, join(source, 'upgrade.ts'), join(source, 'upgrade.js')]
   for (const path of candidates) {
-    const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return null
-      throw error
-    })
+    const found = await stat(path).catch(onCode(null, 'ENOENT', 'ENOTDIR'))
     if (found?.isFile()) return resolve(path)
   }
   throw new Refusal('Usage', `${source}: there is no upgrade.ts`, {
@@ -26,26 +23,26 @@ export async function findUpgrade(source: string): Promise<string> {
 
 export const PACKAGE = new TextEncoder().encode('{"type":"module"}\n')
 
-/** Runs `use` with the built modules in a temporary directory. */
-export async function withModules<Result>(
-  modules: ReadonlyMap<string, Uint8Array>,
-  use: (directory: string) => Promise<Result>
-): Promise<Result> {
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-pack-'), async (directory) => {
-    for (const [path, bytes] of modules) {
-      await mkdir(dirname(join(directory, path)), { recursive: true })
-      await writeFile(join(directory, path), bytes)
-    }
-    return await use(directory)
+/** Writes built modules into a directory, together with a package.json that marks them as ES modules. */
+export async function writeModules(directory: string, modules: ReadonlyMap<string, Uint8Array>): Promise<void> {
+  for (const [path, bytes] of new Map([...modules, ['package.json', PACKAGE]])) {
+    await mkdir(dirname(join(directory, path)), { recursive: true })
+    await writeFile(join(directory, path), bytes)
+  }
+}
+
+/** Imports built modules in a child process, and returns what they export. @param inspections their paths are keys of `modules` */
+export function inspectBuilt(modules: ReadonlyMap<string, Uint8Array>, inspections: readonly Inspection[]) {
+  return withScratchDirectory('pack', async (directory) => {
+    await writeModules(directory, modules)
+    return await inspect(inspections.map((one) => ({ ...one, path: join(directory, one.path) })))
   })
 }
 
 export async function readDefinition(upgrade: string): Promise<UpgradeDefinition> {
   const built = await buildModules(dirname(upgrade), [`./${basename(upgrade)}`], 'linked')
   const [path] = built.keys()
-  const [definition] = await withModules(new Map([...built, ['package.json', PACKAGE]]), (directory) =>
-    inspect([{ role: 'upgrade', path: join(directory, path!), name: basename(upgrade) }])
-  )
+  const [definition] = await inspectBuilt(built, [{ role: 'upgrade', path: path!, name: basename(upgrade) }])
   return definition as UpgradeDefinition
 }
 
@@ -54,7 +51,7 @@ export type Declared = Map<string, DeclaredClass & { statics: Statics }>
 
 export async function readDeclarations(
   classes: readonly ClassDefinition[],
-  modules: ReadonlyMap<string, Uint8Array>
+  { modules, archives }: Built
 ): Promise<Declared> {
   const roles = new Map<string, ModuleRole>()
   for (const { object, future, past, transform, ways, schedule, simulate } of classes) {
@@ -63,13 +60,11 @@ export async function readDeclarations(
       if (module !== null) roles.set(module, 'transform')
     for (const module of [object, future, past]) if (isModule(module)) roles.set(module, 'class')
   }
-  const names = [...roles.keys()]
-  const found = await withModules(modules, (directory) =>
-    inspect(names.map((name) => ({ role: roles.get(name)!, name, path: join(directory, bundledPath(name)) })))
-  )
+  const inspections = [...roles].map(([name, role]) => ({ role, name, path: bundledPath(name) }))
+  const found = await inspectBuilt(new Map([...modules].filter(([path]) => !archives.has(path))), inspections)
   const declared: Declared = new Map()
-  for (const [at, name] of names.entries()) {
-    if (roles.get(name) !== 'class') continue
+  for (const [at, { name, role }] of inspections.entries()) {
+    if (role !== 'class') continue
     const statics = found[at] as Statics
     declared.set(name, { ...readStatics(name, statics), statics })
   }

@@ -9,6 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
+import { BUNDLED_ENTRY_POINTS } from '../types/own-package.ts'
 import { AS_PROGRAM, filesBeside } from './assets.ts'
 import { packageOf } from './file-trees.ts'
 import { moduleOf, type PackedPrograms, type Programs, packPrograms } from './programs.ts'
@@ -32,18 +33,10 @@ const ownPackage = (own: Own): Plugin => ({
       own === 'copied'
         ? { path: relative(CORE, join(CORE, path)), namespace: 'upstart-peer', sideEffects: false }
         : { path: pathToFileURL(join(CORE, path)).href, external: true }
-    onResolve({ filter: /^upstart-peer$/ }, () => core(`index${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/spec$/ }, () => core(`spec/index${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/http$/ }, () => core(`../node/library/program/http${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/http\/shared$/ }, () =>
-      core(`../node/library/program/shared-service${EXTENSION}`)
-    )
-    onResolve({ filter: /^upstart-peer\/replicated$/ }, () => core(`../node/library/replicated/index${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/forms(\/linked)?$/ }, ({ path }) =>
-      core(`../node/library/forms/${path.endsWith('linked') ? 'linked' : 'index'}${EXTENSION}`)
-    )
-    onResolve({ filter: /^upstart-peer\/files$/ }, () => core(`../node/library/forms/copy-files${EXTENSION}`))
-    onResolve({ filter: /^upstart-peer\/voting$/ }, () => core(`../node/library/replicated/voting${EXTENSION}`))
+    onResolve({ filter: /^upstart-peer(\/|$)/ }, ({ path }) => {
+      const file = BUNDLED_ENTRY_POINTS[path]
+      return file === undefined ? null : core(`../${file}${EXTENSION}`)
+    })
     onResolve({ filter: /^upstart-peer\/(object|transform|installation)$/, namespace: 'program' }, ({ path }) =>
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
@@ -119,6 +112,13 @@ export interface BuiltFile {
   sources: number
   packages: Record<string, number>
 }
+
+/** Describes a file that consists only of the author's own bytes. */
+export function describeOwnFile([path, { length }]: [string, Uint8Array]): BuiltFile {
+  return { path, bytes: length, sources: length, packages: {} }
+}
+
+export const largestFirst = (a: BuiltFile, b: BuiltFile): number => b.bytes - a.bytes || a.path.localeCompare(b.path)
 
 /**
  * Builds modules, and returns the contents of the resulting files by their path in the bundle.
@@ -196,15 +196,13 @@ export async function buildFiles(
   )
   for (const [path, { contents: bytes, reader }] of assets) {
     contents.set(path, bytes)
-    const { length } = bytes
-    const origin =
-      reader === undefined ? { sources: length, packages: {} } : { sources: 0, packages: { [reader]: length } }
-    files.push({ path, bytes: length, ...origin })
+    const own = describeOwnFile([path, bytes])
+    files.push(reader === undefined ? own : { ...own, sources: 0, packages: { [reader]: own.bytes } })
   }
   return {
     modules: contents,
     archives: new Set(shipped.packages.keys()),
-    files: files.sort((a, b) => b.bytes - a.bytes || a.path.localeCompare(b.path)),
+    files: files.sort(largestFirst),
     keys,
     warnings: [...shipped.warnings, ...warnings]
   }

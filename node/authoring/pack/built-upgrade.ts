@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
 import { type Declared, modulesOf, PACKAGE, readDeclarations } from './author-modules.ts'
-import { type Built, buildFiles, bundledPath } from './build.ts'
+import { type Built, buildFiles, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import {
   type Derived,
   derive,
@@ -17,7 +17,7 @@ import {
 import { checkOlderVersions, editionsOf, lineageOf, staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import { addFormKeys } from './replicated-forms.ts'
-import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
+import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 import { checkKeys } from './secrets.ts'
 
 export interface BuiltUpgrade extends Built {
@@ -71,7 +71,7 @@ export async function buildUpgrade(
   built.warnings.push(...formNotes)
   // Without this file, a package.json in some parent directory would decide whether the modules are ES modules.
   built.modules.set('package.json', PACKAGE)
-  const declared = await readDeclarations(classes, codeOf(built))
+  const declared = await readDeclarations(classes, built)
   const isProgram = (module: string): boolean => definition.programs[module] !== undefined
   addTypes(
     built,
@@ -146,7 +146,7 @@ function addTypes({ modules, files, warnings }: Built, types: BundledTypes): voi
     // Do not overwrite a file of the same name that the author's code reads.
     if (modules.has(path)) continue
     modules.set(path, contents)
-    files.push({ path, bytes: contents.length, sources: contents.length, packages: {} })
+    files.push(describeOwnFile([path, contents]))
   }
   warnings.push(...types.notes)
 }
@@ -163,13 +163,13 @@ async function buildUndo(
   directory: string,
   keys: Map<string, string>
 ): Promise<BuiltUpgrade['undo']> {
-  const written = definition.classes.map((one) => ({ to: one.to, module: findUndoModule(one, directory) }))
   const undo = new Map<string, BuiltTransform>()
-  for (const { to, module } of written) {
+  for (const one of definition.classes) {
+    const module = findUndoModule(one, directory)
     if (module === null) continue
     const built = await buildFiles(directory, [module], 'copied', programsIn(definition, [module]))
     for (const [path, what] of built.keys) keys.set(path, what)
-    undo.set(to, { module: bundledPath(module), files: built.modules })
+    undo.set(one.to, { module: bundledPath(module), files: built.modules })
   }
   return undo
 }
@@ -179,9 +179,6 @@ function findUndoModule({ from, undo }: ClassDefinition, directory: string): str
   if (undo !== undefined || from === null) return undo ?? null
   return ['./undo/transform.ts', './undo/transform.js'].find((path) => existsSync(join(directory, path))) ?? null
 }
-
-const codeOf = ({ modules, archives }: Built): Map<string, Uint8Array> =>
-  new Map([...modules].filter(([path]) => !archives.has(path)))
 
 /**
  * Generates the wrappers around the author's modules. Each class gets the methods that are called by the next version's derived
@@ -196,8 +193,7 @@ function linkedTexts(
   const texts: Record<string, string> = {}
   for (const { from, to, object, transform, ways, future, past } of classes) {
     const again = earlier.get(to)?.again ?? []
-    if (programs[object] === undefined)
-      texts[object] = again.length === 0 ? linkedObjectText(object) : sharedClassText(object, again)
+    if (programs[object] === undefined) texts[object] = linkedObjectText(object, again)
     for (const module of [future, past])
       if (module?.startsWith('./') === true && texts[module] === undefined) texts[module] = linkedSimulationText(module)
     if (from === null) continue
@@ -254,7 +250,7 @@ export async function buildTexts(
   return {
     ...built,
     classes,
-    declared: await readDeclarations(classes, codeOf(built)),
+    declared: await readDeclarations(classes, built),
     former: new Map(),
     untried: new Map(),
     convertedByHand: new Set(),
@@ -278,15 +274,12 @@ async function withDerived(directory: string, first: BuiltUpgrade, derived: read
     for (const module of [one.transform, one.future])
       if (module !== null && !named.has(bundledPath(module)))
         for (const path of [bundledPath(module), `${bundledPath(module)}.map`]) modules.delete(path)
-  const files = [
-    ...first.files.filter(({ path }) => modules.has(path)),
-    ...more.files,
-    ...[...copied].map(([path, { length }]) => ({ path, bytes: length, sources: length, packages: {} }))
-  ].sort((a, b) => b.bytes - a.bytes || a.path.localeCompare(b.path))
+  const kept = first.files.filter(({ path }) => modules.has(path))
+  const files = [...kept, ...more.files, ...[...copied].map(describeOwnFile)].sort(largestFirst)
   const built = { ...first, modules, files, classes }
   return {
     ...built,
-    declared: await readDeclarations(classes, codeOf(built)),
+    declared: await readDeclarations(classes, built),
     warnings: [...new Set([...first.warnings, ...more.warnings, ...derived.flatMap(({ notes }) => notes)])]
   }
 }

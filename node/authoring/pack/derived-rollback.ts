@@ -1,10 +1,3 @@
-/**
- * Generates the modules of a rollback from its plan and the packed upgrade (SPEC U14). The rollback reuses the previous
- * version's code exactly as peers have it, and swaps the roles of the upgrade's future and past simulation objects. For a class
- * with a form, callers of the rollback and callers of the restored version share the same state.
- */
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
@@ -12,13 +5,13 @@ import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
-import { copyModule, linkedTransformText } from './derived.ts'
+import { copyModule, linkedObjectText, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'
-import { type ClassInForce, filesOf, formerCode } from './former-code.ts'
+import { type ClassInForce, filesOf, formerCode, isProgram } from './former-code.ts'
 import { isPlainService, type RollbackPlan } from './rollback-plan.ts'
-import { isService, releasesOf, sharedClassText, sharedServiceText, sharedSimulationText } from './same-release.ts'
+import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
 export interface DerivedRollback {
   definition: UpgradeDefinition
@@ -40,9 +33,6 @@ interface Parts {
   texts: Record<string, string>
   copied: Map<string, Uint8Array>
 }
-
-/** Returns whether a module is the wrapper of a program, which `pack` marks with this suffix. */
-const isProgram = (module: string): boolean => module.endsWith('.object.js')
 
 /**
  * Defines the rollback of an upgrade, and returns a function that builds it.
@@ -66,9 +56,7 @@ export async function deriveRollback(
   }
   const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
   const build = () =>
-    withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (directory) =>
-      buildTexts(directory, definition, parts.texts, parts.copied)
-    )
+    withScratchDirectory('undo', (directory) => buildTexts(directory, definition, parts.texts, parts.copied))
   return { definition, build }
 }
 
@@ -76,7 +64,7 @@ export async function deriveRollback(
 function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const server = findServer(old)
-  const role = server !== undefined ? 'server' : isProgram(old.object) ? 'object' : 'class'
+  const role = server !== undefined ? 'server' : isProgram(old) ? 'object' : 'class'
   const object = moduleOfRelease(old.to, undefined, role)
   parts.texts[object] = again(former)
   const { when, constraints } = defaultSchedule(true)
@@ -157,12 +145,12 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
   const { texts } = parts
   const old = replaced.upgrade
   const since = replaced.entry.content.version
-  const object = moduleOfRelease(from!, since, isProgram(old.object) ? 'object' : 'class')
-  texts[object] = isService(old.interface) ? sharedServiceText(former, [since]) : sharedClassText(former, [since])
+  const object = moduleOfRelease(from!, since, isProgram(old) ? 'object' : 'class')
+  texts[object] = isService(old.interface) ? sharedServiceText(former, [since]) : linkedObjectText(former, [since])
   return {
     ...commonFields(upgrade, replaced),
     object,
-    transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade.object), undo, parts),
+    transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade), undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: generateFuture(changed, parts),
     past: passingForms(generatePast(changed, parts), changed, parts),

@@ -217,6 +217,9 @@ export const linkedTransformText = (transform: string): string =>
 export const linkedSimulationText = (simulation: string): string =>
   `import * as module from '${simulation}'\nimport { withContext } from 'upstart-peer/forms/linked'\nexport default withContext(module.default)\n`
 
-/** Wraps an object, adding the methods that derived simulation objects call. */
-export const linkedObjectText = (object: string): string =>
-  `import * as module from '${object}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default)\n`
+/**
+ * Wraps an object, adding the methods that derived simulation objects call.
+ * @param like the earlier versions whose callers share their state with the callers of this class
+ */
+export const linkedObjectText = (object: string, like: readonly number[] = []): string =>
+  `import * as module from '${object}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(${['module.default', ...like].join(', ')})\n`

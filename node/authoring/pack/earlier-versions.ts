@@ -6,21 +6,17 @@ import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
-import { PACKAGE, withModules } from './author-modules.ts'
+import { inspectBuilt } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
-import { inspect, type Statics } from './module-exports.ts'
+import type { Statics } from './module-exports.ts'
+import { readParents } from './parent-files.ts'
 
 /** The file suffix of a rollback's past simulation object that forwards the requests of derived simulation objects. */
 export const PASSING_PAST = '.passing-past.js'
 
 /** Lists the versions of a class that appear in the given upgrade files, newest first. */
 export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
-  const entries = new Map<string, ClassInForce['entry']>()
-  for (const path of paths) {
-    const entry = await readEntry(path)
-    entries.set(entry.hash, entry)
-  }
+  const entries = new Map((await readParents(paths)).map((entry) => [entry.hash, entry]))
   const lineage = [last]
   for (let entry = entries.get(last.entry.content.parent); entry; entry = entries.get(entry.content.parent)) {
     const upgrade = entry.content.classes.find(({ to }) => to === lineage.at(-1)!.upgrade.from)
@@ -30,9 +26,7 @@ export async function lineageOf(last: ClassInForce, paths: readonly string[]): P
 }
 
 export async function staticsIn(module: string, files: BundledFiles): Promise<Statics> {
-  const [found] = await withModules(new Map([...files, ['package.json', PACKAGE]]), (directory) =>
-    inspect([{ role: 'class', name: module, path: `${directory}/${module}` }])
-  )
+  const [found] = await inspectBuilt(files, [{ role: 'class', name: module, path: module }])
   return found as Statics
 }
 

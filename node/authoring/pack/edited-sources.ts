@@ -7,10 +7,10 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
-import { formerCode } from './former-code.ts'
+import { formerCode, isProgram } from './former-code.ts'
+import { type Parent, readParents } from './parent-files.ts'
 
 /** Matches the comments that the bundler keeps, which are always on their own lines. */
 const COMMENTS = /^\s*(\/\/.*|\/\*(?:(?!\*\/)[\s\S])*\*\/)$/gm
@@ -31,15 +31,15 @@ export async function editedSources(
   { classes }: Manifest,
   paths: readonly string[]
 ): Promise<string[]> {
-  if (classes.every(({ from, object }) => from === null || object.endsWith('.object.js'))) return []
+  if (classes.every((one) => one.from === null || isProgram(one))) return []
   const directory = dirname(await findUpgrade(source))
   const notes: string[] = []
-  for (const path of paths) {
-    const entry = await readEntry(path)
+  for (const entry of await readParents(paths)) {
+    const { path } = entry
     const { version } = entry.content
     const released = resolve(directory, `../v${version}`)
     if (released === directory || !['ts', 'js'].some((one) => existsSync(join(released, `upgrade.${one}`)))) continue
-    const edited = await editedIn(released, path, entry).catch((error: unknown) => {
+    const edited = await editedIn(released, entry).catch((error: unknown) => {
       if (!(error instanceof Refusal)) throw error
       notes.push(`the sources of version ${version} were not compared with ${path}: ${error.problem}`)
       return []
@@ -53,18 +53,14 @@ export async function editedSources(
 }
 
 /** Returns the source files whose built code differs from the code in the upgrade file. */
-async function editedIn(
-  directory: string,
-  path: string,
-  entry: { hash: string; content: Manifest }
-): Promise<string[]> {
+async function editedIn(directory: string, entry: Parent): Promise<string[]> {
   const definition = await readDefinition(await findUpgrade(directory))
   if (definition.version !== entry.content.version) return []
   const edited = new Set<string>()
   for (const { to, object } of definition.classes) {
     const upgrade = entry.content.classes.find((one) => one.to === to && one.object === bundledPath(object))
     if (upgrade === undefined || definition.programs[object] !== undefined) continue
-    const packed = sourceParts(decoded((await formerCode({ upgrade, entry }, [path])).get(upgrade.object)))
+    const packed = sourceParts(decoded((await formerCode({ upgrade, entry }, [entry.path])).get(upgrade.object)))
     const present = sourceParts(decoded((await buildModules(directory, [object])).get(upgrade.object)))
     for (const [file, code] of present)
       if (packed.has(file) && comparable(code) !== comparable(packed.get(file)!)) edited.add(file)

@@ -2,8 +2,11 @@
  * Packs a directory tree into one archive, which can hold arbitrary file names, executables and symlinks (SPEC Y20). Identical
  * trees produce identical bytes, so peers only have to download the parts that changed.
  */
+
+import { existsSync, statSync } from 'node:fs'
 import { lstat, readdir, readFile, readlink, stat } from 'node:fs/promises'
 import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:path'
+import { Readable } from 'node:stream'
 import { type Header, pack as tarPack } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
 import { MAX_BUNDLE_BYTES } from '../../../src/upgrade/manifest.ts'
@@ -26,9 +29,12 @@ export interface FoundFile {
 }
 
 /** Directories that are never packed: version control history, and the private keys that `upstart fleet new` creates. */
-const NEVER_PACKED: ReadonlySet<string> = new Set(['.git', '.hg', '.svn', '.upstart'])
-/** Symlinks to system programs, such as the interpreter of a Python environment, are packed as symlinks. */
-const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
+export const NEVER_PACKED: ReadonlySet<string> = new Set(['.git', '.hg', '.svn', '.upstart'])
+/**
+ * Matches paths in the system directories, which sandboxed programs can see. A symlink to such a path, for example to the
+ * interpreter of a Python environment, is packed as a symlink.
+ */
+export const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
 const PYTHON_ENVIRONMENT = 'pyvenv.cfg'
 /** Archives omit owners, timestamps and the write permission of other users, because these differ between copies of the same tree. */
 const FIXED = { uid: 0, gid: 0, uname: '', gname: '', mtime: new Date(0) } as const
@@ -97,10 +103,10 @@ export function outwardLinks(files: readonly FoundFile[]): string[] {
 }
 
 /** The replacement character that Node substitutes for bytes of a file name that are not valid UTF-8. */
-const UNKNOWN = '\ufffd'
+export const NOT_UTF8 = '\ufffd'
 
 const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
-  const missing = path.includes(UNKNOWN) ? 'its name is not UTF-8' : 'it does not exist, or is a dangling symlink'
+  const missing = path.includes(NOT_UTF8) ? 'its name is not UTF-8' : 'it does not exist, or is a dangling symlink'
   const why = cause.code === 'ENOENT' ? missing : cause.message
   throw new Refusal('Usage', `${path} cannot be packed: ${why}`, {
     fix: 'fix the file, or add it to "exclude" in upgrade.ts',
@@ -121,10 +127,7 @@ export async function createTreeArchive(
   borrow: (contents: Uint8Array) => FileRange | undefined = () => undefined
 ): Promise<Uint8Array> {
   const archive = tarPack()
-  const chunks: Uint8Array[] = []
-  const collected = (async () => {
-    for await (const chunk of archive) chunks.push(chunk as Uint8Array)
-  })()
+  const collected = Readable.from(archive).toArray()
   for (const { path, type, mode, target } of files) {
     const name = relative(below, path)
     if (name === '') continue
@@ -145,8 +148,7 @@ export async function createTreeArchive(
     else archive.entry({ ...header, pax: { [BORROWED]: JSON.stringify(range) } } as typeof header, Buffer.alloc(0))
   }
   archive.finalize()
-  await collected
-  const { buffer, byteOffset, byteLength } = Buffer.concat(chunks)
+  const { buffer, byteOffset, byteLength } = Buffer.concat(await collected)
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
@@ -155,6 +157,8 @@ export function isInside(directory: string, path: string): boolean {
   const inner = relative(directory, path)
   return inner !== '' && !/^\.\.(\/|$)/.test(inner)
 }
+
+export const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
 
 /** Returns the name of the innermost package that contains the file. */
 export const packageOf = (path: string): string | undefined =>

@@ -1,13 +1,12 @@
 /** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version (SPEC U13). */
 import { readdir, readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { unpackUpgrade } from './parent-files.ts'
 
 /** The current version of a class, and the upgrade log entry that introduced it. */
 export interface ClassInForce {
@@ -17,6 +16,15 @@ export interface ClassInForce {
 
 /** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
+
+/** Returns whether a class is an external program. `pack` gives the wrapper module of a program this suffix. */
+export const isProgram = ({ object }: Pick<ClassUpgrade, 'object'>): boolean => object.endsWith('.object.js')
+
+/** Returns whether only other objects of the same class may call a method. */
+export function isInternal({ to, access }: ClassUpgrade, method: string): boolean {
+  const { classes, peers, operators } = access?.[method] ?? {}
+  return classes?.every((one) => one === to) === true && peers === undefined && operators === undefined
+}
 
 /** Returns the current version of each class after the given entries, by class name. */
 export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<string, ClassInForce> {
@@ -35,11 +43,10 @@ export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<stri
  */
 export async function formerCode({ upgrade, entry }: ClassInForce, paths: readonly string[]): Promise<BundledFiles> {
   for (const path of paths) {
-    await using file = await openUpgradeFile(path)
-    if (file.envelope.hash !== entry.hash) continue
-    return await withTemporaryDirectory(join(tmpdir(), 'upstart-former-'), async (directory) => {
+    if ((await readEntry(path)).hash !== entry.hash) continue
+    return await withScratchDirectory('former', async (directory) => {
       const unpacked = join(directory, 'bundle')
-      await unpackBundle(file.bundle(), unpacked, entry.content.bundle)
+      await unpackUpgrade(path, unpacked)
       return filesOf(upgrade.object, await allFiles(unpacked))
     })
   }

@@ -64,6 +64,9 @@ export function broken(old: Interface, next: Interface): string[] {
   })
 }
 
+const listMutators = ({ methods }: Interface): string[] =>
+  Object.keys(withoutFormMethods(methods)).filter((name) => methods[name]!.kind === 'mutator')
+
 /** Lists the stateless methods, which may run on the caller's peer (SPEC G3). */
 const statelessIn = ({ methods }: Interface): string[] =>
   Object.keys(methods).filter((name) => methods[name]!.stateless === true)
@@ -98,9 +101,7 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
 export function checkInterception(which: string, { intercepts }: Pick<Simulation, 'intercepts'>, delegate: Interface) {
   const wrong = intercepts.find((name) => delegate.methods[name]?.kind !== 'mutator')
   if (wrong === undefined) return
-  const mutators = Object.keys(withoutFormMethods(delegate.methods)).filter(
-    (name) => delegate.methods[name]!.kind === 'mutator'
-  )
+  const mutators = listMutators(delegate)
   throw new Refusal(
     'Malformed',
     `${which}: it intercepts ${wrong}, which is not a mutator of its delegate (the mutators are: ${mutators.join(', ') || 'none'})`,
@@ -138,9 +139,7 @@ export function interceptionWarnings(
     return [
       `${which}: "static intercepts" names ${named.join(', ')}, but the class has no method "intercept", so it will not start; add that method`
     ]
-  const mutators = Object.keys(withoutFormMethods(delegate.methods)).filter(
-    (name) => delegate.methods[name]!.kind === 'mutator'
-  )
+  const mutators = listMutators(delegate)
   if (named.length > 0 || writesState !== true || mutators.length === 0) return []
   return [
     `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it; if they affect its results, list them in "static intercepts" and add a method "intercept" (docs/tutorial.md)`

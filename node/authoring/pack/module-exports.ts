@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { serialize } from 'node:v8'
+import { errorCode } from '../../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import { forwardedBy } from '../../../src/versions/adapter.ts'
 import { metricsFault } from '../../../src/versions/class-metrics.ts'
@@ -45,7 +46,7 @@ export interface Statics {
   form?: Pick<StateForm, 'number' | 'through'> & { prefixes: string[]; laws: FormReport }
 }
 
-interface Inspection {
+export interface Inspection {
   role: ModuleRole
   /** The absolute path of a built module. */
   path: string
@@ -244,8 +245,7 @@ async function inspectModules(inspections: Inspection[]): Promise<Outcome> {
     } catch (error) {
       const { name, message } = error as Error
       // The built upgrade has its own copy of the class Refusal, so `instanceof` does not work.
-      if (typeof (error as Refusal).code === 'string' && (error as Refusal).code === name)
-        return { ok: false, name, message }
+      if (errorCode(error) === name) return { ok: false, name, message }
       return { ok: false, name: 'Malformed', message: `${inspection.name}: importing it failed: ${message}` }
     }
   }

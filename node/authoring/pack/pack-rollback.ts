@@ -4,20 +4,19 @@
  * the signatures of the upgrade and is available on every peer.
  */
 import { existsSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { THIS_UPGRADE } from '../../bundles/rollback.ts'
-import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 import { deriveRollback } from './derived-rollback.ts'
 import { classesInForce } from './former-code.ts'
-import { type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
+import { draftOptions, type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
 import { findLack, finishRollback, forbidsRollback, planRollback, type RollbackPlan } from './rollback-plan.ts'
 import { storeRollback } from './stored-rollback.ts'
 
@@ -72,7 +71,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
   }
   // The rollback is the version after the upgrade, so it may need the upgrade's code as well as the code of earlier versions.
   const beside: PackOptions['beside'] = (upgrade, built, writeTo) =>
-    withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+    withScratchDirectory('undo', async (work) => {
       const own = join(work, 'this.upgrade')
       await writeTo(own)
       const packIt = (init: PackOptions) => written({ ...init, retired: options.retired })
@@ -95,14 +94,9 @@ export async function withRollback<Result>(
 ): Promise<Result | undefined> {
   const found = await findWrittenRollback(source)
   if (found === undefined || found.lack !== undefined) return undefined
-  const earlier = await Promise.all(parents.map(readEntry))
-  earlier.sort((a, b) => a.content.version - b.content.version)
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+  return await withScratchDirectory('undo', async (work) => {
     const out = join(work, 'this.upgrade')
-    // Without earlier versions the fleet is unknown, so a placeholder is used. `pack` itself reports that version 1 cannot have
-    // a rollback.
-    const fleet = earlier[0]?.content.fleet ?? THIS_UPGRADE
-    await pack({ source, fleet, parents: earlier, files: parents, retired, expiresMs: 0, out })
+    await pack({ ...(await draftOptions(source, parents, out)), retired })
     return await use(found.source, out)
   })
 }
@@ -169,16 +163,12 @@ async function packRollback(
   { source, fleet, parents, rivals = [], expiresMs, files = [] }: PackOptions,
   name: string
 ): Promise<ReadonlyMap<string, Uint8Array>> {
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
+  return await withScratchDirectory('undo', async (work) => {
     const out = join(work, 'undo.upgrade')
-    const init = { source, fleet, parents: [...parents, upgrade], expiresMs, out }
-    const { manifest } = await packIt({ ...init, rivals, files })
+    const { manifest } = await packIt({ source, fleet, parents: [...parents, upgrade], rivals, files, expiresMs, out })
     const known = finishRollback(manifest, upgrade, parents, name)
-    const file = await openUpgradeFile(out)
-    const chunks: Uint8Array[] = []
-    for await (const chunk of file.bundle()) chunks.push(chunk)
-    await file.close()
-    return await storeRollback(known, Buffer.concat(chunks), built.modules)
+    await using file = await openUpgradeFile(out)
+    return await storeRollback(known, Buffer.concat(await Readable.from(file.bundle()).toArray()), built.modules)
   })
 }
 

@@ -7,21 +7,22 @@ import { withWaveGuard } from '../../../src/schedule/wave-guards.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { type Envelope, parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 import { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'
 import { asCalled, hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { createArchive } from '../../bundles/archive.ts'
+import { THIS_UPGRADE } from '../../bundles/rollback.ts'
 import { writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { carriersOf } from '../../library/forms/requests.ts'
 import { type Declared, findUpgrade, readDefinition } from './author-modules.ts'
-import { type BuiltFile, bundledPath } from './build.ts'
+import { type BuiltFile, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './built-upgrade.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
 import { checkClass, forwardingWarnings, interceptionWarnings } from './interfaces.ts'
 import { newPermissions } from './new-permissions.ts'
+import { buildLog, readParents, toLogEntry } from './parent-files.ts'
 import { detourOf } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
 
@@ -160,46 +161,38 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
 }
 
 /**
- * Checks that `again` names a rolled-back version. If a version may still be running, its callers cannot be redirected to
+ * Finds the rollback of version `again`.
+ * @throws Refusal if that version was not rolled back. It may then still be running, so its callers cannot be redirected to
  * another version.
  */
-function checkAgain(again: number, earlier: readonly Envelope<Manifest>[]): void {
+function findRollback(again: number, earlier: readonly Envelope<Manifest>[]): Manifest {
   const { hash } = entryNamed(String(again), earlier)
-  if (earlier.some(({ content }) => content.replaces?.includes(hash) === true)) return
+  const rollback = earlier.find(({ content }) => content.replaces?.includes(hash) === true)
+  if (rollback !== undefined) return rollback.content
   throw new Refusal('Malformed', `"again: ${again}" in upgrade.ts: version ${again} was not rolled back`, {
     fix: 'remove "again", or pass the upgrade file of the rollback as --parent'
   })
 }
 
-/** Finds the class upgrade in the rollback of version `again`. */
-function findRollback(
-  again: number,
-  { from }: ClassUpgrade,
-  earlier: readonly Envelope<Manifest>[]
-): ClassUpgrade | undefined {
-  const { hash } = entryNamed(String(again), earlier)
-  const rollback = earlier.find(({ content }) => content.replaces?.includes(hash) === true)
-  return rollback?.content.classes.find(({ to }) => to === from)
-}
-
 /** Runs the validation that peers apply to an upgrade that replaces other upgrades (SPEC R2). It needs the whole upgrade log. */
 function checkReplaced(
-  { content, hash, bytes }: Envelope<Manifest>,
+  upgrade: Envelope<Manifest>,
   options: PackOptions,
   earlier: readonly Envelope<Manifest>[]
 ): void {
-  const { version, parent } = content
+  const { content } = upgrade
   if (content.replaces !== undefined && options.parents[0]?.content.version !== 1) {
     if (options.isDerived === true) return
-    throw new Refusal('StaleParent', `version ${version} replaces other versions, so all earlier versions are needed`, {
-      fix: 'pass their upgrade files as --parent, starting with version 1'
-    })
+    throw new Refusal(
+      'StaleParent',
+      `version ${content.version} replaces other versions, so all earlier versions are needed`,
+      {
+        fix: 'pass their upgrade files as --parent, starting with version 1'
+      }
+    )
   }
   if (content.replaces === undefined && content.classes.every((one) => one.ways === undefined)) return
-  const log = new UpgradeLog(options.fleet)
-  for (const one of [...earlier].sort((a, b) => a.content.version - b.content.version))
-    log.add({ ...one, version: one.content.version, parent: one.content.parent, manifest: one.content })
-  log.check({ version, hash, parent, manifest: content, bytes })
+  buildLog(options.fleet, earlier).check(toLogEntry(upgrade))
 }
 
 /**
@@ -322,6 +315,16 @@ export async function pack(options: PackOptions): Promise<Packed> {
   )
 }
 
+/**
+ * Returns the options for packing an unsigned upgrade that is used only on this machine. Without earlier versions the fleet is
+ * unknown, so a placeholder is used.
+ * @param files the upgrade files of earlier versions
+ */
+export async function draftOptions(source: string, files: readonly string[], out: string): Promise<PackOptions> {
+  const parents = await readParents(files)
+  return { source, fleet: parents[0]?.content.fleet ?? THIS_UPGRADE, parents, files, expiresMs: 0, out }
+}
+
 const writeWith = (path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> =>
   writeUpgradeFile(path, entry, [bundle], bundle.length)
 
@@ -333,7 +336,7 @@ export async function packBuilt(
 ): Promise<Packed> {
   const earlier = [...options.parents, ...(options.rivals ?? [])]
   const parent = checkParents(version, options.fleet, options.parents)
-  if (again !== undefined) checkAgain(again, earlier)
+  const rollback = again === undefined ? undefined : findRollback(again, earlier)
   const inForce = classesInForce(options.parents)
   const before = new Map(
     defined.flatMap(({ from }) => (from === null ? [] : [[from, classBefore(from, inForce)] as const]))
@@ -342,8 +345,8 @@ export async function packBuilt(
   const { modules, files: contents, classes, declared } = built
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
   const detours = upgrades.flatMap((one) => {
-    const found = again && detourOf(one, { version, again }, findRollback(again, one, earlier))
-    return found ? [found] : []
+    const restored = rollback?.classes.find(({ to }) => to === one.from)
+    return detourOf(one, { version, again }, restored) ?? []
   })
   const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
   let bundle = await createArchive(modules)
@@ -365,17 +368,18 @@ export async function packBuilt(
   if (options.beside !== undefined) {
     const [unsigned, own] = [signEntry(manifest, options.expiresMs, []), bundle]
     const files = await options.beside(parseEntry(unsigned), built, (path) => writeWith(path, unsigned, own))
-    for (const [path, { length }] of files) contents.push({ path, bytes: length, sources: length, packages: {} })
-    contents.sort((a, b) => b.bytes - a.bytes || a.path.localeCompare(b.path))
+    contents.push(...[...files].map(describeOwnFile))
+    contents.sort(largestFirst)
     bundle = await createArchive(new Map([...modules, ...files]))
     manifest = { ...manifest, bundle: pieceTable(bundle) }
   }
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
-  checkReplaced(parseEntry(entry), options, earlier)
-  await options.verify?.({ upgrade: parseEntry(entry), bundle, changes: changesOf(defined, upgrades, options.parents) })
+  const upgrade = parseEntry(entry)
+  checkReplaced(upgrade, options, earlier)
+  await options.verify?.({ upgrade, bundle, changes: changesOf(defined, upgrades, options.parents) })
   const { out } = options
   await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
-  const hash = parseEntry(entry).hash
+  const { hash } = upgrade
   const untried = [...built.untried].flatMap(([name, notes]) =>
     options.checked?.classes.includes(name) === true ? [] : notes
   )

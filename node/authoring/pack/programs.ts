@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
@@ -14,7 +15,7 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { MAX_FILES } from '../../bundles/archive.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
-import { withoutSecrets } from './secrets.ts'
+import { describeFiles, withoutSecrets } from './secrets.ts'
 import { checkCommands } from './server-checks.ts'
 import { SharedFiles } from './shared-files.ts'
 import { adviseOnHostCode } from './started-program.ts'
@@ -125,9 +126,8 @@ function hostCodeNotes(module: string, program: Program, files: readonly FoundFi
 function secretNotes(left: ReadonlyMap<string, string>): string[] {
   const [first] = left.keys()
   if (first === undefined) return []
-  const named = [...left].map(([path, what]) => `${path} (${what})`).join(', ')
   return [
-    `left out of the bundle, which every peer receives: ${named}; keep secrets in a file on each host ("environment" in docs/programs.md), or include a file explicitly with files: ['./${first}']`
+    `left out of the bundle, which every peer receives: ${describeFiles(left)}; keep secrets in a file on each host ("environment" in docs/programs.md), or include a file explicitly with files: ['./${first}']`
   ]
 }
 
@@ -156,8 +156,8 @@ async function filesFor(directory: string, program: Program): Promise<FoundFile[
       throw new Refusal('UnsafePath', `program: ${file} must be in the directory of upgrade.ts`, {
         fix: 'move or copy it there'
       })
-    await stat(join(directory, path)).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOENT') throw error
+    await stat(join(directory, path)).catch((error: unknown) => {
+      if (!hasCode(error, 'ENOENT')) throw error
       throw new Refusal('Usage', `program: there is no ${file} next to upgrade.ts`, {
         fix: 'correct the path (arguments that start with "./" are treated as files)'
       })

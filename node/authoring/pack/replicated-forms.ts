@@ -6,11 +6,11 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
 import { type FormFacts, newFormKey, type ReplicatedFacts } from '../../library/replicated/form-keys.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { staticsIn } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+import { readParents } from './parent-files.ts'
 
 /** The inputs that determine the form keys of one replicated class in one upgrade. */
 export interface FormStep {
@@ -72,10 +72,10 @@ async function packedForms(
   { from, to }: ClassDefinition,
   paths: readonly string[]
 ): Promise<FormFacts[] | undefined> {
-  for (const path of paths) {
-    const entry = await readEntry(path)
+  for (const entry of await readParents(paths)) {
     const upgrade = entry.content.classes.find((one) => one.to === to || one.to === from)
-    if (entry.content.version === version && upgrade !== undefined) return await formsOf({ upgrade, entry }, [path])
+    if (entry.content.version === version && upgrade !== undefined)
+      return await formsOf({ upgrade, entry }, [entry.path])
   }
   return undefined
 }

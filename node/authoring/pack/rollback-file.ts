@@ -1,7 +1,5 @@
 /** Extracts the rollback from the bundle of an upgrade and writes it as a separate upgrade file, for `upstart undo` (SPEC U12, C37). */
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -9,10 +7,10 @@ import type { Signer } from '../../../src/trust/keys.ts'
 import { addSignature, type Envelope, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { completedRollback, corrects, isSameRollback, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { corrects, isSameRollback } from '../../bundles/rollback.ts'
 import { openUpgradeFile, readEntry, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
-import { loadRollback } from './stored-rollback.ts'
+import { withScratchDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
+import { type FoundRollback, readRollback } from './stored-rollback.ts'
 
 /** An upgrade and its bundle. */
 export interface PackedUpgrade {
@@ -35,21 +33,12 @@ export interface RollbackInit extends PackedUpgrade {
   check?: (entry: Uint8Array) => void
 }
 
-interface FoundRollback {
-  manifest: Manifest
-  /** The bundle of the rollback. */
-  code: Uint8Array
-}
-
-/** Returns the rollback that was packed with an upgrade, or undefined if there is none. */
-async function packedRollback(
-  { upgrade, bundle }: PackedUpgrade,
-  unpacked: string
-): Promise<FoundRollback | undefined> {
-  await unpackBundle(bundle, unpacked, upgrade.content.bundle)
-  if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
-  const manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), upgrade)
-  return { manifest, code: await loadRollback(unpacked, manifest) }
+/** Unpacks an upgrade and returns its rollback, or undefined if there is none. */
+function packedRollback({ upgrade, bundle }: PackedUpgrade): Promise<FoundRollback | undefined> {
+  return withScratchDirectory('undo', async (work) => {
+    await unpackBundle(bundle, join(work, 'bundle'), upgrade.content.bundle)
+    return await readRollback(join(work, 'bundle'), upgrade)
+  })
 }
 
 /**
@@ -72,31 +61,24 @@ function inherited(
 
 /** Returns whether an upgrade is the rollback that was packed with the previous version. */
 export async function isRollback({ content }: Envelope<Manifest>, before: PackedUpgrade): Promise<boolean> {
-  const found = await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), (work) =>
-    packedRollback(before, join(work, 'bundle'))
-  )
+  const found = await packedRollback(before)
   return found !== undefined && isSameRollback(found.manifest, content)
 }
 
 /** Returns the upgrade's own rollback, or else the rollback that is inherited from the replaced version. */
-function findRollback({
-  upgrade,
-  bundle,
-  replaced
-}: PackedUpgrade & Pick<RollbackInit, 'replaced'>): Promise<FoundRollback | undefined> {
-  return withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
-    const own = await packedRollback({ upgrade, bundle }, join(work, 'bundle'))
-    if (own !== undefined || replaced === undefined || !corrects(upgrade.content, replaced.upgrade.content)) return own
-    const earlier = await packedRollback(replaced, join(work, 'replaced'))
-    if (earlier === undefined || isSameRollback(earlier.manifest, upgrade.content)) return undefined
-    return inherited(earlier, replaced.upgrade, upgrade)
-  })
+async function findRollback(packed: PackedUpgrade, replaced?: PackedUpgrade): Promise<FoundRollback | undefined> {
+  const { upgrade } = packed
+  const own = await packedRollback(packed)
+  if (own !== undefined || replaced === undefined || !corrects(upgrade.content, replaced.upgrade.content)) return own
+  const earlier = await packedRollback(replaced)
+  if (earlier === undefined || isSameRollback(earlier.manifest, upgrade.content)) return undefined
+  return inherited(earlier, replaced.upgrade, upgrade)
 }
 
 /** Writes the rollback of an upgrade as an upgrade file. Returns its manifest, or undefined if the upgrade has no rollback. */
 export async function writeRollback(init: RollbackInit): Promise<Manifest | undefined> {
   const { out, expiresMs, signers, check } = init
-  const found = await findRollback(init)
+  const found = await findRollback(init, init.replaced)
   if (found === undefined) return undefined
   const { manifest, code } = found
   const keys = await signers()
@@ -104,8 +86,8 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
   const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)
   check?.(entry)
   await withUnfinishedFile(`${out}.partial`, () => writeUpgradeFile(out, entry, [code], code.length))
-  const file = await openUpgradeFile(out)
-  await file.verify().finally(() => file.close())
+  await using file = await openUpgradeFile(out)
+  await file.verify()
   return manifest
 }
 
@@ -126,12 +108,9 @@ async function signedBefore(
 
 /** Returns whether `upstart undo` can roll back an upgrade file. @param parent the upgrade file of the previous version */
 export async function hasRollback(path: string, parent: string | undefined): Promise<boolean> {
-  const [own, before] = [await openUpgradeFile(path), parent === undefined ? undefined : await openUpgradeFile(parent)]
+  await using own = await openUpgradeFile(path)
+  await using before = parent === undefined ? undefined : await openUpgradeFile(parent)
   const packed = ({ envelope, bundle }: UpgradeFile): PackedUpgrade => ({ upgrade: envelope, bundle: bundle() })
   const isReplaced = before !== undefined && own.envelope.content.replaces?.includes(before.envelope.hash) === true
-  try {
-    return (await findRollback({ ...packed(own), replaced: isReplaced ? packed(before) : undefined })) !== undefined
-  } finally {
-    await Promise.all([own.close(), before?.close()])
-  }
+  return (await findRollback(packed(own), isReplaced ? packed(before) : undefined)) !== undefined
 }

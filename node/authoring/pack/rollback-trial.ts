@@ -2,20 +2,18 @@
  * Tests whether a fully hand-written rollback can start (SPEC U12). A derived rollback needs no test, because it reuses the
  * code that peers ran. A hand-written rollback contains a copy of that code, which may be out of date.
  */
-import { mkdir, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
-import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import { sandboxOf } from '../../host/sandbox.ts'
 import type { Outward } from '../../host-protocol/host.ts'
-import { PACKAGE } from './author-modules.ts'
-import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+import { writeModules } from './author-modules.ts'
+import { type ClassInForce, formerCode, isProgram } from './former-code.ts'
+import { unpackUpgrade } from './parent-files.ts'
 
 /** The timeout for starting an object. An object that takes longer is probably waiting for data that the test does not provide. */
 const START_MS = 15_000
@@ -50,19 +48,18 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
         `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare that in "needs"`
       )
   }
-  await withTemporaryDirectory(join(tmpdir(), 'upstart-undo-'), async (work) => {
-    const file = await openUpgradeFile(path)
-    await unpackBundle(file.bundle(), join(work, 'back'), manifest.bundle).finally(() => file.close())
+  await withScratchDirectory('undo', async (work) => {
+    await unpackUpgrade(path, join(work, 'back'))
     // Programs are only started in a sandbox. Without a sandbox, a second copy of the author's service could have side effects,
     // such as sending mail.
     const { bwrap } = await sandboxOf('auto')
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)
-      if (former === undefined || (bwrap === null && upgrade.object.endsWith('.object.js'))) continue
+      if (former === undefined || (bwrap === null && isProgram(upgrade))) continue
       const failure = await tryStart(upgrade, join(work, 'back'), join(work, upgrade.to))
       if (failure === undefined) continue
       const code = join(work, `${upgrade.to}.former`)
-      await write(await formerCode(former, files), code)
+      await writeModules(code, await formerCode(former, files))
       // The object may simply need data to start. In that case the original version fails too.
       const isAlike = (await tryStart(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
       if (!isAlike) throw cannotStart(upgrade.to, failure)
@@ -74,13 +71,6 @@ const cannotStart = (name: string, why: string): Refusal =>
   new Refusal('CheckFailed', `${name} cannot start: ${why}`, {
     fix: "remove upgrade.ts and the copies of old code from the rollback's directory, and keep only the reverse migration: pack derives the rest"
   })
-
-async function write(files: BundledFiles, directory: string): Promise<void> {
-  for (const [path, contents] of [...files, ['package.json', PACKAGE] as const]) {
-    await mkdir(dirname(join(directory, path)), { recursive: true })
-    await writeFile(join(directory, path), contents)
-  }
-}
 
 /** Starts an object on an empty state. Returns the error message, or undefined if the object started. */
 async function tryStart(

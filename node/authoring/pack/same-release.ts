@@ -22,7 +22,7 @@ export function releasesOf({ object }: ClassUpgrade): number[] {
  */
 export const detourOf = (
   { to }: ClassUpgrade,
-  { version, again }: { version: number; again: number },
+  { version, again }: { version: number; again: number | undefined },
   rollback: ClassUpgrade | undefined
 ): string | undefined =>
   typeof rollback?.past !== 'object' || (rollback.past?.intercepts ?? []).length === 0
@@ -36,7 +36,3 @@ export const sharedServiceText = (module: string, like: readonly number[]): stri
 /** Wraps a hand-written simulation object. @param like the versions that count as the same release */
 export const sharedSimulationText = (module: string, like: readonly number[]): string =>
   `import * as module from '${module}'\nimport { sameRelease, withContext } from 'upstart-peer/forms/linked'\nexport default sameRelease(withContext(module.default), [${like.join(', ')}])\n`
-
-/** Wraps a class so that its callers share their state with the callers of the given versions. */
-export const sharedClassText = (module: string, like: readonly number[]): string =>
-  `import * as module from '${module}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(module.default, ${like.join(', ')})\n`

@@ -202,15 +202,16 @@ export async function withoutSecrets(
   }
   if (keys.size === 0) return kept
   const paths = [...keys.keys()]
-  throw new Refusal('Usage', `every peer of the fleet would get ${described(keys)}`, {
+  throw new Refusal('Usage', `every peer of the fleet would get ${describeFiles(keys)}`, {
     fix: `delete it, or omit it with exclude: ${listOf(paths)} next to "command" in upgrade.ts; if all peers should have it, ${EXAMPLE}, include it explicitly with files: ${listOf(paths.map(asWritten))}`
   })
 }
 
 const EXAMPLE = 'like the test key of a published package'
 
-const described = (keys: Iterable<[path: string, what: string]>): string =>
-  [...keys].map(([path, what]) => `${path} (${what})`).join(', ')
+/** Formats a list of files, each with what it contains or why it is omitted. */
+export const describeFiles = (files: Iterable<[path: string, what: string]>): string =>
+  [...files].map(([path, what]) => `${path} (${what})`).join(', ')
 /** Formats a path as it would be written in `upgrade.ts`. */
 const asWritten = (path: string): string => (path.startsWith('../') ? path : `./${path}`)
 const listOf = (paths: readonly string[]): string =>
@@ -268,7 +269,11 @@ export function checkKeys(
           `"sharedKeys" lists ${path}, but the bundle contains no private key from that file; remove it from "sharedKeys"`
       )
   const wanted = listOf([...shared, ...refused.map(([path]) => asWritten(path))])
-  throw new Refusal('Usage', `every peer of the fleet would get ${described(refused)} with the code that imports it`, {
-    fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers should have it, ${EXAMPLE}, add this next to "classes" in upgrade.ts: sharedKeys: ${wanted}`
-  })
+  throw new Refusal(
+    'Usage',
+    `every peer of the fleet would get ${describeFiles(refused)} with the code that imports it`,
+    {
+      fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers should have it, ${EXAMPLE}, add this next to "classes" in upgrade.ts: sharedKeys: ${wanted}`
+    }
+  )
 }

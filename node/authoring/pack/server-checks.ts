@@ -7,6 +7,7 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import type { FoundFile } from './file-trees.ts'
+import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
@@ -17,7 +18,7 @@ export const LOCALHOST_WARNING =
 
 /** Suggests making a program a server if it has access to the network. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
-  if (needs?.network !== true || !object.endsWith('.object.js')) return []
+  if (needs?.network !== true || !isProgram({ object })) return []
   return [`${to} may use the network; ${DIRECT_CLIENTS}`]
 }
 

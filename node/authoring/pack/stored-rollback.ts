@@ -12,7 +12,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade } from '../../../src/upgrade/server.ts'
-import { jsonIn, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { completedRollback, type Hashed, jsonIn, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
 
 /** The file that lists, in order, the byte ranges that make up the rollback's bundle. */
@@ -65,12 +65,24 @@ async function findRanges(bundle: Uint8Array, others: ReadonlyMap<string, Uint8A
   return { ranges, own: Buffer.concat(own) }
 }
 
+export interface FoundRollback {
+  manifest: Manifest
+  /** The bundle of the rollback. */
+  code: Uint8Array
+}
+
 /**
- * Reassembles the bundle of a rollback.
- * @param unpacked the directory with the unpacked bundle of its upgrade
+ * Returns the rollback that was packed with an upgrade, or undefined if there is none.
+ * @param unpacked the directory with the unpacked bundle of the upgrade
  * @throws Refusal Malformed if the stored rollback is damaged
  */
-export async function loadRollback(unpacked: string, { version, bundle }: Manifest): Promise<Uint8Array> {
+export async function readRollback(unpacked: string, upgrade: Hashed): Promise<FoundRollback | undefined> {
+  if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
+  const manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), upgrade)
+  return { manifest, code: await reassembleBundle(unpacked, manifest) }
+}
+
+async function reassembleBundle(unpacked: string, { version, bundle }: Manifest): Promise<Uint8Array> {
   if (existsSync(join(unpacked, ROLLBACK_BUNDLE))) return await readFile(join(unpacked, ROLLBACK_BUNDLE))
   const unreadable = () =>
     new Refusal('Malformed', `version ${version - 1}: the rollback in its bundle cannot be read`, {

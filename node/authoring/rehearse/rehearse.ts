@@ -33,6 +33,7 @@ import type { LinkPlan, ObjectPlan, ObjectProcess, Outward } from '../../host-pr
 import type { RecordedRequest } from '../../http1/recorded-request.ts'
 import type { RehearsedForm } from '../../library/forms/rehearsal.ts'
 import { withPlan } from '../check/check-input.ts'
+import { isProgram } from '../pack/former-code.ts'
 import { inspect } from '../pack/module-exports.ts'
 import { writeRollback } from '../pack/rollback-file.ts'
 import { findingIn, rehearsalModule, resultIn } from './form-rehearsal.ts'
@@ -104,14 +105,11 @@ const PEER = 'rehearsal'
 const CONVERSION = 'conversion of all entries'
 
 export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
+  await using opened = new AsyncDisposableStack()
   const files: UpgradeFile[] = []
-  try {
-    for (const path of [init.upgrade, ...init.parents]) files.push(await openUpgradeFile(path))
-    const prefix = join(init.work ?? tmpdir(), 'upstart-rehearsal-')
-    return await withTemporaryDirectory(prefix, (work) => rehearseIn(work, init, files))
-  } finally {
-    await Promise.all(files.map((file) => file.close()))
-  }
+  for (const path of [init.upgrade, ...init.parents]) files.push(opened.use(await openUpgradeFile(path)))
+  const prefix = join(init.work ?? tmpdir(), 'upstart-rehearsal-')
+  return await withTemporaryDirectory(prefix, (work) => rehearseIn(work, init, files))
 }
 
 async function rehearseIn(work: string, init: RehearsalInit, files: readonly UpgradeFile[]): Promise<Rehearsal[]> {
@@ -243,12 +241,7 @@ class ObjectRehearsal {
   /** The name of the new class and the directory with its state. `run` fills them in. */
   className = ''
   state = ''
-  readonly #init: RehearsalInit
-  readonly #work: string
-  readonly #files: readonly UpgradeFile[]
-  readonly #found: FoundState
-  readonly #held: HeldState
-  readonly #observers: Map<string, Observers>
+  readonly #plan: RehearsalPlan
   readonly #isRollback: boolean
   #step = ''
   /** What the code has printed and logged, and notes about the copy. */
@@ -263,28 +256,23 @@ class ObjectRehearsal {
   }
 
   /** @param before for a rollback, the responses that callers got before the upgrade that it undoes */
-  constructor({ init, work, files, found, held, observers }: RehearsalPlan, before?: Before) {
-    this.#observers = observers
-    this.#init = init
-    this.#work = work
-    this.#files = files
-    this.#found = found
-    this.#held = held
+  constructor(plan: RehearsalPlan, before?: Before) {
+    this.#plan = plan
     this.before = before
     this.#isRollback = before !== undefined
   }
 
   async run({ hash, content }: Envelope<Manifest>): Promise<Rehearsal> {
-    const { object, version: from, directory } = this.#held
-    const directories = await freshDirectory(this.#work, object)
+    const { object, version: from, directory } = this.#plan.held
+    const directories = await freshDirectory(this.#plan.work, object)
     const stateBytes = await sizeOf(directory)
     // A rehearsal needs space for one more copy of the state than a peer does.
     await checkSpace(directory, directories, HOST_DEFAULTS.reserveBytes + stateBytes)
     const copy = join(directories, 'old')
     for (const path of await copyTree(directory, copy))
       this.#said.push(`${path} was not copied, because it is not a regular file`)
-    const code = await freshDirectory(this.#work, 'code')
-    const { sandbox, allowed } = this.#init
+    const code = await freshDirectory(this.#plan.work, 'code')
+    const { sandbox, allowed } = this.#plan.init
     const host = new ProcessHost({ directory: join(directories, 'host'), sandbox, allowed, codeDirectories: [code] })
     const memory = watchMemory()
     const result: Rehearsal = {
@@ -314,7 +302,7 @@ class ObjectRehearsal {
     } catch (error) {
       // Stop the processes first, because their output is only complete once they have exited.
       await host.close()
-      const needs = this.#found.log.schemaOf(hash).at(object, content.version)?.upgrade.needs
+      const needs = this.#plan.found.log.schemaOf(hash).at(object, content.version)?.upgrade.needs
       const lacking = await this.#lackingNeeds(result.server ? { files: needs?.files ?? [] } : needs)
       const said = [...this.#said.slice(-MAX_SAID), ...lacking]
       result.failure = { step: this.#step, reason: (error as Error).message, said }
@@ -326,8 +314,8 @@ class ObjectRehearsal {
   }
 
   async #upgrade(host: ProcessHost, hash: string, copy: string, fresh: string, result: Rehearsal): Promise<void> {
-    const { object, version: from, futures } = this.#held
-    const schema = this.#found.log.schemaOf(hash)
+    const { object, version: from, futures } = this.#plan.held
+    const schema = this.#plan.found.log.schemaOf(hash)
     const unpacked = new Map<string, Promise<string>>()
     const path = (sha256: string) => {
       const known = unpacked.get(sha256) ?? this.#bundle(sha256)
@@ -335,9 +323,9 @@ class ObjectRehearsal {
       return known
     }
     this.#begin('import of the new code')
-    const above = { past: servedPast(this.#found, schema, object, result.to), current: result.to, future: [] }
+    const above = { past: servedPast(this.#plan.found, schema, object, result.to), current: result.to, future: [] }
     result.served = [...above.past, result.to]
-    if (this.#found.retired !== null)
+    if (this.#plan.found.retired !== null)
       result.retired = schema.past(object, result.to).filter((one) => !above.past.includes(one))
     const links = await chainLinks(schema, () => schema, object, above, path)
     const { needs, ...upgrade } = schema.at(object, result.to)!.upgrade
@@ -356,7 +344,7 @@ class ObjectRehearsal {
     const current = links.at(-1)!
     // The only way to find out whether a class has a form is to run its code. Programs never have a form, and a rollback
     // introduces no new form.
-    if (!this.#isRollback && !current.module!.endsWith('.object.js')) {
+    if (!this.#isRollback && !isProgram(upgrade)) {
       this.#begin(CONVERSION)
       const module = await rehearsalModule(current.module!, former.module!)
       const newDirectory = `${fresh}-converted`
@@ -371,7 +359,7 @@ class ObjectRehearsal {
     const process = await host.warm({ ...common, attemptDirectory: fresh, links }, this.#outward)
     this.#begin('transform')
     const begun = performance.now()
-    await transform.run((fraction) => this.#init.progress?.(`${object}: transform`, fraction))
+    await transform.run((fraction) => this.#plan.init.progress?.(`${object}: transform`, fraction))
     result.transformMs = Math.round(performance.now() - begun)
     result.newStateBytes = await sizeOf(fresh)
     await this.#startAndProbe(process, links, result)
@@ -394,34 +382,33 @@ class ObjectRehearsal {
     to: number,
     path: (sha256: string) => Promise<string>
   ): Promise<Before> {
-    const { object, version: from } = this.#held
-    const { requests } = this.#init
-    const observers = this.#observers.get(className)
+    const { object, version: from } = this.#plan.held
+    const { requests } = this.#plan.init
+    const observers = this.#plan.observers.get(className)
     const player = requests && new RequestPlayer(requests.sent, requests.credentials)
     const before: Before = { from, to, observers, answers: new Map(), player, statuses: [] }
     if (observers === undefined && player === undefined) return before
     this.#begin('observers before the upgrade')
-    const schema = this.#found.log.schema
+    const schema = this.#plan.found.log.schema
     const place = `${copy}-observed`
     await copyTree(copy, place)
     const future = schema.at(object, to)!.upgrade.future === null ? [] : [to]
-    const past = player === undefined ? [] : servedPast(this.#found, schema, object, from)
+    const past = player === undefined ? [] : servedPast(this.#plan.found, schema, object, from)
     const links = await chainLinks(schema, () => schema, object, { past, current: from, future }, path)
     const process = await host.warm({ ...common, attemptDirectory: place, links }, this.#outward)
     await process.start()
     if (observers !== undefined) await compareAnswers(process, links, before, observers, before.answers)
     if (player !== undefined) {
       this.#begin('requests before the upgrade')
-      const statuses = [await this.#play(player, process, links), await this.#play(player, process, links)]
-      before.statuses = statuses
+      before.statuses = [await this.#play(player, process, links), await this.#play(player, process, links)]
     }
     await process.stop(HOST_DEFAULTS.stopGraceMs)
     return before
   }
 
   #play(player: RequestPlayer, process: ObjectProcess, links: readonly LinkPlan[]): Promise<Statuses> {
-    const { object } = this.#held
-    return player.play(process, links, (share) => this.#init.progress?.(`${object}: ${this.#step}`, share))
+    const { object } = this.#plan.held
+    return player.play(process, links, (share) => this.#plan.init.progress?.(`${object}: ${this.#step}`, share))
   }
 
   /** Compares the responses with those from before the upgrade. @throws Error if callers of any version get a different response */
@@ -483,7 +470,7 @@ class ObjectRehearsal {
 
   /** Returns a hint for each missing permission that may have caused the sandboxed code to fail. */
   async #lackingNeeds(needs: Needs | undefined): Promise<string[]> {
-    const { sandbox, allowed } = this.#init
+    const { sandbox, allowed } = this.#plan.init
     if ((await sandboxOf(sandbox)).bwrap === null) return []
     const refused = missingPermissions(needs ?? {}, allowed)
     const undeclared = unseenBy(this.#said, needs)
@@ -502,18 +489,17 @@ class ObjectRehearsal {
 
   #begin(step: string): void {
     this.#step = step
-    this.#init.progress?.(`${this.#held.object}: ${step}`)
+    this.#plan.init.progress?.(`${this.#plan.held.object}: ${step}`)
   }
 
   /** Unpacks a bundle from the upgrade files, or copies it from the peer's data directory, where it is already verified. */
   async #bundle(sha256: string): Promise<string> {
-    const directory = join(this.#work, 'code', sha256)
-    const file = this.#files.find((one) => one.envelope.content.bundle.sha256 === sha256)
+    const directory = join(this.#plan.work, 'code', sha256)
+    const file = this.#plan.files.find((one) => one.envelope.content.bundle.sha256 === sha256)
     if (file !== undefined) await unpackBundle(file.bundle(), directory, file.envelope.content.bundle)
     else {
-      const known = this.#found.bundles === null ? null : join(this.#found.bundles, sha256)
-      const isThere = known !== null && existsSync(known)
-      if (!isThere)
+      const known = this.#plan.found.bundles && join(this.#plan.found.bundles, sha256)
+      if (known === null || !existsSync(known))
         throw new Error(
           `the code of an earlier version is missing (bundle ${sha256.slice(0, 16)}); pass its upgrade file as --parent`
         )

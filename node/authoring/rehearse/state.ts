@@ -14,6 +14,7 @@ import { STATE_FILE } from '../../sqlite/object-state.ts'
 import { SQLITE_BUSY, sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import { readStoredPeer } from '../../store/stored-peer.ts'
+import { buildLog, toLogEntry } from '../pack/parent-files.ts'
 
 const COPY = 'a copy of its data directory, made with: upstart backup DIR --data DATA'
 
@@ -38,12 +39,8 @@ export interface FoundState {
   release(): void
 }
 
-const whole = (envelope: Envelope<Manifest>) => ({
-  ...envelope,
-  version: envelope.content.version,
-  parent: envelope.content.parent,
-  manifest: envelope.content
-})
+/** The fields of a state that is not a peer's data directory. */
+const NO_PEER = { retired: null, bundles: null, release: () => undefined }
 
 /**
  * Finds the state of the objects that the upgrade changes.
@@ -81,7 +78,7 @@ export async function withoutState(
     throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
       fix: `use --state to pass the --data directory of a stopped peer, or ${COPY}`
     })
-  const log = buildLog(upgrade.content.fleet, parents, upgrade)
+  const log = logEndingWith(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
   const held = upgrade.content.classes.map(({ to }) => ({
     directory,
@@ -89,7 +86,7 @@ export async function withoutState(
     version: 0,
     futures: []
   }))
-  return { log, held, retired: null, bundles: null, release: () => undefined }
+  return { log, held, ...NO_PEER }
 }
 
 async function findPeerState(
@@ -107,7 +104,7 @@ async function findPeerState(
     const retired = new Set(
       stored.statements.flatMap(({ content }) => (content.what === 'retire' ? [content.target] : []))
     )
-    const log = buildLog(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
+    const log = logEndingWith(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
     const wanted = lineagesOf(log, upgrade)
     const held = stored.installed.flatMap(({ object, current, futures }) =>
       wanted.includes(object)
@@ -131,7 +128,7 @@ function findAttemptState(
   upgrade: Envelope<Manifest>,
   parents: readonly Envelope<Manifest>[]
 ): FoundState {
-  const log = buildLog(upgrade.content.fleet, parents, upgrade)
+  const log = logEndingWith(upgrade.content.fleet, parents, upgrade)
   const [object, ...others] = lineagesOf(log, upgrade)
   if (object === undefined || others.length > 0)
     throw new Refusal(
@@ -141,27 +138,20 @@ function findAttemptState(
     )
   // An attempt directory does not record its version, so assume the last version before the upgrade.
   const { version } = log.schema.versions(object).findLast((one) => one.version < upgrade.content.version)!
-  return {
-    log,
-    held: [{ directory, object, version, futures: [] }],
-    retired: null,
-    bundles: null,
-    release: () => undefined
-  }
+  return { log, held: [{ directory, object, version, futures: [] }], ...NO_PEER }
 }
 
-function buildLog(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: Envelope<Manifest>): UpgradeLog {
+function logEndingWith(fleet: string, entries: readonly Envelope<Manifest>[], upgrade: Envelope<Manifest>): UpgradeLog {
   if (upgrade.content.fleet !== fleet)
     throw new Refusal(
       'WrongFleet',
       `the upgrade is for fleet ${upgrade.content.fleet.slice(0, 16)}, but the state is from fleet ${fleet.slice(0, 16)}`,
       { fix: "pack it with that fleet's root.json" }
     )
-  const log = new UpgradeLog(fleet)
   const earlier = entries.filter((one) => one.hash !== upgrade.hash && one.content.version < upgrade.content.version)
-  for (const one of earlier.sort((a, b) => a.content.version - b.content.version)) log.add(whole(one))
+  const log = buildLog(fleet, earlier)
   try {
-    log.check(whole(upgrade))
+    log.check(toLogEntry(upgrade))
   } catch (cause) {
     const text = `version ${upgrade.content.version} does not follow version ${log.head.version}, the newest known version`
     throw new Refusal('StaleParent', text, {
@@ -169,7 +159,7 @@ function buildLog(fleet: string, entries: readonly Envelope<Manifest>[], upgrade
       cause
     })
   }
-  log.add(whole(upgrade))
+  log.add(toLogEntry(upgrade))
   return log
 }
 
@@ -178,12 +168,12 @@ export function logWith(log: UpgradeLog, upgrade: Envelope<Manifest>): UpgradeLo
   const longer = new UpgradeLog(log.fleet)
   try {
     for (const one of log.chain) longer.add(one)
-    longer.check(whole(upgrade))
+    longer.check(toLogEntry(upgrade))
   } catch (error) {
     if (error instanceof Refusal) return undefined
     throw error
   }
-  longer.add(whole(upgrade))
+  longer.add(toLogEntry(upgrade))
   return longer
 }
 

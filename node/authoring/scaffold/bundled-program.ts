@@ -2,9 +2,9 @@
  * Rewrites the command of an existing service so that it starts the bundled program instead of the one that is installed on the
  * host (SPEC C31).
  */
-import { closeSync, existsSync, openSync, readSync, realpathSync, statSync } from 'node:fs'
+import { closeSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative } from 'node:path'
-import { isInside } from '../pack/file-trees.ts'
+import { isFile, isInside } from '../pack/file-trees.ts'
 import { adviseOnHostCode, findStarted } from '../pack/started-program.ts'
 import type { RunningService } from './running-service.ts'
 import { quoted } from './service-command.ts'
@@ -14,8 +14,6 @@ import { quoted } from './service-command.ts'
  * copy would not work.
  */
 const SYSTEM_DIRECTORIES = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin']
-
-const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
 
 /** Returns the path of the program that a command starts, if the program is in a system directory. */
 export function findSystemProgram(command: string): string | undefined {

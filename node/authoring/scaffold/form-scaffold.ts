@@ -8,7 +8,7 @@ import { ownText, usesFiles } from '../pack/former-code.ts'
 import {
   type FormBase,
   fileNameOf,
-  modelsFile,
+  modelSources,
   permissionFields,
   type Running,
   type Sources,
@@ -47,11 +47,10 @@ export function formedVersion(version: number, running: readonly Formed[], repla
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
     Object.assign(sources, waySources(file, one.ways))
   }
-  const modelled = running.filter(({ models }) => models !== null)
-  if (modelled.length > 0)
-    sources['models.ts'] =
-      `/** The models of the classes. If you change how a class behaves or what it stores, write its new model here. */\n${modelsFile(modelled)}`
-  return sources
+  return {
+    ...sources,
+    ...modelSources(running, 'If you change how a class behaves or what it stores, write its new model here.')
+  }
 }
 
 function upgradeOf({ name, models, ways, ...permissions }: Formed): string {
@@ -105,7 +104,5 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
     )
   }
   for (const { name, code } of running) sources[`${fileNameOf(name)}.ts`] = `export { default } from '${code}'\n`
-  const modelled = running.filter(({ models }) => models !== null)
-  if (modelled.length > 0) sources['models.ts'] = modelsFile(modelled)
-  return sources
+  return { ...sources, ...modelSources(running) }
 }

@@ -4,7 +4,8 @@ import { Replicated } from '../../library/replicated/replicated.ts'
 import {
   fileNameOf,
   literal,
-  modelsFile,
+  MODEL_ADVICE,
+  modelSources,
   nextVersion,
   permissionFields,
   programUpgradeOf,
@@ -21,15 +22,12 @@ import {
 
 export const isReplicated = ({ methods }: Interface): boolean => Object.hasOwn(methods, 'replicaVote')
 
-const importing = (upgrade: string): string =>
-  upgrade.replace('\n', "\nimport { amongMembers } from 'upstart-peer/replicated'\n")
-
 /** Generates version 1, whose classes store named strings on a majority of their replica group. */
 export function firstReplicated(classes: readonly string[]): Sources {
   const named = classes.map(
     (name) => `    ${name}: { object: './${fileNameOf(name)}.ts', access: amongMembers('${name}') }`
   )
-  const sources: Sources = { 'upgrade.ts': importing(upgradeFile(1, 'the first version', named)) }
+  const sources: Sources = { 'upgrade.ts': upgradeFile(1, 'the first version', named) }
   for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
   sources['models.ts'] =
     `/** The models of the classes, as plain values. "upstart check" tests the code of the next version against them. */
@@ -91,7 +89,7 @@ export function nextReplicated(
     ...running.map((one) => (isReplicated(one.interface) ? replicatedUpgradeOf(one) : upgradeOf(one))),
     ...programs.map(programUpgradeOf)
   ]
-  sources['upgrade.ts'] = importing(upgradeFile(version, `what is new in version ${version}`, classes, replaces))
+  sources['upgrade.ts'] = upgradeFile(version, `what is new in version ${version}`, classes, replaces)
   for (const one of replicated) {
     const file = fileNameOf(one.name)
     sources[`${file}.ts`] = nextClass(one, version)
@@ -100,11 +98,7 @@ export function nextReplicated(
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
     Object.assign(sources, waySources(file, one.ways))
   }
-  const modelled = running.filter(({ models }) => models !== null)
-  if (modelled.length > 0)
-    sources['models.ts'] =
-      `/** The models of the classes. If you change how a class behaves, write its new model here. */\n${modelsFile(modelled)}`
-  return sources
+  return { ...sources, ...modelSources(running, MODEL_ADVICE) }
 }
 
 const simulation = (module: string, version: number, current: number): string =>

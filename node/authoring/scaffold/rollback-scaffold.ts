@@ -6,7 +6,7 @@
 import { describeRollback } from '../pack/rollback-plan.ts'
 import {
   fileNameOf,
-  modelsFile,
+  modelSources,
   programUpgradeOf,
   type Running,
   type RunningProgram,
@@ -77,9 +77,7 @@ export { default } from '${simulations.past}'
     sources[`${file}.ts`] = `export { default } from '${code}'\n`
     if (models !== null && newer !== null) sources[`${file}-spec.ts`] = specification(name, newer)
   }
-  const modelled = running.filter(({ models }) => models !== null)
-  if (modelled.length > 0) sources['models.ts'] = modelsFile(modelled)
-  return sources
+  return { ...sources, ...modelSources(running) }
 }
 
 const unwritten = (version: number): string => `import type { TransformContext } from 'upstart-peer'

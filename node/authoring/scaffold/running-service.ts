@@ -1,8 +1,8 @@
 /** Describes an existing service that becomes version 1 of a class, and maps its paths to their new locations (SPEC C31). */
 
-import { existsSync, lstatSync, realpathSync, statSync } from 'node:fs'
+import { lstatSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { isInside } from '../pack/file-trees.ts'
+import { isFile, isInside, SYSTEM } from '../pack/file-trees.ts'
 import { isInterpreter, wordsOf } from '../pack/started-program.ts'
 import { quoted } from './service-command.ts'
 import type { ServiceFacts } from './service-facts.ts'
@@ -112,9 +112,6 @@ export function placed(service: Places, text: string): string {
   return changed.replaceAll(`${service.directory}/`, '').replaceAll(service.directory, '.')
 }
 
-/** The host directories that sandboxed programs can see. */
-const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
-
 /**
  * Lists the host files that sandboxed code could not see although the command or its variables refer to them, such as a
  * configuration file.
@@ -123,7 +120,6 @@ export function listHostFiles(service: RunningService): string[] {
   const values = Object.values(service.environment)
   const words = [...wordsOf(service.command), ...values, ...values.flatMap(wordsOf)]
   const paths = words.map((word) => placed(service, word).replace(/^-[\w.-]+=/, ''))
-  const isFile = (path: string): boolean => existsSync(path) && statSync(path).isFile()
   const isNeeded = (path: string): boolean => isAbsolute(path) && !SYSTEM.test(path) && !isInterpreter(path)
   return [...new Set(paths.filter((path) => isNeeded(path) && isFile(path)))]
 }

@@ -5,10 +5,11 @@
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { ClassUpgrade, Interface, Manifest, MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
+import { buildLog } from '../pack/parent-files.ts'
+import { AMONG_MEMBERS } from '../types/client-plan.ts'
 
 /** The facts about a class that determine how the form of its next version is generated (see `form-scaffold.ts`). */
 export interface FormBase {
@@ -35,9 +36,11 @@ export function upgradeFile(
   classes: readonly string[],
   replaces: readonly number[] = []
 ): string {
-  const used = ['guard', 'rolling', 'where'].filter((name) => classes.some((text) => text.includes(`${name}(`)))
+  const uses = (name: string): boolean => classes.some((text) => text.includes(`${name}(`))
+  const used = ['guard', 'rolling', 'where'].filter(uses)
+  const voting = uses('amongMembers') ? "import { amongMembers } from 'upstart-peer/replicated'\n" : ''
   return `import { ${['defineUpgrade', ...used].join(', ')} } from 'upstart-peer'
-
+${voting}
 export default defineUpgrade({
   version: ${version},
   description: '${description}',${replaces.length === 0 ? '' : `\n  replaces: [${replaces.join(', ')}],`}
@@ -151,7 +154,6 @@ export function nextVersion(
     sources[`future-${file}.ts`] = programSimulation(one, 'Future', version - 1)
     sources[`past-${file}.ts`] = programSimulation(one, 'Past', version)
   }
-  const modelled = running.filter((one) => one.models !== null)
   for (const one of running) {
     const file = fileNameOf(one.name)
     sources[`${file}.ts`] = nextClass(one)
@@ -159,14 +161,20 @@ export function nextVersion(
     sources[`past-${file}.ts`] = simulation(one, 'Past', version, `./${file}.ts`)
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
   }
-  if (modelled.length > 0)
-    sources['models.ts'] =
-      `/** The models of the classes. If you change how a class behaves, write its new model here. */\n${modelsFile(modelled)}`
-  return sources
+  return { ...sources, ...modelSources(running, MODEL_ADVICE) }
 }
 
-export const modelsFile = (classes: readonly Pick<Running, 'name' | 'models'>[]): string =>
-  classes.map(({ name, models }) => `export { ${name} } from '${models}'\n`).join('')
+/**
+ * Generates the models.ts that re-exports the models of the running classes, if any class has a model.
+ * @param advice a comment for the author, to put at the top of the file
+ */
+export function modelSources(running: readonly Running[], advice?: string): Sources {
+  const lines = running.flatMap(({ name, models }) => (models === null ? [] : `export { ${name} } from '${models}'\n`))
+  const comment = advice === undefined ? '' : `/** The models of the classes. ${advice} */\n`
+  return lines.length === 0 ? {} : { 'models.ts': comment + lines.join('') }
+}
+
+export const MODEL_ADVICE = 'If you change how a class behaves, write its new model here.'
 
 const DEFAULT_SCHEDULE =
   '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/schedules.md.'
@@ -180,11 +188,18 @@ export function scheduleField({ hosts }: Permissions): string {
       }`
 }
 
-export const permissionFields = ({ access, needs }: Permissions): string =>
-  Object.entries({ access, needs })
+/** Formats the fields that have a value, one per line. */
+export const formatFields = (fields: object, indent: string): string =>
+  Object.entries(fields)
     .filter(([, value]) => value !== undefined)
-    .map(([field, value]) => `      ${field}: ${literal(value)},\n`)
+    .map(([name, value]) => `${indent}${name}: ${literal(value)},\n`)
     .join('')
+
+/** Returns undefined for an empty list or object, so that `formatFields` omits it. */
+export const unlessEmpty = <Value extends object>(value: Value | undefined): Value | undefined =>
+  Object.keys(value ?? {}).length === 0 ? undefined : value
+
+export const permissionFields = ({ access, needs }: Permissions): string => formatFields({ access, needs }, '      ')
 
 export function upgradeOf({ name, models, ways, ...permissions }: Running): string {
   const file = fileNameOf(name)
@@ -208,25 +223,13 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
 export function programUpgradeOf({ name, program, ways, ...permissions }: RunningProgram): string {
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
   const { early, writesWithin, failureStatuses } = program
-  const given = {
-    command,
-    ...(files.length === 0 ? {} : { files }),
-    ...(directory === undefined ? {} : { directory }),
-    ...(exclude === undefined ? {} : { exclude }),
-    ...(environment === undefined ? {} : { environment }),
-    ...(Object.keys(methods).length === 0 ? {} : { methods }),
-    ...(Object.keys(calls).length === 0 ? {} : { calls }),
-    ...(health === undefined ? {} : { health }),
-    ...(http ? { http } : {}),
-    ...(listen === 'socket' ? {} : { listen }),
-    ...(early === true ? { early } : {}),
-    ...(writesWithin === undefined ? {} : { writesWithin }),
-    ...(failureStatuses === undefined ? {} : { failureStatuses })
-  }
-  const fields = Object.entries(given).map(([field, value]) => `        ${field}: ${literal(value)}`)
+  const code = { command, files: unlessEmpty(files), directory, exclude, environment }
+  const api = { methods: unlessEmpty(methods), calls: unlessEmpty(calls), health, http: http || undefined }
+  const serving = { listen: listen === 'socket' ? undefined : listen, early: early || undefined }
+  const fields = formatFields({ ...code, ...api, ...serving, writesWithin, failureStatuses }, ' '.repeat(8))
   return `    ${name}: {
       object: {
-${fields.join(',\n')}
+${fields.replace(/,\n$/, '')}
       },
       // The new program opens the existing state. If the format changes, add a migration, and a reverse migration for "upstart undo".
       // Each can be a module, as below, or a command.
@@ -326,9 +329,6 @@ export default function transform({ old, new: next }: TransformContext): void {
 }
 `
 
-/** Matches the methods that the members of a replica group use for voting. Models do not include them. */
-const INHERITED = /^replica(Vote|Look|Round|Store)$/
-
 export const specification = (name: string, models: string): string => `import { defineSpec } from 'upstart-peer/spec'
 import { ${name} as Old } from '${models}'
 import { ${name} as New } from './models.ts'
@@ -351,8 +351,10 @@ export default transform
  */
 export function declarationFile(name: string, { methods }: Interface, types = ''): string {
   const names = Object.keys(methods)
-  const isReplicated = names.some((method) => INHERITED.test(method))
-  const untyped = names.filter((method) => !INHERITED.test(method) && !new RegExp(`^  ${method}[(<]`, 'm').test(types))
+  const isReplicated = names.some((method) => AMONG_MEMBERS.test(method))
+  const untyped = names.filter(
+    (method) => !AMONG_MEMBERS.test(method) && !new RegExp(`^  ${method}[(<]`, 'm').test(types)
+  )
   const declared = Object.entries(methods).map(([method, one]) => `readonly ${method}: ${JSON.stringify(one)}`)
   const own = [
     ...(isReplicated ? [] : [`  static methods: { ${declared.join('; ')} }`, '  constructor(context: any)']),
@@ -391,10 +393,7 @@ export function stepsOn(
   upgrades: readonly Envelope<Manifest>[],
   replaces: ReadonlySet<string>
 ): ReadonlyMap<string, Step[]> {
-  const log = new UpgradeLog(upgrades[0]!.content.fleet)
-  for (const one of upgrades)
-    log.add({ ...one, version: one.content.version, parent: one.content.parent, manifest: one.content })
-  const { schema } = log
+  const { schema } = buildLog(upgrades[0]!.content.fleet, upgrades)
   const isReplaced = ({ entry }: LineageVersion): boolean => replaces.has(entry.hash) || schema.replaced.has(entry.hash)
   const steps = new Map<string, Step[]>()
   for (const [lineage, versions] of schema.lineages) {

@@ -1,7 +1,16 @@
 /** Generates the sources that `upstart init` writes for the first or the next version of a server (SPEC X14). */
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server-recipe.ts'
-import { literal, type Running, type Sources, type Step, scheduleField } from './scaffold.ts'
+import {
+  formatFields,
+  literal,
+  type Running,
+  type Sources,
+  type Step,
+  scheduleField,
+  unlessEmpty,
+  upgradeFile
+} from './scaffold.ts'
 import { FILES } from './service-copy.ts'
 
 export const READY_HOOK = `${FILES}/ready.sh`
@@ -20,17 +29,9 @@ export interface FirstServer {
   needs: readonly string[]
 }
 
-/** Formats the fields that have a value, one per line. */
-const writeFields = (fields: object, indent: string): string =>
-  Object.entries(fields)
-    .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${indent}${name}: ${literal(value)},\n`)
-    .join('')
-
 const [OF_CLASS, OF_RECIPE] = [' '.repeat(6), ' '.repeat(8)]
-const unlessEmpty = <Item>(list: readonly Item[] | undefined) => (list?.length ? list : undefined)
 const writeNeeds = (files: readonly string[] | undefined): string =>
-  writeFields({ needs: unlessEmpty(files) && { files } }, OF_CLASS)
+  formatFields({ needs: unlessEmpty(files) && { files } }, OF_CLASS)
 
 export function writeFirstServer({
   version,
@@ -44,15 +45,9 @@ export function writeFirstServer({
 }: FirstServer): Sources {
   const port = ports[0]!
   const inner = port < 55_536 ? port + 10_000 : port - 10_000
-  const recipe = writeFields({ command, environment, files: unlessEmpty(files), stop }, OF_RECIPE)
-  const upgrade = `import { defineUpgrade } from 'upstart-peer'
-
-export default defineUpgrade({
-  version: ${version},
-  description: '${name}, as a server',
-  classes: {
-    ${name}: {
-${writeFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
+  const recipe = formatFields({ command, environment, files: unlessEmpty(files), stop }, OF_RECIPE)
+  const server = `    ${name}: {
+${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
         // These files are installed in the state directory. The server runs there, and has to keep its data there.
         directory: './${FILES}',
 ${recipe}        // Review this hook. The next member stops as soon as it succeeds.
@@ -62,17 +57,14 @@ ${recipe}        // Review this hook. The next member stops as soon as it succee
         // ports: { ${port}: ${inner} },
         // docs/clusters.md describes the other hooks: check, alive, leader, beforeStop and finish.
       },
-${writeNeeds(needs)}    }
-  }
-})
-`
+${writeNeeds(needs)}    }`
   const ready = `#!/bin/bash
 # Exit with 0 only when this member has caught up with its cluster.
 # This draft only tests whether a port accepts connections, which a server usually does long before it has caught up.
 # Replace it with the health check of your system, such as "etcdctl endpoint health".
 exec 3<>/dev/tcp/127.0.0.1/${port}
 `
-  return { 'upgrade.ts': upgrade, [READY_HOOK]: ready }
+  return { 'upgrade.ts': upgradeFile(version, `${name}, as a server`, [server]), [READY_HOOK]: ready }
 }
 
 export interface NextServer {
@@ -88,30 +80,13 @@ export function writeNextServers(
   servers: readonly NextServer[],
   replaces: readonly number[]
 ): Sources {
-  const imports = [
-    'defineUpgrade',
-    ...(servers.some(({ hosts }) => hosts !== undefined) ? ['guard'] : []),
-    ...(servers.some(({ hosts }) => hosts?.areGroups) ? ['rolling'] : []),
-    ...(servers.some(({ hosts }) => hosts !== undefined) ? ['where'] : [])
-  ]
-  const upgrade = `import { ${imports.join(', ')} } from 'upstart-peer'
-
-export default defineUpgrade({
-  version: ${version},
-  description: 'what changes',
-${writeFields({ replaces: unlessEmpty(replaces) }, '  ')}  classes: {
-${servers.map(writeNextServer).join(',\n')}
-  }
-})
-`
-  return { 'upgrade.ts': upgrade }
+  return { 'upgrade.ts': upgradeFile(version, 'what changes', servers.map(writeNextServer), replaces) }
 }
 
 /** Returns the next version of one server. The migration, `undo` and `finish` apply to a single upgrade, so they are not carried over. */
 function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string {
   const { directory, command, environment, files, exclude, start, stop, ports, finish } = recipe
   const hooks = Object.fromEntries(HOOKS.filter((name) => name !== 'finish').map((name) => [name, recipe[name]]))
-  const forwarded = Object.keys(ports).length === 0 ? undefined : ports
   const fields = { directory, command, environment, files: unlessEmpty(files), exclude, ...hooks, start, stop }
   const unfinished =
     finish === undefined
@@ -123,8 +98,8 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
       server: {
-${writeFields({ ...fields, ports: forwarded }, OF_RECIPE)}${unfinished}      },
-${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, add a migration and a reverse migration:
+${formatFields({ ...fields, ports: unlessEmpty(ports) }, OF_RECIPE)}${unfinished}      },
+${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${formatFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, add a migration and a reverse migration:
       // transform: { command: ['./migrate.sh'] },
       // undo: { command: ['./migrate-back.sh'] },
       // Without "undo", a rollback starts the previous version on this version's data. If the vendor forbids that, write:

@@ -7,6 +7,7 @@ import { copyFile, mkdir, readdir, readFile, readlink, stat, symlink } from 'nod
 import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { unwritable } from '../../os/system-errors.ts'
+import { NEVER_PACKED, NOT_UTF8 } from '../pack/file-trees.ts'
 import { isInstalledCode, isPublished, secretIn } from '../pack/secrets.ts'
 import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './running-service.ts'
 
@@ -14,14 +15,10 @@ import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './runnin
 export const FILES = 'service'
 /** The suffixes of the files that SQLite keeps next to a database. */
 const COMPANIONS = /-(wal|shm|journal)$/
-/** Version control history, and the private keys that `upstart fleet new` creates. */
-const NEVER_COPIED = /^\.(git|hg|svn|upstart)$/
 /** Matches the source directory of a version, or its upgrade file. */
 const UPGRADE = /^v\d+(\.upgrade)?$/
 /** Larger files are checked for secrets only by name here. `pack` scans their contents later. */
 const MAX_SECRET_BYTES = 16 * 1024 * 1024
-/** The replacement character that Node substitutes for bytes of a file name that are not valid UTF-8. */
-const UNKNOWN = '\ufffd'
 
 /**
  * Copies the service's directory, and returns notes for the author. It skips the service's data, and any upgrade sources that
@@ -38,10 +35,10 @@ export async function copyService(service: RunningService, to: string, upgrades:
   const data = new Set(service.writes)
   const [left, inPackages, notes]: [string[], string[], string[]] = [[], [], []]
   const isLeftOut = async (path: string, entry: Dirent): Promise<boolean> => {
-    if (data.has(path.replace(COMPANIONS, '')) || NEVER_COPIED.test(entry.name)) return true
+    if (data.has(path.replace(COMPANIONS, '')) || NEVER_PACKED.has(entry.name)) return true
     if (dirname(path) === resolve(upgrades) && UPGRADE.test(entry.name)) return true
     const name = relative(directory, path)
-    if (entry.name.includes(UNKNOWN)) {
+    if (entry.name.includes(NOT_UTF8)) {
       left.push(`${name} (bundles only support UTF-8 file names)`)
       return true
     }

@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, readFile, readlink, stat } from 'node:fs/promises'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
+import { onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { isInside } from '../pack/file-trees.ts'
 import { findStarted, isInterpreter, wordsOf } from '../pack/started-program.ts'
@@ -46,13 +47,8 @@ export const NO_FACTS: ServiceFacts = { environment: {}, writes: [], notes: [] }
  * Returns an error handler that yields a fallback for a missing or unreadable file. Files are created and deleted while a
  * service runs, and some files belong to other users.
  */
-const unlessHidden =
-  <T>(instead: T) =>
-  (error: NodeJS.ErrnoException): T => {
-    if (['ENOENT', 'EACCES', 'EPERM', 'EISDIR', 'ENOTDIR', 'ESRCH', 'ENAMETOOLONG'].includes(error.code ?? ''))
-      return instead
-    throw error
-  }
+const unlessHidden = <T>(instead: T) =>
+  onCode(instead, 'ENOENT', 'EACCES', 'EPERM', 'EISDIR', 'ENOTDIR', 'ESRCH', 'ENAMETOOLONG')
 const textOf = (path: string): Promise<string | null> => readFile(path, 'utf8').catch(unlessHidden(null))
 
 const PROC = '/proc'
@@ -104,27 +100,27 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
   }
 }
 
+/** Maps each file descriptor of a process to the file or socket that it refers to. @param of the directory of the process in /proc */
+async function listDescriptors(of: string): Promise<Map<string, string>> {
+  const read = async (name: string) => [name, await readlink(join(of, 'fd', name)).catch(unlessHidden(''))] as const
+  return new Map(await Promise.all((await readdir(join(of, 'fd'))).map(read)))
+}
+
 /** Lists the ports on which the process listens, in ascending order. */
 async function listPorts(of: string): Promise<number[]> {
-  const sockets = new Set<string>()
-  for (const name of await readdir(join(of, 'fd'))) {
-    const target = await readlink(join(of, 'fd', name)).catch(unlessHidden(''))
-    const inode = /^socket:\[(\d+)\]$/.exec(target)?.[1]
-    if (inode !== undefined) sockets.add(inode)
-  }
+  const open = new Set((await listDescriptors(of)).values())
   const ports: number[] = []
   for (const table of ['net/tcp', 'net/tcp6'])
     for (const line of ((await textOf(join(of, table))) ?? '').split('\n').slice(1)) {
       const [, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
-      if (state === LISTENING && sockets.has(inode)) ports.push(Number.parseInt(local.split(':')[1]!, 16))
+      if (state === LISTENING && open.has(`socket:[${inode}]`)) ports.push(Number.parseInt(local.split(':')[1]!, 16))
     }
   return [...new Set(ports)].sort((a, b) => a - b)
 }
 
 async function writtenFiles(of: string): Promise<string[]> {
   const found: string[] = []
-  for (const name of await readdir(join(of, 'fd'))) {
-    const target = await readlink(join(of, 'fd', name)).catch(unlessHidden(''))
+  for (const [name, target] of await listDescriptors(of)) {
     const flags = /^flags:\s*(\d+)/m.exec((await textOf(join(of, 'fdinfo', name))) ?? '')?.[1] ?? '0'
     if (!isAbsolute(target) || /^\/(dev|proc|sys|run|tmp)\//.test(target) || target.endsWith(' (deleted)')) continue
     if ((Number.parseInt(flags, 8) & WRITING) !== 0) found.push(target.replace(/-(wal|shm|journal)$/, ''))
@@ -156,6 +152,12 @@ async function isNewer(path: string, timeMs: number, depth: number): Promise<boo
   return false
 }
 
+/** Splits each `NAME=value` into its name and value. Words without an equals sign are dropped. */
+export const splitAssignments = (words: readonly string[]): [name: string, value: string][] =>
+  words
+    .filter((one) => one.includes('='))
+    .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
+
 /** Matches the variables that are set by a login session, systemd or npm. They are not specific to the service. */
 const SESSION_VARIABLE =
   /^(PATH|HOME|USER|LOGNAME|SHELL|TERM\w*|COLORTERM|LANG|LANGUAGE|LC_\w+|PWD|OLDPWD|SHLVL|_|MAIL|HOSTNAME|EDITOR|VISUAL|PAGER|LS_COLORS|LESS\w*|DISPLAY|WAYLAND_DISPLAY|DBUS_\w+|XDG_\w+|SSH_\w+|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|WATCHDOG_\w+|LISTEN_\w+|SYSTEMD_\w+|MEMORY_PRESSURE_\w+|MANAGERPID|\w+_DIRECTORY|npm_\w+|INIT_CWD|TMPDIR|PS1)$/
@@ -171,10 +173,7 @@ async function ownVariables(
   directory: string | undefined
 ): Promise<Record<string, string>> {
   const text = (await textOf(join(of, 'environ'))) ?? ''
-  const all = text
-    .split('\0')
-    .filter((one) => one.includes('='))
-    .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)] as const)
+  const all = splitAssignments(text.split('\0'))
   const pairs = all.filter(([name]) => !SESSION_VARIABLE.test(name))
   // systemd passes only the variables that are listed in the unit, so keep all variables.
   if (all.some(([name, value]) => name === 'SYSTEMD_EXEC_PID' && value === String(pid)))

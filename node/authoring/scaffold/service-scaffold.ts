@@ -13,7 +13,7 @@ import {
   type RunningService,
   WHOLE
 } from './running-service.ts'
-import { fileNameOf, literal, type Sources } from './scaffold.ts'
+import { fileNameOf, literal, type Sources, upgradeFile } from './scaffold.ts'
 import { quoted } from './service-command.ts'
 import { FILES, linkedData } from './service-copy.ts'
 import { withInterpreter } from './service-facts.ts'
@@ -44,22 +44,12 @@ export async function serviceSources(service: RunningService, version: number): 
   const files = listHostFiles(service)
   const needed = { ...(needsNetwork ? { network: true } : {}), ...(files.length === 0 ? {} : { files }) }
   const needs = Object.keys(needed).length === 0 ? [] : [`needs: ${literal(needed)}`]
-  const label = labelOf(name)
+  const label = fileNameOf(name)
   const schedule = `// This service runs on a single host. Only a peer that was started with --label ${label}=here runs it.
       schedule: { when: where(${literal({ [label]: 'here' })}), constraints: [] }`
-  const upgrade = `import { defineUpgrade${isOne ? ', where' : ''} } from 'upstart-peer'
-
-export default defineUpgrade({
-  version: ${version},
-  description: '${name}, as it ran before',
-  classes: {
-    ${name}: {
-      ${[...(version > 1 ? ['new: true'] : []), object, ...needs, ...(isOne ? [schedule] : [])].join(',\n      ')}
-    }
-  }
-})
-`
-  return { 'upgrade.ts': upgrade }
+  const fields = [...(version > 1 ? ['new: true'] : []), object, ...needs, ...(isOne ? [schedule] : [])]
+  const text = `    ${name}: {\n      ${fields.join(',\n      ')}\n    }`
+  return { 'upgrade.ts': upgradeFile(version, `${name}, as it ran before`, [text]) }
 }
 
 /** Returns the peer settings for the service's host. The peer's proxies take over the addresses on which the service listens now. */
@@ -70,7 +60,7 @@ export function describeSetup(service: RunningService, version: number): HostSet
   const addresses = addressesOn(port)
   const hosts = addresses.length === 0 ? ['127.0.0.1'] : withoutCovered(addresses)
   const settings = {
-    label: isOne ? [`${labelOf(name)}=here`] : [],
+    label: isOne ? [`${fileNameOf(name)}=here`] : [],
     allow: [...(needsNetwork ? ['network'] : []), ...listHostFiles(service), ...(host === null ? [] : [host.file])],
     adopt: from.length === 0 ? [] : [name],
     proxy: hosts.map((address) => `${name}@${version}=${formatAddress({ address, port })}`)
@@ -85,9 +75,6 @@ export function describeSetup(service: RunningService, version: number): HostSet
   ].filter((note) => note !== false)
   return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
 }
-
-/** Returns the label that selects the peer for a service that runs on a single host. */
-const labelOf = (name: string): string => fileNameOf(name)
 
 /** Matches shell syntax beyond a simple command with arguments. */
 const OPERATORS = /[;|&<>()`\n]/

@@ -14,7 +14,7 @@ import { obstacle } from '../../os/system-errors.ts'
 import { commandWords, showUnit } from '../../os/systemd-unit.ts'
 import { wordsOf } from '../pack/started-program.ts'
 import { type Command, commandOf } from './service-command.ts'
-import { factsOfProcess, NO_FACTS, namesInCode, type ServiceFacts } from './service-facts.ts'
+import { factsOfProcess, NO_FACTS, namesInCode, type ServiceFacts, splitAssignments } from './service-facts.ts'
 
 const PROPERTIES = [
   ...(['Id', 'FragmentPath', 'WorkingDirectory', 'ExecStart', 'ExecStartPre', 'Environment'] as const),
@@ -166,11 +166,7 @@ const decodeEscapes = (text: string): string =>
 /** Computes the environment variables that systemd gives the service. */
 async function readVariables({ environment, files: patterns, unset }: UnitSettings) {
   const notes: string[] = []
-  const variables = Object.fromEntries(
-    environment
-      .filter((one) => one.includes('='))
-      .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
-  )
+  const variables = Object.fromEntries(splitAssignments(environment))
   const files: NonNullable<ServiceFacts['variablesFile']>[] = []
   for (const path of patterns.flatMap((one) => (/[*?[]/.test(one) ? globSync(one).sort() : [one]))) {
     const text = await readFile(path, 'utf8').catch((cause: unknown) => {

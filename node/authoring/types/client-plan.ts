@@ -28,7 +28,7 @@ export interface GeneratedClient {
 }
 
 /** Matches the methods that the members of a replica group call on each other. */
-const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
+export const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
 
 /** Lists the methods that programs outside the fleet may call. */
 export function methodsForClients({ methods }: Interface, access: Access | null | undefined): ClientMethod[] {

@@ -93,6 +93,13 @@ export class ClientTypes implements Extension {
       .map((one) => this.#typed(one, members[names.indexOf(one.name)]))
   }
 
+  /** Separates the methods that a client offers from the methods that it omits. @param whyNot returns the reason to omit a method */
+  select(whyNot: (method: TypedMethod) => string | undefined) {
+    const methods = this.methods.filter((one) => whyNot(one) === undefined)
+    const omitted = this.methods.filter((one) => !methods.includes(one))
+    return { methods, leftOut: omitted.map((one) => ({ method: one.name, why: whyNot(one)! })) }
+  }
+
   /** Resolves a recursive reference. Any other type is returned unchanged. */
   resolve(type: ValueType): ValueType {
     const { definition } = type as Opaque

@@ -65,10 +65,7 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
   const { className, version } = plan
   const types = new ClientTypes(plan)
   const whyNot = ({ obstacle, hidesBigint }: TypedMethod) => obstacle ?? (hidesBigint ? HIDDEN_BIGINT : undefined)
-  const methods = types.methods.filter((one) => whyNot(one) === undefined)
-  const leftOut = types.methods
-    .filter((one) => !methods.includes(one))
-    .map((one) => ({ method: one.name, why: whyNot(one)! }))
+  const { methods, leftOut } = types.select(whyNot)
   const [moduleNames, methodNames] = [PythonNames.ofModule(), PythonNames.local()]
   const own = moduleNames.take(className)
   // Keywords are named last, so that a method that is really called `from_` keeps its name and `from` gets a different one.

@@ -4,9 +4,8 @@ import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
-import { tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
-import { withProcesses, withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
 import { ENTRY_FILES, PACKAGE } from './own-package.ts'
 
 export interface TypeReport {
@@ -17,7 +16,7 @@ export interface TypeReport {
 }
 
 /** The time limit for the compiler. Even a large project normally takes only seconds. */
-const TIMEOUT_MS = 120_000
+const LIMIT = { timeout: 120_000, killSignal: 'SIGKILL' } as const
 
 /** The compiler options for a project without a tsconfig.json. They match "Types in an editor" in docs/classes.md. */
 const OPTIONS = {
@@ -93,17 +92,16 @@ export async function typeErrors(directory: string, modules: readonly string[]):
       errors: [],
       unchecked: 'TypeScript is not installed in the project; add it with "npm install --save-dev typescript"'
     }
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-types-'), async (work) => {
+  return await withScratchDirectory('types', async (work) => {
     const configuration = join(work, 'tsconfig.json')
     await writeFile(configuration, JSON.stringify(configurationFor(directory, typed)))
     const args = [compiler, '--project', configuration, '--pretty', 'false']
-    const child = spawn(process.execPath, args, { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] })
+    const child = spawn(process.execPath, args, { ...LIMIT, cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] })
     const said: string[] = []
     for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', (text) => said.push(text))
-    const timer = setTimeout(() => child.kill('SIGKILL'), TIMEOUT_MS)
     const [code, signal] = await withProcesses(
       () => child.kill('SIGKILL'),
-      () => once(child, 'close').finally(() => clearTimeout(timer))
+      () => once(child, 'close')
     )
     const lines = said.join('').split('\n')
     const errors = lines.flatMap((line) => {

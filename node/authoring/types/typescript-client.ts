@@ -91,10 +91,7 @@ export function typescriptClient(plan: ClientPlan): GeneratedClient {
   const { className, version } = plan
   const types = new ClientTypes(plan)
   const writer = new TypeWriter(className, types)
-  const methods = types.methods.filter(({ obstacle }) => obstacle === undefined)
-  const leftOut = types.methods.flatMap(({ name, obstacle }) =>
-    obstacle === undefined ? [] : [{ method: name, why: obstacle }]
-  )
+  const { methods, leftOut } = types.select(({ obstacle }) => obstacle)
   // Decode bytes as Buffer only if the signatures use that type, because it does not exist outside Node.
   const usesBuffer = types.module.declarations.flatMap(namesIn).some(({ name }) => name === 'Buffer')
   const bytes = usesBuffer && types.module.find('Buffer') === 'unknown' ? 'Buffer' : 'Uint8Array'
