@@ -37,7 +37,7 @@ export function readFile(path: string): ConfigurationFile {
   const { contents } = document
   if (contents !== null && !isMap(contents))
     throw new Refusal('Usage', `${path}: the file is not a mapping of setting names to values`, {
-      fix: 'write for example "logLevel: info"'
+      fix: 'write one setting per line, such as "logLevel: info"'
     })
   // Invalid UTF-8 is an error only in keys and values. Comments may use any encoding.
   if (undecoded !== undefined && JSON.stringify(document.toJS()).includes('\u{fffd}')) throw undecoded
@@ -76,7 +76,7 @@ function readText(path: string): { text: string; undecoded?: Refusal } {
     bytes = readFileSync(path)
   } catch (error) {
     throw new Refusal('Usage', `--config ${path}: cannot be read: ${obstacle(error)}`, {
-      fix: 'give the path of a YAML file'
+      fix: 'specify the path of a YAML file'
     })
   }
   const text = attempt(() => decodeText(path, bytes))

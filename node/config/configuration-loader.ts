@@ -182,7 +182,7 @@ function parseValue(kind: Field['kind'], given: unknown, source: string): unknow
 
 function parsePair(text: string, source: string): [string, string] {
   const at = text.indexOf('=')
-  if (at < 1) throw new Refusal('Usage', `${source} ${text}: write K=V`)
+  if (at < 1) throw new Refusal('Usage', `${source} ${text}: expected a key and a value, in the format K=V`)
   return [text.slice(0, at), text.slice(at + 1)]
 }
 
@@ -255,7 +255,7 @@ export const OTHER_OPTIONS: Readonly<Record<string, string>> = {
   '--config FILE': 'read settings from this YAML file; --print-config shows the available keys',
   '--print-config': 'print all settings as YAML, with the source of each value, and exit',
   '--write-config FILE': 'atomically write the settings from flags, variables and --config to this file, and exit',
-  '--peer-id': 'print the id of this peer and exit; creates its key if there is none',
+  '--peer-id': 'print the id of this peer and exit; a key is created if the peer has none',
   '--version, -V': 'print the release and exit',
   '--help, -h': 'print this help and exit'
 }

@@ -37,7 +37,7 @@ export class ConfigurationWatch {
   problems(): Problem[] {
     if (this.#refusal === undefined) return []
     const { problem, fix = '' } = this.#refusal
-    const cause = `${problem}; the listeners stay as they are`
+    const cause = `${problem}; the peer keeps its current listeners`
     return [{ source: '--config', value: this.#source.file, grade: 'bad', cause, fix }]
   }
 

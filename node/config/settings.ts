@@ -45,21 +45,21 @@ const address = z
   .refine((text) => text.startsWith('/'), {
     error: ({ input }) => {
       const [, host, port] = /^([\w.-]+):(\d{1,5})$/.exec(String(input)) ?? []
-      if (host === undefined) return 'an address is a multiaddr, like /ip4/127.0.0.1/tcp/4001'
-      return `an address is a multiaddr: write /${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/tcp/${port}`
+      if (host === undefined) return 'the address must be a multiaddr, such as /ip4/127.0.0.1/tcp/4001'
+      return `the address must be a multiaddr; write /${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/tcp/${port}`
     }
   })
-  .refine((text) => Number(/\/tcp\/(\d+)/.exec(text)?.[1] ?? 0) < 65_536, 'a port is a number from 0 to 65535')
+  .refine((text) => Number(/\/tcp\/(\d+)/.exec(text)?.[1] ?? 0) < 65_536, 'the port must be a number from 0 to 65535')
 
 /** An address in a peer's record is limited to 200 characters, including the peer ID that is appended to it. */
 const MAX_ANNOUNCED = 140
 const announced = address
-  .max(MAX_ANNOUNCED, `at most ${MAX_ANNOUNCED} characters`)
+  .max(MAX_ANNOUNCED, `the address must have at most ${MAX_ANNOUNCED} characters`)
   .regex(/^\/(ip[46]|dns[46]?)\/[^/]+\/tcp\/[1-9]\d*(\/p2p\/\w+)?$/, 'write /ip4/HOST/tcp/PORT or /dns4/NAME/tcp/PORT')
   .refine((text) => {
     const [, kind = '', host = ''] = text.split('/')
     return !kind.startsWith('ip') || (isIP(host) === Number(kind.at(-1)) && !/^[0:.]+$/.test(host))
-  }, 'other peers dial it, so it must name one host, not a wildcard')
+  }, 'other peers dial this address, so it must identify one host and cannot be a wildcard')
 
 const MAX_KIB = 2 ** 30
 
@@ -80,8 +80,8 @@ const readDuration = (given: unknown): unknown =>
 const durationBetween = (shortestMs: number, longestMs: number) =>
   z
     .int(`write ${DURATION_FORM}`)
-    .min(shortestMs, `${formatDuration(shortestMs)} or longer`)
-    .max(longestMs, `${formatDuration(longestMs)} at most`)
+    .min(shortestMs, `must be at least ${formatDuration(shortestMs)}`)
+    .max(longestMs, `must be at most ${formatDuration(longestMs)}`)
 const duration = (shortestMs: number, longestMs: number) =>
   z.preprocess(readDuration, durationBetween(shortestMs, longestMs).nullable())
 
@@ -94,27 +94,27 @@ const path = (message: string) =>
     .string(message)
     .min(1, message)
     .refine((text) => !/^~(\/|$)/.test(text), {
-      error: ({ input }) => `only shells replace "~"; write ${homedir()}${String(input).slice(1)}`
+      error: ({ input }) => `"~" is only expanded by a shell; write ${homedir()}${String(input).slice(1)}`
     })
 
 /** A label value must be a string. The error suggests quotes, because YAML would read 7 as a number, and 1.10 as 1.1. */
 const labelValue = z
-  .string({ error: ({ input }) => `a label is text, and this is a ${typeof input}; write it in quotes: "${input}"` })
+  .string({ error: ({ input }) => `a label must be a string, not a ${typeof input}; write it in quotes: "${input}"` })
   .max(64)
 
 const isAllowable = (what: string): boolean =>
   what === NETWORK || what === OUTSIDE_NETWORK || filePathSchema.safeParse(what).success
 
 export const configurationSchema = z.strictObject({
-  data: path('give a directory that only this peer uses').register(fieldHelp, {
+  data: path('specify a directory that only this peer uses').register(fieldHelp, {
     value: 'DIR',
     about:
-      "directory for this peer's keys, upgrade log, bundles and state; it must not be shared (created with mode 0700)",
+      "directory for this peer's keys, upgrade log, bundles and state; it is created with mode 0700 and must not be shared",
     shared: 'UPSTART_DATA'
   }),
-  root: path("give the fleet's root.json, made by: upstart root new").register(fieldHelp, {
+  root: path('specify the root.json of the fleet, which "upstart root new" creates').register(fieldHelp, {
     value: 'FILE',
-    about: 'root.json of the fleet, made by: upstart root new',
+    about: 'root.json of the fleet, created by "upstart root new"',
     shared: 'UPSTART_ROOT'
   }),
   /** If this is null, `Listening` chooses the addresses. */
@@ -131,7 +131,7 @@ export const configurationSchema = z.strictObject({
     otherwise: 'the addresses it listens on'
   }),
   bootstrap: z
-    .array(address.regex(/\/p2p\/[A-Za-z0-9]+$/, 'end the address in /p2p/PEER'))
+    .array(address.regex(/\/p2p\/[A-Za-z0-9]+$/, 'the address must end in /p2p/PEER'))
     .max(64)
     .default([])
     .register(fieldHelp, { value: 'ADDR', about: 'multiaddr of a peer of the fleet, ending in /p2p/PEER' }),
@@ -140,7 +140,7 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'DURATION',
       about:
-        'exit with code 3 if the peer has not joined its fleet within this time, such as 10m; a peer that has joined once stays up',
+        'exit with code 3 if the peer has not joined its fleet within this time, such as 10m; the limit does not apply to a peer that has joined before',
       otherwise: 'no limit'
     }),
   mdns: z.boolean('write true or false').nullable().default(null).register(fieldHelp, {
@@ -158,7 +158,7 @@ export const configurationSchema = z.strictObject({
   }),
   labels: z
     .record(z.string().min(1).max(64), labelValue)
-    .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`)
+    .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels are allowed`)
     .default({})
     .register(fieldHelp, { flag: 'label', value: 'K=V', about: 'label by which schedules select peers' }),
   classes: z.array(nameSchema).max(MAX_CLASSES).nullable().default(null).register(fieldHelp, {
@@ -170,20 +170,21 @@ export const configurationSchema = z.strictObject({
   adopt: z.array(nameSchema).max(MAX_CLASSES).default([]).register(fieldHelp, {
     value: 'NAME',
     about:
-      'install this class on the data of a service that runs on this host; it waits until "upstart adopt" has copied the data',
+      'start this class with the data of an existing service on this host; the peer waits until "upstart adopt" has copied the data',
     otherwise: 'classes start without data'
   }),
   /** This is null in an open fleet. */
-  ticket: path('give the file that "upstart admit" wrote').nullable().default(null).register(fieldHelp, {
+  ticket: path('specify the file that "upstart admit" wrote').nullable().default(null).register(fieldHelp, {
     value: 'FILE',
-    about: 'ticket that admits this peer to a private fleet, made by: upstart admit; read again when it changes'
+    about:
+      'ticket that admits this peer to a private fleet, created by "upstart admit"; the file is reloaded when it changes'
   }),
-  sandbox: z.enum(['auto', 'bwrap', 'none'], 'auto, bwrap or none').default('auto').register(fieldHelp, {
+  sandbox: z.enum(['auto', 'bwrap', 'none'], 'must be auto, bwrap or none').default('auto').register(fieldHelp, {
     value: 'auto|bwrap|none',
-    about: 'how processes of hosted code are confined; auto is bwrap where the host supports it'
+    about: 'how processes of hosted code are confined; auto uses bwrap if the host supports it'
   }),
   allow: z
-    .array(z.string().refine(isAllowable, 'network, outside-network, or an absolute path without "." and ".."'))
+    .array(z.string().refine(isAllowable, 'must be network, outside-network, or an absolute path without "." and ".."'))
     .max(64)
     .default([])
     .register(fieldHelp, {
@@ -193,7 +194,7 @@ export const configurationSchema = z.strictObject({
       otherwise: 'nothing'
     }),
   memoryLimitMib: z
-    .int('a number of MiB, 32 or more')
+    .int('must be a whole number of MiB, at least 32')
     .min(32)
     .max(1024 * 1024)
     .default(1024)
@@ -202,7 +203,7 @@ export const configurationSchema = z.strictObject({
       about: 'resident memory at which a hosted process is killed; it does not apply to servers'
     }),
   serverMemoryLimitMib: z
-    .int('a number of MiB, 32 or more')
+    .int('must be a whole number of MiB, at least 32')
     .min(32)
     .max(64 * 1024 * 1024)
     .nullable()
@@ -222,16 +223,16 @@ export const configurationSchema = z.strictObject({
       flag: 'ports-address',
       value: 'IP',
       about:
-        'address at which the peer listens on the "ports" of servers; a server sees all these clients as local, so it must not trust localhost',
+        'address at which the peer listens on the "ports" of servers; a server sees every forwarded client as local, so the server must not trust localhost',
       otherwise: 'loopback'
     }),
   cpuLimit: z
-    .number('a number of CPUs, such as 0.5')
-    .min(0.1, 'a number of CPUs, 0.1 or more')
+    .number('must be a number of CPUs, such as 0.5')
+    .min(0.1, 'must be at least 0.1 CPUs')
     .max(1024)
     .nullable()
     .default(null)
-    .refine((limit) => limit === null || process.platform === 'linux', 'it is supported on Linux only')
+    .refine((limit) => limit === null || process.platform === 'linux', 'this setting is supported on Linux only')
     .register(fieldHelp, {
       value: 'CPUS',
       about: 'number of CPUs that a hosted process may use on average, such as 0.5; Linux only',
@@ -251,7 +252,7 @@ export const configurationSchema = z.strictObject({
       otherwise: '10m'
     }),
   uploadLimitKib: z
-    .int('a number of KiB a second, 1 or more')
+    .int('must be a whole number of KiB per second, at least 1')
     .min(1)
     .max(MAX_KIB)
     .nullable()
@@ -275,26 +276,36 @@ export const configurationSchema = z.strictObject({
   /** If this is null, the peer relays for all members in a private fleet, and only for its own group in an open fleet. */
   relay: z.boolean('write true or false').nullable().default(null).register(fieldHelp, {
     about:
-      "relay between members that cannot reach each other directly; if enabled in an open fleet, this relays for any peer that knows the fleet's hash",
+      "relay between members that cannot reach each other directly; if enabled in an open fleet, the peer relays for any peer that knows the fleet's hash",
     otherwise: "on in a private fleet; in an open fleet, only within this peer's group"
   }),
-  relayLimitKib: z.int('a number of KiB a second, 1 or more').min(1).max(MAX_KIB).default(8192).register(fieldHelp, {
-    value: 'KIB',
-    about: 'limit on the total traffic that this peer relays, in KiB per second'
-  }),
-  bundleQuotaMib: z.int('a number of MiB, 1 or more').min(1).max(MAX_KIB).default(16_384).register(fieldHelp, {
-    value: 'MIB',
-    about: 'disk space for bundles; bundles that only other peers need are removed first'
-  }),
+  relayLimitKib: z
+    .int('must be a whole number of KiB per second, at least 1')
+    .min(1)
+    .max(MAX_KIB)
+    .default(8192)
+    .register(fieldHelp, {
+      value: 'KIB',
+      about: 'limit on the total traffic that this peer relays, in KiB per second'
+    }),
+  bundleQuotaMib: z
+    .int('must be a whole number of MiB, at least 1')
+    .min(1)
+    .max(MAX_KIB)
+    .default(16_384)
+    .register(fieldHelp, {
+      value: 'MIB',
+      about: 'disk space for bundles; bundles that only other peers need are removed first'
+    }),
   http: connectable((text) => placeOf(text) !== undefined, 'HOST:PORT, unix:PATH or off')
     .default('127.0.0.1:0')
     .register(fieldHelp, {
       value: 'WHERE',
       about:
-        'HOST:PORT, unix:PATH or off: address of the dashboard, metrics and health checks of this peer; port 0 selects a free port, which is printed in the first line of output'
+        'address of the dashboard, metrics and health checks of this peer, as HOST:PORT, unix:PATH or off; with port 0, the peer selects a free port and prints it in the first line of output'
     }),
   libp2pMetrics: z.boolean('write true or false').default(false).register(fieldHelp, {
-    about: 'add the metrics of libp2p to /metrics; the peer starts a little slower'
+    about: 'add the metrics of libp2p to /metrics; this makes startup slightly slower'
   }),
   gateway: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',
@@ -308,7 +319,7 @@ export const configurationSchema = z.strictObject({
     .array(
       z
         .string()
-        .regex(/^[\w.-]+$/, 'a host name without a port')
+        .regex(/^[\w.-]+$/, 'must be a host name without a port')
         .toLowerCase()
     )
     .max(64)
@@ -325,7 +336,7 @@ export const configurationSchema = z.strictObject({
       'how long requests to a --proxy and connections to the ports of a server wait while their object changes version, such as 30s',
     otherwise: '5m'
   }),
-  recordRequests: path('name a file').nullable().default(null).register(fieldHelp, {
+  recordRequests: path('specify a file').nullable().default(null).register(fieldHelp, {
     value: 'FILE',
     about:
       'record the requests to each --proxy, for "upstart rehearse", until this file reaches 64 MiB; credentials in headers are removed, but the file is as sensitive as the state of the service',
@@ -339,7 +350,7 @@ export const configurationSchema = z.strictObject({
     .string()
     .refine(
       (text) => levelsOf(text) !== null,
-      `levels are ${LEVELS.join(', ')}, alone or as AREA=LEVEL, joined by commas; areas are ${AREAS.join(', ')}`
+      `must be a comma-separated list of LEVEL or AREA=LEVEL; the levels are ${LEVELS.join(', ')}, and the areas are ${AREAS.join(', ')}`
     )
     .default('info')
     .register(fieldHelp, {

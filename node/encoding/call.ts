@@ -107,7 +107,8 @@ export function encodeArguments(
  */
 export function checkCall(call: Call): void {
   const fault = faultIn(call)
-  if (fault !== undefined) throw new CallError('ApplicationError', `${call.class}.${call.method}: ${fault}; not sent`)
+  if (fault !== undefined)
+    throw new CallError('ApplicationError', `${call.class}.${call.method}: ${fault}; the call was not sent`)
 }
 
 /** Validates a call whose fields may have any type. Returns a description of the first problem, or undefined if the call is valid. */

@@ -290,7 +290,10 @@ export class MemoryGroup implements TestGroup {
     const found = this.lineages.find(({ names }) => names.includes(className))
     if (found !== undefined) return found
     const known = this.lineages.flatMap(({ names }) => names).join(', ')
-    throw new CallError('Unavailable', `no peer hosts ${className}; add it to "classes", which has only ${known}`)
+    throw new CallError(
+      'Unavailable',
+      `no peer hosts ${className}; add it to "classes" (the test group has only ${known})`
+    )
   }
 
   /** Returns the directories for one object. @param object the name of the object's subdirectory */
@@ -307,7 +310,10 @@ export class MemoryGroup implements TestGroup {
 
   /** Tries each peer that may serve the call in turn. Unlike a real fleet, it does not wait for a peer that is down. */
   async route(from: MemoryPeer, { class: className, to, observersOnly, ...call }: OutwardCall): Promise<Value> {
-    let refusal = new CallError('Unavailable', `${className}.${call.method}: no peer that may serve it is reachable`)
+    let refusal = new CallError(
+      'Unavailable',
+      `${className}.${call.method}: no peer that may serve the call is reachable`
+    )
     for (const peer of this.#candidates(from, to)) {
       try {
         const { version, method, args, callId, held } = call

@@ -82,5 +82,5 @@ async function runChild(work: ChainWork, progress: Progress) {
     serialization: 'advanced'
   })
   const outcome = await awaitOutcome<ChainOutcome>(child, work, progress)
-  return 'exit' in outcome ? { failed: `the code made the check's process exit (${outcome.exit})` } : outcome
+  return 'exit' in outcome ? { failed: `the code under check made its process exit (${outcome.exit})` } : outcome
 }

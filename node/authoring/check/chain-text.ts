@@ -1,4 +1,6 @@
 /** Formats the report of the check that needs no specification (SPEC Q42). The report says what was compared and what was not. */
+
+import { formatCount } from '../../../src/format.ts'
 import type { Finding } from '../../../src/spec/findings.ts'
 import type { MethodEvidence } from '../../../src/spec/invisibility.ts'
 import { table } from '../../os/text-layout.ts'
@@ -7,8 +9,6 @@ import type { ChainReport } from './chain-check.ts'
 /** The findings that make `pack` and `check` fail. */
 export const failuresOf = ({ findings }: ChainReport, isStrict: boolean): Finding[] =>
   findings.filter(({ severity }) => severity === 'broken' || (isStrict && severity === 'different'))
-
-const counted = (count: number, one: string, many = `${one}s`): string => `${count} ${count === 1 ? one : many}`
 
 /** Lists methods by version, for example `get, put at versions 1, 2; has at version 2`. */
 function methodsText(methods: readonly MethodEvidence[]): string {
@@ -71,7 +71,7 @@ export function evidenceLines(report: ChainReport): string[] {
   return [
     compared === 0
       ? 'no responses were compared'
-      : `compared ${counted(compared, 'response')} in ${counted(histories, 'history', 'histories')}${rollback}: ${methodsText(exercised)}`,
+      : `compared ${formatCount(compared, 'response')} in ${formatCount(histories, 'history', 'histories')}${rollback}: ${methodsText(exercised)}`,
     ...(intended.length === 0 ? [] : [`differences that are declared as intended: ${intended.join(', ')}`]),
     ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was seen: ${unseen.join(', ')}`]),
     ...[...missed].map(([gap, some]) => `not checked: ${methodsText(some)}, because ${gap}`),
@@ -101,8 +101,10 @@ export function verdictText(
   const open = [
     ...(count('different') === 0
       ? []
-      : [`${counted(count('different'), 'difference')} that callers can notice (--strict treats this as a failure)`]),
-    ...(count('warning') === 0 ? [] : [counted(count('warning'), 'warning')]),
+      : [
+          `${formatCount(count('different'), 'difference')} that callers can notice (--strict treats this as a failure)`
+        ]),
+    ...(count('warning') === 0 ? [] : [formatCount(count('warning'), 'warning')]),
     ...(unchecked.length === 0
       ? []
       : [`no responses were compared for ${unchecked.map((one) => one.className).join(', ')}`])
@@ -113,5 +115,5 @@ export function verdictText(
   const methods = reports.flatMap((one) => one.methods)
   const exercised = methods.filter(({ gap }) => gap === null).length
   const compared = reports.reduce((sum, one) => sum + one.compared, 0)
-  return `no undeclared difference was found in ${counted(compared, 'response')}, covering ${exercised} of ${counted(methods.length, 'method')} (counted once per version)`
+  return `no undeclared difference was found in ${formatCount(compared, 'response')}, covering ${exercised} of ${formatCount(methods.length, 'method')} (counted once per version)`
 }

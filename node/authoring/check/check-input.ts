@@ -103,7 +103,7 @@ async function oldObject(
   if (newest === undefined) {
     const given = parents.map((path) => basename(path)).join(', ') || 'none were given'
     throw new Refusal('UnknownClass', `class ${name} is not in any of the earlier upgrade files (${given})`, {
-      fix: 'pass the upgrade file that contains it as --parent'
+      fix: 'use --parent to pass the upgrade file that contains the class'
     })
   }
   const unpacked = join(directory, `version-${newest.content.version}`)

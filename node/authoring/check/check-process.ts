@@ -216,7 +216,7 @@ async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdo
   if (stage === undefined)
     throw new Refusal(
       'Usage',
-      'this history needs a replica group, but the class is no longer checked in one; the next check will delete the history'
+      'this history needs a replica group, but the class is no longer checked in a group; the next check will delete the history'
     )
   const violation = await judge({ ...setup, stage }, steps, { trace }).catch((error: unknown) => {
     if (!(error instanceof NeedsDirectory)) throw error
@@ -310,7 +310,10 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
       const { replay } = work
       const played = replay && work.classes.find((plan) => plan.new.className === replay.className)
       if (replay !== undefined && played === undefined)
-        throw new Refusal('UnknownClass', `the upgrade has no class ${replay.className}, to which the history belongs`)
+        throw new Refusal(
+          'UnknownClass',
+          `the upgrade has no class ${replay.className}, so its history cannot be replayed`
+        )
       if (replay !== undefined) return void send({ result: await play(played!, work, replay, watchdog) })
       for (const plan of work.classes)
         reports.push(await checkClass(plan, work, watchdog, (progress, share) => send({ progress, share })))

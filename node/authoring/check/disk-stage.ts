@@ -142,7 +142,7 @@ class DiskSubject implements Subject {
 
   async restart(): Promise<void> {
     const ended = this.#process.end()
-    this.#running.crash(new Error('the check killed it'))
+    this.#running.crash(new Error('the check killed the object'))
     this.#runtime = null
     await ended
     await this.start()

@@ -29,7 +29,7 @@ export async function convertState(
 ): Promise<void> {
   if (parents.length === 0)
     throw new Refusal('Usage', '--state needs the code of the earlier versions', {
-      fix: 'pass their upgrade files as --parent'
+      fix: 'pass their upgrade files with --parent'
     })
   say(`upgrading a copy of ${state} first`)
   const upgrade = join(work, 'this.upgrade')
@@ -47,5 +47,8 @@ export async function convertState(
   const failed = objects.find(({ ok }) => !ok)
   if (failed === undefined) return
   const { step, reason, said } = failed.failure!
-  throw new Refusal('Usage', [`the upgrade fails on this state: ${step}: ${reason}`, ...said].join('\n  '))
+  throw new Refusal(
+    'Usage',
+    [`the upgrade fails on this state, in the step "${step}": ${reason}`, ...said].join('\n  ')
+  )
 }

@@ -175,7 +175,7 @@ class Session {
       else
         throw new Refusal(
           'Usage',
-          `the version of ${built.name} has changed since it was started as version ${running.version}`,
+          `${built.name} was started as version ${running.version}, but its sources now have version ${built.version}`,
           {
             fix: 'restart "upstart dev"'
           }

@@ -99,7 +99,7 @@ export function bundledPath(module: string): string {
   if (!pathSchema.safeParse(path).success || !path.endsWith('.js')) {
     throw new Refusal(
       'UnsafePath',
-      `module ${module}: the path must name a .ts or .js file inside the directory of upgrade.ts, without special characters`
+      `module ${module}: a module must be a .ts or .js file inside the directory of upgrade.ts, and its path must not contain special characters`
     )
   }
   return path
@@ -277,6 +277,6 @@ function firstError(cause: unknown): string {
   const [, missing] = /^Could not resolve "(.+)"$/.exec(first.text) ?? []
   const fix = missing === undefined ? '' : `; ${fixOf(missing)}`
   return first.location === null || first.location.file.startsWith('generated:')
-    ? `${first.text}, which upgrade.ts names${fix}`
+    ? `${first.text}, which upgrade.ts refers to${fix}`
     : `${first.location.file}:${first.location.line}: ${first.text}${fix}`
 }

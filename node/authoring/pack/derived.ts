@@ -61,14 +61,14 @@ export function derive(succession: Succession): Derived {
   const own = classText(object, again)
   if (succession.future?.writesState === true && transform === null)
     notes.push(
-      `${to}: ${future} seems to store data that the migration derived from the form does not read, so the upgrade will stop on peers that have such data; write "transform" by hand too (it can start with transformOf(${to}))`
+      `${to}: ${future} seems to store its own data. The migration that is derived from the form does not read such data, so the upgrade will stop on peers that have any. Write "transform" by hand too; you can start from transformOf(${to})`
     )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
       next.past = `./${to}.past.js`
       if (usesFiles(ownText(codeOf(before, former.files))))
         notes.push(
-          `${to}: the class of version ${before.entry.content.version} seems to use context.directory, which is not available when that class serves old callers after the upgrade, so those calls will fail; write "past" by hand, with a class that extends pastOf(${to})`
+          `${to}: the class of version ${before.entry.content.version} seems to use context.directory. The directory is not available when that class serves old callers after the upgrade, so their calls will fail. Write "past" by hand, with a class that extends pastOf(${to})`
         )
       const code = copyModule(`${to}.former`, before.upgrade.object, former.files, files)
       texts[next.past] =
@@ -135,7 +135,7 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   checkThrough(definition, object, upgrade.interface)
   const intercepting = upgrade.past !== null && upgrade.past !== 'subtype' ? upgrade.past.intercepts : []
   if (intercepting.length > 0) {
-    const why = `the past adapter that version ${version} introduced intercepts ${intercepting.join(', ')}, and would miss calls; write the new adapter by hand, with a method "effects"`
+    const why = `the past adapter that version ${version} introduced intercepts ${intercepting.join(', ')}, and would miss the calls of a derived adapter; write the new adapter by hand, and give it an "effects" method`
     return { past: why, future: why }
   }
   const why: { past?: string; future?: string } = {}
@@ -144,11 +144,11 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
     missingPermissions(needs ?? {}, listNeeds(upgrade.needs))
   ]
   if (more.length > 0 && past !== 'form')
-    why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add it to "needs", or write past: 'form' if its methods work without it`
+    why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add the same permissions to "needs", or write past: 'form' if the old methods work without them`
   if (!acceptsRequests(upgrade.interface.methods, codeOf(before, former.files)))
-    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded; to serve them sooner, first ship a version that only repacks the class ("upstart init --repack")`
+    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded. To serve them sooner, first ship a version that only repacks the class ("upstart init --repack")`
   else if (less.length > 0)
-    why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not grant; callers of the new version wait until a peer has upgraded`
+    why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not grant, so callers of the new version wait until a peer has upgraded`
   else if (transform !== null)
     why.future = `the hand-written migration ${transform} would not see the data that a derived adapter stores; write "future" by hand too, or omit "transform"`
   return why
@@ -168,12 +168,12 @@ function checkThrough(
     if (from === undefined || through === undefined)
       throw new Refusal(
         'Malformed',
-        `${to}: "through" names ${from === undefined ? `${method}, which the previous version does not have` : `${other}, which the class does not have`}`,
+        `${to}: "through" lists ${from === undefined ? `${method}, which the previous version does not have` : `${other}, which the class does not have`}`,
         { fix: 'correct the name' }
       )
     if (from.kind !== through.kind)
       throw new Refusal('Malformed', `${to}: "through" maps ${method} to ${other}, but only one of them is a mutator`, {
-        fix: `map it to another ${from.kind}`
+        fix: `map ${method} to another ${from.kind}`
       })
   }
 }
@@ -189,7 +189,7 @@ function lawNotes({ definition: { to }, object, before }: Succession): string[] 
   const { version } = before.entry.content
   return changed.map(
     (text) =>
-      `${to}: a value changes when it is converted and converted back, ${text}; callers of version ${version} still get what they wrote`
+      `${to}: a value changes when it is converted and converted back, ${text}. Callers of version ${version} still read back the values that they wrote`
   )
 }
 
@@ -199,7 +199,7 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
   return untried.length === 0
     ? []
     : [
-        `${to}: not checked, because there are no example values: the form of ${names}; add "examples" to the form, or add a specification`
+        `${to}: not checked, because the form has no example values for ${names}; add "examples" to the form, or add a specification`
       ]
 }
 

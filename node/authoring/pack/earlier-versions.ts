@@ -116,7 +116,7 @@ export async function checkOlderVersions(init: OlderVersionsInit): Promise<Older
     await checkAdapter(definition, one, adapters[one.version]!, paths)
   if (first < 0) return { stranded: [], notes: [] }
   const stranded = derived.slice(first)
-  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms and cannot run on the hand-written ${definition.past}, so this upgrade fails on peers that still serve them; export ${adaptersText(derived)} from that file (docs/classes.md), or retire these versions before this upgrade`
+  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms and cannot run on the hand-written ${definition.past}, so this upgrade fails on peers that still serve those versions. Export ${adaptersText(derived)} from ${definition.past} (docs/classes.md), or retire those versions before this upgrade`
   return { stranded: stranded.map(({ version }) => version), notes: [note] }
 }
 
@@ -128,16 +128,17 @@ function subtypeNotes(
   { definition: { to, transform }, object: { form }, hasNewForm }: OlderVersionsInit,
   derived: readonly DerivedVersion[]
 ): string[] {
-  const problem = `${to}: the adapters of ${listed(derived)} run their original classes on the stored entries, and with past: 'subtype' they would read the entries that`
+  const problem = `${to}: the adapters of ${listed(derived)} run their original classes on the stored entries. With past: 'subtype', those classes would read the entries that`
   if (hasNewForm && form!.prefixes.length > 0)
     throw new Refusal('Malformed', `${problem} the new form has changed`, {
       fix: 'remove "past", so that the past adapter is derived from the form'
     })
   if (transform === null) return []
   const fix = `write the past adapter by hand, plus an adapter for each older version, and export ${adaptersText(derived)} (docs/classes.md)`
-  if (hasNewForm) return [`${problem} ${transform} writes; if it changes their keys or their format, ${fix}`]
+  if (hasNewForm)
+    return [`${problem} ${transform} writes. If that migration changes the keys or the format of the entries, ${fix}`]
   throw new Refusal('Malformed', `${problem} ${transform} has changed`, {
-    fix: `${fix}; if these versions are retired, pass --retired ${derived[0]!.version}; if the keys and the format stay the same and there is no new index, remove "past" and give the class "static form = nextForm(Former)"`
+    fix: `${fix}. If the older versions are already retired, pass --retired ${derived[0]!.version} instead. If the keys and the format stay the same and there is no new index, you can also remove "past" and give the class "static form = nextForm(Former)"`
   })
 }
 
@@ -150,12 +151,12 @@ async function checkAdapter(
   const missing = Object.keys(methods).filter((name) => !implemented.includes(name))
   if (missing.length > 0)
     throw new Refusal('Malformed', `${past}: the adapter of version ${version} lacks ${missing.join(', ')}`, {
-      fix: 'an adapter must implement every method of its version; throw Disallowed from a method that it cannot serve'
+      fix: 'an adapter must implement every method of its version. If it cannot serve a method, throw Disallowed from that method'
     })
   if ((await packedStatics(module, next, paths)).takesAdapter === true) return
   throw new Refusal(
     'Malformed',
     `${to}: the adapter of version ${version} was packed by an earlier release, and cannot be replaced by a hand-written one`,
-    { fix: `remove it from ${past}, and retire version ${version} before this upgrade` }
+    { fix: `remove the hand-written adapter from ${past}, and retire version ${version} before this upgrade` }
   )
 }

@@ -63,7 +63,7 @@ export async function findFiles(directory: string, root: string, exclude: readon
     const identity = `${status.dev}/${status.ino}`
     if (within.includes(identity))
       throw new Refusal('UnsafePath', `${path} is a symlink to one of its own parent directories`, {
-        fix: 'remove it, or add it to "exclude"'
+        fix: 'remove the symlink, or add it to "exclude"'
       })
     const names = (await readdir(full)).sort()
     const isTree = basename(path) === 'node_modules' || names.includes(PYTHON_ENVIRONMENT)

@@ -53,7 +53,7 @@ export async function formerCode({ upgrade, entry }: ClassInForce, paths: readon
   throw new Refusal(
     'UnknownClass',
     `this upgrade needs the code of ${upgrade.to} from version ${entry.content.version}`,
-    { fix: "pass that version's upgrade file as --parent" }
+    { fix: "pass that version's upgrade file with --parent" }
   )
 }
 

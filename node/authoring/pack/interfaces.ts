@@ -48,8 +48,8 @@ export function readStatics(module: string, statics: Statics): DeclaredClass {
   const implemented = new Set(statics.implemented)
   const missing = Object.keys(found.data.methods).find((name) => !implemented.has(name))
   if (missing !== undefined)
-    throw new Refusal('Malformed', `${module}: "static methods" names ${missing}, which the class does not have`, {
-      fix: 'implement the method, or, in an adapter, list it in "forwards" of adapterOf'
+    throw new Refusal('Malformed', `${module}: "static methods" lists ${missing}, but the class has no such method`, {
+      fix: 'implement the method. An adapter can instead list it in the "forwards" option of adapterOf'
     })
   const effects = implemented.has('effects') ? { effects: true } : {}
   return { interface: found.data, intercepts: parsed.data.intercepts ?? [], ...effects }
@@ -79,7 +79,7 @@ function checkSimulation(which: string, simulation: Simulation, simulated: Inter
   const missing = broken(simulated, simulation.interface)
   if (missing.length > 0) {
     throw new Refusal('Malformed', `${which}: ${missing.join(', ')}`, {
-      fix: 'an adapter must implement every method of its version; throw Disallowed from a method that it cannot serve'
+      fix: 'an adapter must implement every method of its version. If it cannot serve a method, throw Disallowed from that method'
     })
   }
   // A simulation object does not intercept its own calls to its delegate, so its mutators must update its state themselves
@@ -118,9 +118,10 @@ export function forwardingWarnings(
   return forwarded.flatMap((name) => {
     const target = delegate.methods[name]?.kind
     if (target === 'observer' || target === methods[name]!.kind) return []
-    const problem = target === undefined ? 'does not have that method' : 'declares that observer as a mutator'
+    const problem =
+      target === undefined ? 'does not have that method' : 'declares that method as a mutator and not as an observer'
     return [
-      `${which}: it forwards ${name}, but its delegate ${problem}, so every such call fails; remove it from "forwards", and write the method`
+      `${which}: it forwards ${name}, but its delegate ${problem}, so every such call fails. Remove ${name} from "forwards", and implement the method in the adapter`
     ]
   })
 }
@@ -137,12 +138,12 @@ export function interceptionWarnings(
   const named = (intercepts ?? []) as readonly string[]
   if (named.length > 0 && !implemented.includes('intercept'))
     return [
-      `${which}: "static intercepts" names ${named.join(', ')}, but the class has no method "intercept", so it will not start; add that method`
+      `${which}: "static intercepts" lists ${named.join(', ')}, but the class has no "intercept" method, so the adapter will not start; add that method`
     ]
   const mutators = listMutators(delegate)
   if (named.length > 0 || writesState !== true || mutators.length === 0) return []
   return [
-    `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it; if they affect its results, list them in "static intercepts" and add a method "intercept" (docs/tutorial.md)`
+    `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it. If those calls affect its results, list the methods in "static intercepts" and add an "intercept" method (docs/tutorial.md)`
   ]
 }
 
@@ -160,14 +161,14 @@ function checkStack(
   if (older !== null && older.intercepts.length > 0 && past !== null && past !== 'subtype' && past.effects !== true) {
     throw new Refusal(
       'Malformed',
-      `${module} (the past adapter): the previous version's past adapter runs on top of it and intercepts ${older.intercepts.join(', ')}`,
-      { fix: 'add a method "effects" that reports the effects of calls at later versions' }
+      `${module} (the past adapter): the previous version's past adapter runs on top of this adapter and intercepts ${older.intercepts.join(', ')}`,
+      { fix: 'add an "effects" method that reports the effects of calls at later versions' }
     )
   }
   if (future !== null && future.intercepts.length > 0 && isDerived(before.past))
     throw new Refusal(
       'Malformed',
-      `${next} (the future adapter): it intercepts ${future.intercepts.join(', ')}, but would miss changes by callers of older versions, whose adapters are derived from forms`,
+      `${next} (the future adapter): it intercepts ${future.intercepts.join(', ')}, but would miss the changes that callers of older versions make, because their adapters are derived from forms`,
       { fix: 'derive this adapter from a form too, or write it without interceptions' }
     )
   const notes: string[] = []
@@ -177,7 +178,7 @@ function checkStack(
   const behind = 'so peers that are two versions behind cannot serve this version'
   if (isSilent)
     notes.push(
-      `${step}: the future adapter intercepts calls, but the previous future adapter of ${from} has no method "effects", ${behind}`
+      `${step}: the future adapter intercepts calls, but the previous future adapter of ${from} has no "effects" method, ${behind}`
     )
   else if (isDerived(future) && !isDerived(before.future))
     notes.push(
@@ -214,7 +215,7 @@ export function checkClass(
   if (tooNew !== undefined) {
     throw new Refusal(
       'Malformed',
-      `class ${to}: "static calls" names ${tooNew[0]} at version ${tooNew[1]}, which is later than this upgrade (${version})`
+      `class ${to}: "static calls" lists ${tooNew[0]} at version ${tooNew[1]}, but this upgrade is only version ${version}`
     )
   }
   const [own] = statelessIn(object)
@@ -231,7 +232,7 @@ export function checkClass(
     throw new Refusal(
       'Malformed',
       `class ${from} → ${to}: ${changes.join(', ')}, so callers at version ${version - 1} would fail${callers.length === 0 ? '' : ` (including ${callers.join(', ')}, which this upgrade does not change)`}`,
-      { fix: `add a past adapter ("past: './past.ts'") that serves them` }
+      { fix: `add a past adapter ("past: './past.ts'") that serves those callers` }
     )
   }
   if (past === 'subtype' && changes.length > 0) {

@@ -193,7 +193,7 @@ async function inspectModule({ role, path, name }: Inspection): Promise<unknown>
     const what = { class: 'the class', transform: 'the migration function', schedule: 'the schedule function' }[role]
     throw new Refusal(
       'Malformed',
-      `${name}: its default export must be ${what}; it is ${exported === undefined ? 'missing' : typeof exported}`
+      `${name}: its default export must be ${what}, but it is ${exported === undefined ? 'missing' : typeof exported}`
     )
   }
   return role === 'class' ? staticsOf(exported) : null

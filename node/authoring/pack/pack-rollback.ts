@@ -44,7 +44,7 @@ async function findWrittenRollback(source: string): Promise<WrittenRollback | un
       from !== null && transform !== null && back.classes.find((one) => one.from === to)?.transform === null
   )
   if (converted === undefined) return { source: directory, lack: undefined }
-  const lack = `version ${there.version} converts the state of ${converted.to}, but ${directory} does not convert it back, so "upstart undo" will be refused; add a "transform" to the rollback`
+  const lack = `version ${there.version} converts the state of ${converted.to}, but ${directory} does not convert it back, so "upstart undo" will be refused. Add a "transform" to the rollback`
   return { source: directory, lack }
 }
 
@@ -175,6 +175,6 @@ async function packRollback(
 /** Extends an error message to say that the error concerns the rollback, and to explain how to pack the upgrade without a rollback. */
 function asRollbackError(source: string, error: unknown): unknown {
   if (!(error instanceof Refusal)) return error
-  const fix = `this error is in the rollback that "upstart undo" uses; to pack the upgrade without a rollback, remove ${source}`
+  const fix = `this error is in the rollback that "upstart undo" uses. To pack the upgrade without a rollback, remove ${source}`
   return new Refusal(error.code, `${source}: ${error.message} (${fix})`, { cause: error })
 }

@@ -108,7 +108,7 @@ function classBefore(name: string, classes: Map<string, ClassInForce>): ClassInF
     'UnknownClass',
     `class ${name} is not in the given earlier upgrades (their classes are: ${known})`,
     {
-      fix: 'correct the name, pass the upgrade file that contains the class as --parent, or write "new: true" for a new class'
+      fix: 'correct the name, or use --parent to pass the upgrade file that contains the class. If the class is new, write "new: true"'
     }
   )
 }
@@ -120,7 +120,7 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
   const found = parent === undefined ? 'no parent was given' : `the given parent is version ${parent.content.version}`
   if (parent?.content.version !== wanted) {
     throw new Refusal('StaleParent', `version ${version} must follow version ${wanted}, but ${found}`, {
-      fix: `${wanted === 0 ? 'omit --parent' : `pass the upgrade file of version ${wanted} as --parent`}`
+      fix: wanted === 0 ? 'omit --parent' : `pass the upgrade file of version ${wanted} as --parent`
     })
   }
   const foreign = parents.find((one) => one.content.fleet !== fleet)
@@ -136,8 +136,8 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
     if (before !== undefined && one.content.parent !== before.hash) {
       throw new Refusal(
         'StaleParent',
-        `the parents do not form a chain: version ${one.content.version} was not packed on top of the given version ${before.content.version}`,
-        { fix: 'pass upgrade files that were packed on top of each other' }
+        `the parents do not form a chain: version ${one.content.version} was packed with a parent other than the given file of version ${before.content.version}`,
+        { fix: 'pass the same upgrade files that were used to pack each version' }
       )
     }
   }
@@ -153,10 +153,10 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
   const text = `upgrade.ts refers to the earlier upgrade ${name}`
   if (found.length > 0)
     throw new Refusal('UnknownClass', `${text}, which exists on two branches of a fork (${given})`, {
-      fix: 'refer to it by its hash'
+      fix: 'use its hash instead'
     })
-  throw new Refusal('UnknownClass', text, {
-    fix: `it is not among the given upgrades (${given}): pass its file as --parent, or as --rival if it is on another branch of a fork`
+  throw new Refusal('UnknownClass', `${text}, which is not among the given upgrades (${given})`, {
+    fix: 'pass its file as --parent, or as --rival if it is on another branch of a fork'
   })
 }
 
@@ -266,7 +266,7 @@ function checkInterfaces(
   // This is only a warning, because classes written for earlier releases may use `static metrics` for their own purposes.
   const { metricsFault } = declared.get(one.object)!.statics
   if (metricsFault !== undefined)
-    faults.push(`${one.object}: "context.metrics" will not count anything: ${metricsFault}`)
+    faults.push(`${one.object}: "context.metrics" will not record anything: ${metricsFault}`)
   if (former === null) return faults
   const adapterWarnings = (which: string, module: string | null, delegate: Interface) =>
     module === null || module === 'subtype' || hasFormMethods(declared.get(module)!.interface.methods)
@@ -296,9 +296,13 @@ function changesOf(
     const methods = versions.flatMap((one) => Object.keys(asCalled(one.interface).methods))
     const unknown = changes.find((name) => !methods.includes(name))
     if (unknown !== undefined)
-      throw new Refusal('Malformed', `class ${to}: "changes" names ${unknown}, which no version of the class has`, {
-        fix: `correct the name${didYouMean(unknown, methods)}`
-      })
+      throw new Refusal(
+        'Malformed',
+        `class ${to}: "changes" lists ${unknown}, but no version of the class has such a method`,
+        {
+          fix: `correct the name${didYouMean(unknown, methods)}`
+        }
+      )
   }
   return Object.fromEntries(definitions.map(({ to, changes = [] }) => [to, changes]))
 }

@@ -127,7 +127,7 @@ function secretNotes(left: ReadonlyMap<string, string>): string[] {
   const [first] = left.keys()
   if (first === undefined) return []
   return [
-    `left out of the bundle, which every peer receives: ${describeFiles(left)}; keep secrets in a file on each host ("environment" in docs/programs.md), or include a file explicitly with files: ['./${first}']`
+    `left out of the bundle, which every peer receives: ${describeFiles(left)}. Keep secrets in a file on each host (see "environment" in docs/programs.md), or include a file explicitly with files: ['./${first}']`
   ]
 }
 

@@ -45,7 +45,7 @@ export async function addFormKeys(
     const known = await formsOf(former, paths)
     if (!own.usesKeys && own.forms.length > known.length)
       notes.push(
-        `${definition.to}: it extends code that an earlier release packed, which cannot tell its new form from a form that was rolled back; import the sources of the previous version instead`
+        `${definition.to}: the class extends code that an earlier release packed. That code cannot distinguish the new form from a form that was rolled back. Import the sources of the previous version instead`
       )
     const formsAt = (version: number) => packedForms(version, definition, paths)
     const step = { name: definition.to, upgrade, former: former.entry.content, formsAt, notes }
@@ -104,7 +104,7 @@ export async function formKeysOf(
     // Comparing the source of the conversions misses edits to helper functions and constants, so remind the author.
     else if (isInherited && step.upgrade.replaces.length > 0 && at === inForce.length - 1)
       step.notes.push(
-        `${step.name}: its form ${at + 1} is assumed to be the same as in the version that it replaces; if it stores its values differently, write "since: ${version}" next to "from"`
+        `${step.name}: its form ${at + 1} is assumed to be the same as in the replaced version. If the form stores its values differently, write "since: ${version}" next to "from"`
       )
     keys.push(same?.key ?? newFormKey(version, at + 1))
   }
@@ -135,10 +135,10 @@ const isEdited = (one: FormFacts, other: FormFacts): boolean =>
 function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, notes }: FormStep): void {
   const { version } = former
   const problem = `${name}: the conversions of its form ${at + 1} differ from those of version ${version}`
-  const different = `if it stores its values differently, write "since: ${upgrade.version}" next to "from"`
+  const different = `if the form stores its values differently, write "since: ${upgrade.version}" next to "from"`
   if (upgrade.replaces.length > 0 && since === undefined)
-    throw new Refusal('Malformed', `${problem}, so it may not be able to read the values of that version`, {
-      fix: `${different}; if they are only corrected, write "since: ${version}"`
+    throw new Refusal('Malformed', `${problem}, so the class may be unable to read the values of that version`, {
+      fix: `${different}. If you have only fixed a bug in the conversions, write "since: ${version}"`
     })
   notes.push(`${problem}, and are treated as a correction of the same form; ${different}`)
 }
@@ -146,6 +146,6 @@ function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, not
 function noteRollback({ name, upgrade, former, notes }: FormStep): void {
   if (former.replaces === undefined || upgrade.again !== undefined) return
   notes.push(
-    `${name}: its form is new, so it does not read fields that only a rolled-back version stored; if it is the form of that version, add "since" with the number of that version next to "from"`
+    `${name}: its form is new, so it does not read fields that only a rolled-back version stored. To reuse the form of the rolled-back version, add "since" with that version number next to "from"`
   )
 }

@@ -45,7 +45,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     if (missing.length > 0)
       throw cannotStart(
         upgrade.to,
-        `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare that in "needs"`
+        `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare the same in "needs"`
       )
   }
   await withScratchDirectory('undo', async (work) => {
@@ -69,7 +69,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
 
 const cannotStart = (name: string, why: string): Refusal =>
   new Refusal('CheckFailed', `${name} cannot start: ${why}`, {
-    fix: "remove upgrade.ts and the copies of old code from the rollback's directory, and keep only the reverse migration: pack derives the rest"
+    fix: "remove upgrade.ts and the copies of old code from the rollback's directory, and keep only the reverse migration. The rest of the rollback is then derived automatically"
   })
 
 /** Starts an object on an empty state. Returns the error message, or undefined if the object started. */

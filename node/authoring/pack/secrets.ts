@@ -203,11 +203,11 @@ export async function withoutSecrets(
   if (keys.size === 0) return kept
   const paths = [...keys.keys()]
   throw new Refusal('Usage', `every peer of the fleet would get ${describeFiles(keys)}`, {
-    fix: `delete it, or omit it with exclude: ${listOf(paths)} next to "command" in upgrade.ts; if all peers should have it, ${EXAMPLE}, include it explicitly with files: ${listOf(paths.map(asWritten))}`
+    fix: `delete the key, or omit it with exclude: ${listOf(paths)} next to "command" in upgrade.ts. If all peers should have the key (${EXAMPLE}), include it explicitly with files: ${listOf(paths.map(asWritten))}`
   })
 }
 
-const EXAMPLE = 'like the test key of a published package'
+const EXAMPLE = 'for example, because it is the test key of a published package'
 
 /** Formats a list of files, each with what it contains or why it is omitted. */
 export const describeFiles = (files: Iterable<[path: string, what: string]>): string =>
@@ -265,15 +265,14 @@ export function checkKeys(
     return shared
       .filter((path) => !keys.has(normalize(path)))
       .map(
-        (path) =>
-          `"sharedKeys" lists ${path}, but the bundle contains no private key from that file; remove it from "sharedKeys"`
+        (path) => `"sharedKeys" lists ${path}, but the bundle contains no private key from that file; remove the entry`
       )
   const wanted = listOf([...shared, ...refused.map(([path]) => asWritten(path))])
   throw new Refusal(
     'Usage',
     `every peer of the fleet would get ${describeFiles(refused)} with the code that imports it`,
     {
-      fix: `keep it in a file on each host: needs: { files: ['/etc/…'] }; if all peers should have it, ${EXAMPLE}, add this next to "classes" in upgrade.ts: sharedKeys: ${wanted}`
+      fix: `keep the key in a file on each host, and declare that file with needs: { files: ['/etc/…'] }. If all peers should have the key (${EXAMPLE}), add sharedKeys: ${wanted} next to "classes" in upgrade.ts`
     }
   )
 }

@@ -11,10 +11,10 @@ import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
-  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md); otherwise their writes during a failed upgrade are lost when it is rolled back'
+  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md). Otherwise, rolling back a failed upgrade loses the writes that they made during the upgrade'
 
 export const LOCALHOST_WARNING =
-  'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis); peers listen on loopback only, unless their operator names another address'
+  'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis). Peers listen on loopback only, unless their operator specifies another address'
 
 /** Suggests making a program a server if it has access to the network. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
@@ -44,7 +44,7 @@ export function checkServerUpgrade(
   if (former === null) return notes
   if (before === undefined)
     notes.push(
-      `${from} becomes a server: on each peer that has upgraded, calls through the peer fail, including those of --proxy and --gateway; clients have to connect to the server directly or through "ports"`
+      `${from} becomes a server. Once a peer has upgraded, calls through that peer fail, including calls through --proxy and --gateway. Clients have to connect to the server directly or through "ports"`
     )
   const closed = (before?.ports ?? []).filter(([port]) => !server?.ports?.some(([outer]) => outer === port))
   if (closed.length > 0)
@@ -53,7 +53,7 @@ export function checkServerUpgrade(
     )
   if (server !== undefined && transform === null && server.undo === undefined && definition.undo === undefined)
     notes.push(
-      `${to} has no "undo", so "upstart undo" starts the previous version on the data that this version has written; if the vendor does not support that, write undo: 'never' or undo: 'while-mixed'`
+      `${to} has no "undo", so "upstart undo" starts the previous version on the data that this version has written. If the vendor does not support such a downgrade, write undo: 'never' or undo: 'while-mixed'`
     )
   return [...notes, ...newPermissions(former, upgrade).map((text) => `${to}: this version allows more: ${text}`)]
 }
@@ -85,9 +85,9 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
     if (link === undefined && !packed.some((one) => one.path === path))
       refuse(
         `${path} is not packed`,
-        `move it into "directory" and make sure that "exclude" does not match it; if it holds a key, list it in "files"`
+        `move the file into "directory" and make sure that "exclude" does not match it. If the file holds a key, list it in "files"`
       )
-    if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run: chmod +x ${path}`)
+    if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run "chmod +x ${path}"`)
   }
 }
 
@@ -102,7 +102,7 @@ export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
     'Usage',
     `${server.to} is a server, and "upstart dev" runs only classes that are called through a peer`,
     {
-      fix: 'run its command by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
+      fix: 'start the server by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
     }
   )
 }

@@ -35,7 +35,7 @@ export function findingIn(
     return `the rule '${lossy.prefix}' changes ${lossy.changed} of ${lossy.entries} values in a round trip, such as ${lossy.example}; correct "from" or "to", or add --accept '${lossy.prefix}' if the new version is meant to lose that detail`
   if (entries > 0 || unmatched === 0 || open.length === 0) return undefined
   const flags = open.map(({ prefix }) => `--accept '${prefix}'`).join(' ')
-  return `no rule of the form matches any of the ${unmatched} entries; correct its prefixes, or add ${flags} if this state has no such entries`
+  return `no rule of the form matches any of the ${unmatched} entries; correct the prefixes of the rules, or add ${flags} if this state has no such entries`
 }
 
 /**

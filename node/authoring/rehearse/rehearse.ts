@@ -168,7 +168,7 @@ function checkRequests(
   const found = recorded.length === 0 ? 'the file contains no requests' : `they are for ${recorded.join(', ')}`
   throw new Refusal(
     'Usage',
-    `none of the recorded requests would be sent: ${found}, but this upgrade serves ${served.join(', ')}; record requests from its clients with: upstart-peer --proxy … --record-requests FILE`
+    `none of the recorded requests would be sent: ${found}, but this upgrade serves ${served.join(', ')}. To record requests for those versions, run "upstart-peer --proxy … --record-requests FILE"`
   )
 }
 
@@ -482,7 +482,7 @@ class ObjectRehearsal {
       ...(undeclared.length === 0
         ? []
         : [
-            `sandboxed code cannot access ${undeclared.join(', ')}; if it has to, put needs: ${needsText(undeclared, needs)} in upgrade.ts, and add ${flags}`
+            `sandboxed code cannot access ${undeclared.join(', ')}; if the code needs that access, put needs: ${needsText(undeclared, needs)} in upgrade.ts, and add ${flags}`
           ])
     ]
   }

@@ -16,7 +16,7 @@ import { storeFile } from '../../store/data-directory.ts'
 import { readStoredPeer } from '../../store/stored-peer.ts'
 import { buildLog, toLogEntry } from '../pack/parent-files.ts'
 
-const COPY = 'a copy of its data directory, made with: upstart backup DIR --data DATA'
+const COPY = 'a copy of the data directory that was made with "upstart backup DIR --data DATA"'
 
 export interface HeldState {
   /** The original attempt directory. */
@@ -62,7 +62,7 @@ export async function findState(
   throw new Refusal(
     'Usage',
     `${directory} holds neither a peer's data (peer.sqlite) nor one object's state (${STATE_FILE})`,
-    { fix: 'pass the --data directory of a stopped peer, or the directory DATA/objects/OBJECT/ATTEMPT from a copy' }
+    { fix: 'pass the data directory of a stopped peer, or a copy of the directory DATA/objects/OBJECT/ATTEMPT' }
   )
 }
 
@@ -76,7 +76,7 @@ export async function withoutState(
   const changed = classes.find(({ from }) => from !== null)?.from
   if (changed != null)
     throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
-      fix: `use --state to pass the --data directory of a stopped peer, or ${COPY}`
+      fix: `use --state to pass the data directory of a stopped peer, or ${COPY}`
     })
   const log = logEndingWith(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
@@ -112,8 +112,8 @@ async function findPeerState(
         : []
     )
     if (held.length === 0)
-      throw new Refusal('Usage', `${data} has no state for ${wanted.join(', ')}, which the upgrade changes`, {
-        fix: 'pass the data directory of a peer that hosts it'
+      throw new Refusal('Usage', `the upgrade changes ${wanted.join(', ')}, but ${data} has no state for that class`, {
+        fix: 'pass the data directory of a peer that hosts the class'
       })
     for (const one of held) checkVersion(log, one, upgrade)
     return { log, held, retired, bundles: join(data, 'bundles'), release }
@@ -133,7 +133,7 @@ function findAttemptState(
   if (object === undefined || others.length > 0)
     throw new Refusal(
       'Usage',
-      'the upgrade changes several classes, and the directory does not say which of them its state belongs to',
+      'the upgrade changes several classes, and the directory does not record which class its state belongs to',
       { fix: 'pass the data directory of a stopped peer' }
     )
   // An attempt directory does not record its version, so assume the last version before the upgrade.
@@ -146,7 +146,7 @@ function logEndingWith(fleet: string, entries: readonly Envelope<Manifest>[], up
     throw new Refusal(
       'WrongFleet',
       `the upgrade is for fleet ${upgrade.content.fleet.slice(0, 16)}, but the state is from fleet ${fleet.slice(0, 16)}`,
-      { fix: "pack it with that fleet's root.json" }
+      { fix: "pack the upgrade with the root.json of the state's fleet" }
     )
   const earlier = entries.filter((one) => one.hash !== upgrade.hash && one.content.version < upgrade.content.version)
   const log = buildLog(fleet, earlier)
@@ -195,7 +195,7 @@ function checkVersion(
   throw new Refusal(
     'StaleParent',
     `the given state of ${object} is at version ${version}, but the upgrade needs version ${before}`,
-    { fix: 'pass state from that version' }
+    { fix: `pass a copy of the state at version ${before}` }
   )
 }
 
@@ -212,7 +212,7 @@ function keepStopped(data: string): () => void {
     database.close()
     if (sqliteCodeOf(cause) === SQLITE_BUSY)
       throw new Refusal('Locked', `${data}: the peer is running`, {
-        fix: `stop it, or pass ${COPY}`,
+        fix: `stop the peer, or pass ${COPY}`,
         cause
       })
     // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls back the copied journal when

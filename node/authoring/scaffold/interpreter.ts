@@ -43,13 +43,13 @@ export async function interpreterNote(
   const name = INTERPRETER.test(basename(word)) ? basename(word) : kind
   const own = isNode ? process.execPath : SEARCH_PATH.map((place) => join(place, name)).find((one) => existsSync(one))
   if (own === undefined)
-    return `the service runs on ${path}, but peers look for ${name} only in ${SEARCH_PATH.join(', ')}; install it there on each host`
+    return `the service runs on ${path}, but peers look for ${name} only in ${SEARCH_PATH.join(', ')}; install ${name} in one of these directories on each host`
   if (realpathSync(own) === path) return undefined
   const [running, ofPeer] = await Promise.all([
     readVersion(`/proc/${pid}/exe`, statSync(`/proc/${pid}`)),
     readVersion(own)
   ])
   if (running === ofPeer) return undefined
-  const addons = isNode ? '; also install packages with native addons for that version' : ''
+  const addons = isNode ? ', and reinstall any packages with native addons for it' : ''
   return `the service runs on ${kind} ${running ?? '(unknown version)'} (${path}), but a peer starts it with ${isNode ? 'its own ' : ''}${name} ${ofPeer ?? '(unknown version)'} (${own}); test the service with that interpreter${addons}`
 }

@@ -72,7 +72,7 @@ ${classes.map(modelOf).join('')}`
 const firstClass = (name: string): string => `import type { ObjectContext } from 'upstart-peer'
 
 export default class ${name} {
-  /** The methods that callers may call. Mutators change the state, one at a time. Observers only read it, concurrently. */
+  /** The methods that callers may call. Mutators change the state, one at a time. Observers only read the state, and may run concurrently. */
   static methods = { put: 'mutator', remove: 'mutator', get: 'observer' } as const
   readonly context: ObjectContext<typeof ${name}>
   constructor(context: ObjectContext<typeof ${name}>) {
@@ -307,7 +307,7 @@ ${adapterText(`${when}${name}`, Object.entries(methods), `${roleText(when, deleg
 
 /** Returns the source of an adapter that forwards every method. The caller appends the class body. */
 const adapterText = (name: string, methods: readonly [string, MethodDeclaration][], comment: string): string =>
-  `/** \`stateless\` means that the method stores nothing and calls its delegate at most once. Remove it if that is no longer true. */
+  `/** \`stateless\` means that the method stores nothing and calls its delegate at most once. Remove the flag from a method that no longer meets these conditions. */
 const methods = {
 ${methods.map(([method, one]) => `  ${method}: ${declarationOf(one)}`).join(',\n')}
 } as const
@@ -443,7 +443,7 @@ export function waysField(file: string, ways: readonly Way[]): string {
       // (Writes by callers at version ${to} are in UPSTART_FUTURE_STATE_${to}, but the program reads UPSTART_FUTURE_STATE.)`
     : ''
   return `
-      // Peers that never ran version ${to} skip it. These migrations convert their state, and null leaves it unchanged.${hint}
+      // Peers that never ran version ${to} skip that version. These migrations convert their state. Null leaves the state unchanged.${hint}
       ways: { ${named.join(', ')} },`
 }
 
@@ -469,8 +469,8 @@ export default function transform(_context: TransformContext): void {
 import transform from '${transform}'
 
 /**
- * Migrates peers at version ${from}. It applies the migration of version ${to} to their state and to the writes by callers at
- * version ${to}. If version ${to} was aborted because of that migration, replace it here.
+ * Migrates peers at version ${from}. This function applies the migration of version ${to} to their state and to the data that
+ * callers of version ${to} have written. If version ${to} was aborted because that migration is faulty, write a corrected one here.
  */
 export default async function fromVersion${from}(context: TransformContext): Promise<void> {
   const future = context.skipped.find(({ version }) => version === ${to})?.future ?? null

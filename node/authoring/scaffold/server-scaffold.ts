@@ -48,11 +48,11 @@ export function writeFirstServer({
   const recipe = formatFields({ command, environment, files: unlessEmpty(files), stop }, OF_RECIPE)
   const server = `    ${name}: {
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
-        // These files are installed in the state directory. The server runs there, and has to keep its data there.
+        // These files are installed in the state directory. The server runs in that directory, and must keep its data in it.
         directory: './${FILES}',
-${recipe}        // Review this hook. The next member stops as soon as it succeeds.
+${recipe}        // Review this hook. As soon as the hook succeeds, the next member is stopped for its upgrade.
         ready: ['./ready.sh'],
-        // To let the peer hold connections during a restart, move the server to port ${inner} and enable this line.
+        // To let the peer hold connections during a restart, move the server to port ${inner} and uncomment "ports".
         // The server then sees every client as 127.0.0.1, so first remove all rules that trust localhost.
         // ports: { ${port}: ${inner} },
         // docs/clusters.md describes the other hooks: check, alive, leader, beforeStop and finish.
@@ -91,7 +91,7 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
   const unfinished =
     finish === undefined
       ? ''
-      : `${OF_RECIPE}// The previous version had this step. Enable it if this version needs it, too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
+      : `${OF_RECIPE}// The previous version had this step. Uncomment the line if this version needs the step too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
   // `pack` rejects the sources until the author writes this script. With null instead of a script, the server could open data
   // that is in the wrong format.
   const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
@@ -102,7 +102,7 @@ ${formatFields({ ...fields, ports: unlessEmpty(ports) }, OF_RECIPE)}${unfinished
 ${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${formatFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, add a migration and a reverse migration:
       // transform: { command: ['./migrate.sh'] },
       // undo: { command: ['./migrate-back.sh'] },
-      // Without "undo", a rollback starts the previous version on this version's data. If the vendor forbids that, write:
+      // Without "undo", a rollback starts the previous version on this version's data. If the vendor does not support downgrades, write:
       // undo: 'never',
 ${schedule}    }`
 }

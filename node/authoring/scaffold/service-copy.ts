@@ -79,11 +79,11 @@ export async function copyService(service: RunningService, to: string, upgrades:
     if ((await stat(path)).isDirectory()) await mkdir(join(to, FILES, name), { recursive: true })
   if (left.length > 0)
     notes.push(
-      `left out of the bundle, which every peer receives: ${left.join(', ')}; to include a file anyway, run the command again with --include FILE`
+      `left out of the bundle, which every peer receives: ${left.join(', ')}. To include a file anyway, run the command again with --include FILE`
     )
   if (inPackages.length > 0)
     notes.push(
-      `${inPackages.join(', ')}: contains a private key that every peer would receive, so "upstart pack" will refuse it; if the key is not secret, like the test key of a published package, run the command again with --include FILE`
+      `${inPackages.join(', ')}: contains a private key that every peer would receive, so "upstart pack" will refuse the file. If the key is not secret (for example, the test key of a published package), run the command again with --include FILE`
     )
   return notes
 }
@@ -96,7 +96,7 @@ async function environmentNotes(settings: string): Promise<string[]> {
   const home = /^home *= *(.+)$/m.exec(await readFile(settings, 'utf8'))?.[1] ?? ''
   if (/^\/(usr\/)?bin$/.test(home)) return []
   return [
-    `the Python environment ${dirname(settings)} needs ${home}, which sandboxed programs cannot access; recreate it with /usr/bin/python3`
+    `the Python environment ${dirname(settings)} needs ${home}, which sandboxed programs cannot access; recreate the environment with /usr/bin/python3`
   ]
 }
 

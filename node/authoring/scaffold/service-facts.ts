@@ -67,7 +67,7 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
   const place = await readlink(join(of, 'cwd')).catch(unlessHidden(null))
   if (line === null || place === null)
     throw new Refusal('Usage', `--pid ${pid}: ${PROC} does not show this process`, {
-      fix: "run the command on the service's host, as the service's user"
+      fix: "run the command on the service's host, under the account that the service runs as"
     })
   if (line === '')
     throw new Refusal(

@@ -36,7 +36,7 @@ export async function serviceSources(service: RunningService, version: number): 
         command: ${literal(command)},${variables}${named}
         // These files are installed in the state directory. The service runs there, so everything that it writes is part of its state.
         directory: './${FILES}',
-        // If the service saves on a timer and not on SIGTERM, set the interval here. Otherwise each upgrade loses its last writes.
+        // If the service saves on a timer and not on SIGTERM, set the interval here. Otherwise its last writes are lost in each upgrade.
         // writesWithin: '2s',
         listen: ${port},
         http: true
@@ -69,9 +69,9 @@ export function describeSetup(service: RunningService, version: number): HostSet
   const specific = addresses.filter((address) => !isWildcard(address) && !isOwnHost({ host: address, port }))
   const notes = [
     addresses.length === 0 &&
-      `nothing listens on port ${port} here, so the addresses of the service are unknown; if it has clients on other hosts, replace 127.0.0.1 in --proxy`,
+      `nothing listens on port ${port} here, so the addresses of the service are unknown. If the service has clients on other hosts, replace 127.0.0.1 in --proxy`,
     specific.length > 0 &&
-      `the service listens on ${specific.join(', ')}, which the peer takes over; change its command or settings so that the program itself listens on 127.0.0.1 or on all addresses`
+      `the service listens on ${specific.join(', ')}, and the peer takes over those addresses. Change the command or settings of the service so that it listens on 127.0.0.1 or on all addresses`
   ].filter((note) => note !== false)
   return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
 }

@@ -38,7 +38,7 @@ export function readStop(unit: UnitStop): { stop: NonNullable<ServerRecipe['stop
   const signal = serverProgramSchema.shape.stop.safeParse({ signal: name }).data?.signal
   const notes = [
     ...(signal === undefined
-      ? [`the unit stops the server with ${name}, which a recipe does not support; review "stop"`]
+      ? [`the unit stops the server with ${name}, but upstart-peer does not support that signal; review "stop"`]
       : []),
     ...(hasCommand
       ? ['the unit has ExecStop=, which a peer does not run; choose a "stop" signal with the same effect']

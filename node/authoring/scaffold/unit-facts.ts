@@ -71,7 +71,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
     ...(ExecStart.includes('\n') ? ['the unit has several ExecStart= lines, and only the first one is used'] : []),
     ...(['ExecStartPre', 'RootDirectory', 'RootImage'] as const)
       .filter((name) => shown[name])
-      .map((name) => `the unit has ${name}=, which a peer ignores; make the command do the equivalent`)
+      .map((name) => `the unit has ${name}=, which a peer ignores; change the command so that it has the same effect`)
   ]
   // The running process reveals the service's ports and the files that it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
@@ -182,7 +182,7 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
     const ignored = Object.keys(values).filter((name) => values[name] !== read[name])
     if (ignored.length > 0)
       notes.push(
-        `systemd ignores the lines of ${path} that begin with "export", so they are left out: ${ignored.join(', ')}`
+        `systemd ignores the lines of ${path} that begin with "export", so these variables are left out: ${ignored.join(', ')}`
       )
   }
   for (const [name, value] of Object.entries(variables))

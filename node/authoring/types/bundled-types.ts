@@ -37,7 +37,7 @@ export function bundledTypes(
       ([why, some]) => `${some.map(({ method }) => method).join(', ')} (${why})`
     )
     notes.push(
-      `${to}: clients get "unknown" for types that pack cannot determine: ${causes.join('; ')}; declare them in ${object}`
+      `${to}: clients get "unknown" for types that pack cannot determine: ${causes.join(', ')}. Declare these types in ${object}`
     )
   }
   return { files, notes }

@@ -127,7 +127,7 @@ export class ClientTypes implements Extension {
       ...method,
       signature: { typeParameters: typeParameters ?? undefined, parameters, result },
       needsCbor: returned!.some((part) => ['bigint', 'date', 'bytes', HIDDEN_BIGINT].includes(part)),
-      obstacle: (inArguments ?? inResult) === undefined ? undefined : `${place}, which a call cannot carry`,
+      obstacle: (inArguments ?? inResult) === undefined ? undefined : `${place}, which cannot be sent in a call`,
       hidesBigint: sent!.includes(HIDDEN_BIGINT)
     }
   }

@@ -124,7 +124,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.equal(code, 0)
     assert.match(out, /for callers of version 1: insert gone/)
     assert.match(out, /no specification/)
-    assert.match(out, /no undeclared difference was found in \d+ responses, covering 7 of 7 methods/)
+    assert.match(out, /no undeclared difference was found in [\d,]+ responses, covering 7 of 7 methods/)
   })
 
   it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
@@ -132,10 +132,7 @@ describe('upstart check (SPEC Q11)', function () {
     const { error } = await upstart('check', odd, '--parent', parent)
     assert.match(error, /Malformed: .*intercepts contains, .* delete, insert\)/)
     const lost = await changed('upgrade.ts', './transform.ts', './transfrom.ts')
-    assert.match(
-      (await upstart('check', lost, '--parent', parent)).error,
-      /"\.\/transfrom\.ts", which upgrade\.ts names/
-    )
+    assert.match((await upstart('check', lost, '--parent', parent)).error, /"\.\/transfrom\.ts", which upgrade\.ts /)
   })
 
   it('Q11: a call that never ends is named, whether it waits or loops @long', async () => {

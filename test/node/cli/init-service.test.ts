@@ -71,7 +71,7 @@ describe('upstart init of a service that runs already', function () {
     const files = await readdir(join(directory, 'up/v1/service'), { recursive: true })
     const expected = ['data', 'lib', 'lib/a b.js', 'me.pub', 'package.json', 'server.js']
     assert.deepEqual(files.sort(), expected)
-    assert.match(notes[0], /^left out .*: \.env \(an environment file\), me \(a private key\); .*--include FILE/)
+    assert.match(notes[0], /^left out .*: \.env \(an environment file\), me \(a private key\)\. .*--include FILE/)
     assert.equal(await commandIn(), "['node', 'server.js']")
     assert.deepEqual(data, [{ path: join(directory, 'my-notes/data'), name: 'data' }])
     assert.match(

@@ -34,9 +34,9 @@ describe('configuration file', () => {
     const file = join(directory, 'peer.yaml')
     try {
       for (const [text, fix] of [
-        ['lables: {}', /^did you mean labels\?; see /],
-        ['ticket: ~/ticket', /^write .*ticket; see /],
-        ['-----BEGIN PUBLIC KEY-----', /^use a different file$/]
+        ['lables: {}', / labels\?; .*--print-config$/],
+        ['ticket: ~/ticket', / \/.*ticket; .*--help$/],
+        ['-----BEGIN PUBLIC KEY-----', /\bfile$/]
       ] as const) {
         await writeFile(file, text)
         const read = readConfiguration(['--config', file, '--data', 'data', '--root', 'root.json'], {})

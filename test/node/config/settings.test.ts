@@ -17,6 +17,7 @@ async function requested(args: string[], environment: NodeJS.ProcessEnv = {}) {
   return request
 }
 const read = async (...args: string[]) => (await requested([...NEEDED, ...args])).configuration
+const usageError = (message: RegExp) => ({ name: 'Usage', message })
 
 describe('configuration of a daemon', () => {
   let directory: string
@@ -71,7 +72,7 @@ describe('configuration of a daemon', () => {
     for (const wrong of ['0', '-1', 'half', '0.01', '1e9'])
       await assert.rejects(read(`--cpu-limit=${wrong}`), { name: 'Usage', message: /--cpu-limit: / }, wrong)
     if (process.platform === 'linux') assert.equal((await read('--cpu-limit', '0.5')).cpuLimit, 0.5)
-    else await assert.rejects(read('--cpu-limit', '0.5'), { name: 'Usage', message: /only Linux/ })
+    else await assert.rejects(read('--cpu-limit', '0.5'), { name: 'Usage', message: /--cpu-limit: .*Linux/ })
   })
 
   it('J1: a flag wins over the environment, the environment over the file, the file over the default', async () => {
@@ -122,7 +123,7 @@ describe('configuration of a daemon', () => {
       for (const { configuration } of results) assert.deepEqual(configuration[field.name], file, name)
     }
     assert.equal((await requested(NEEDED, { UPSTART_PEER_MDNS: 'false' })).configuration.mdns, false)
-    await assert.rejects(requested(NEEDED, { UPSTART_PEER_MDNS: 'no' }), /UPSTART_PEER_MDNS: no: write true or false/)
+    await assert.rejects(requested(NEEDED, { UPSTART_PEER_MDNS: 'no' }), usageError(/^UPSTART_PEER_MDNS: no: /))
     const help = usage().split(/\s+/).join(' ')
     for (const { flag, value } of FIELDS)
       assert.ok(help.includes(value ? ` --${flag} ${value} ` : ` --${flag}, `), flag)
@@ -135,10 +136,13 @@ describe('configuration of a daemon', () => {
 
   it('J1: an unknown name is answered with the one that was meant', async () => {
     await assert.rejects(read('--log-leve', 'info'), /Unknown option '--log-leve'; did you mean --log-level\?/)
-    await assert.rejects(requested(NEEDED, { UPSTART_PEER_LOGLEVEL: 'info' }), /did you mean UPSTART_PEER_LOG_LEVEL\?/)
-    await assert.rejects(fromFile('data: d\nlog-level: info'), /peer\.yaml:2:1: .*log-level; did you mean logLevel\?/)
-    await assert.rejects(fromFile('memoryLimit: 5'), /did you mean memoryLimitMib\?/)
-    await assert.rejects(fromFile('banana: 5'), /unknown setting banana; see/)
+    await assert.rejects(
+      requested(NEEDED, { UPSTART_PEER_LOGLEVEL: 'info' }),
+      usageError(/_LOGLEVEL: .* UPSTART_PEER_LOG_LEVEL\?/)
+    )
+    await assert.rejects(fromFile('data: d\nlog-level: info'), usageError(/peer\.yaml:2:1: .*log-level;.* logLevel\?/))
+    await assert.rejects(fromFile('memoryLimit: 5'), usageError(/ memoryLimitMib\?/))
+    await assert.rejects(fromFile('banana: 5'), usageError(/ banana; [^?]*$/))
     // Kubernetes' own, of a service that is called upstart-peer.
     await requested(NEEDED, { UPSTART_PEER_SERVICE_HOST: '10.0.0.1', UPSTART_PEER_PORT_4001_TCP_ADDR: '10.0.0.1' })
   })
@@ -146,17 +150,20 @@ describe('configuration of a daemon', () => {
   it('J1: a mistake in the file is told with its line and column', async () => {
     for (const [text, message] of [
       ['data: d\ngroup: [a', /peer\.yaml:2:\d+: Flow sequence/],
-      ['data: d\ndata: e', /peer\.yaml:2:1: Map keys must be unique/],
+      ['data: d\ndata: e', /peer\.yaml:2:1: .*unique/],
       [
         'data: d\nroot: r\nlisten:\n  - /ip4/127.0.0.1/tcp/1\n  - localhost',
-        /peer\.yaml:5:5: listen\.1: localhost: an address is a/
+        /peer\.yaml:5:5: listen\.1: localhost: .*multiaddr/
       ],
       ['data: d\nroot: r\nlabels: { zone: }', /peer\.yaml:3:11: labels\.zone: /],
       ['data: d\nroot: r\ndrainMs: soon', /peer\.yaml:3:1: drainMs: /],
       ['- data', /peer\.yaml: .*mapping/]
     ] as const)
       await assert.rejects(fromFile(text), { name: 'Usage', message }, text)
-    await assert.rejects(requested([...NEEDED, '--config', join(directory, 'none')]), /none: cannot be read/)
+    await assert.rejects(
+      requested([...NEEDED, '--config', join(directory, 'none')]),
+      usageError(/^--config \S+\/none: /)
+    )
   })
 
   it('J1: what is meant is read, however it is written', async () => {
@@ -178,18 +185,15 @@ describe('configuration of a daemon', () => {
       [['--http', `unix:/${'x'.repeat(110)}`], /--http: unix:\/x+: .* 111 bytes.* 103/],
       [['--proxy', `A@1=unix:/${'x'.repeat(110)}`], /--proxy: A@1=.*: .* 111 bytes/],
       [['--listen', '10.0.0.1:4001'], /--listen: 10\.0\.0\.1:4001: .* write \/ip4\/10\.0\.0\.1\/tcp\/4001;/],
-      [['--drain', 'soon'], /--drain: soon: write a number and ms, s, m, h, d or w/],
-      [['--bundle-quota', '16GB'], /--bundle-quota: 16GB: a number of MiB, 1 or more;/],
+      [['--drain', 'soon'], /--drain: soon: .*ms, s, m/],
+      [['--bundle-quota', '16GB'], /--bundle-quota: 16GB: .*MiB/],
       [['--cpu-limit', 'half'], /--cpu-limit: half: .*CPUs/]
     ] as const)
       await assert.rejects(read(...args), { name: 'Usage', message })
-    await assert.rejects(fromFile('data: d\nroot: r\nlisten: 4001'), /listen\.0: 4001: an address is a multiaddr/)
-    await assert.rejects(fromFile('data: ~/peer\nroot: r'), /data: ~\/peer: only shells replace "~"; write \/.*\/peer;/)
+    await assert.rejects(fromFile('data: d\nroot: r\nlisten: 4001'), usageError(/listen\.0: 4001: .*multiaddr/))
+    await assert.rejects(fromFile('data: ~/peer\nroot: r'), usageError(/data: ~\/peer: .*; write \/.*\/peer;/))
     await writeFile(path, Buffer.from('# Straße\nname: Z\u00fcrich', 'latin1'))
-    await assert.rejects(
-      requested([...NEEDED, '--config', path]),
-      /peer\.yaml: line 1: a character is not valid UTF-8; save/
-    )
+    await assert.rejects(requested([...NEEDED, '--config', path]), usageError(/peer\.yaml: line 1: .*UTF-8/))
     assert.equal((await fromFile('', ...NEEDED)).configuration.data, 'd')
   })
 
@@ -277,7 +281,7 @@ describe('configuration of a daemon', () => {
     for (const wrong of ['loud', 'info,nowhere=debug', 'network=', ''])
       await assert.rejects(
         read(`--log-level=${wrong}`),
-        { name: 'Usage', message: /--log-level: \S+: levels are/ },
+        { name: 'Usage', message: /--log-level: \S+: .*AREA=LEVEL/ },
         wrong
       )
     const lines: string[] = []

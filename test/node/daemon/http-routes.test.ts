@@ -64,7 +64,7 @@ describe('listeners for HTTP', function () {
     await writeFile(file, 'proxy: [nonsense]\n')
     await until('the mistake is reported', async () => {
       const { problems } = await client.status()
-      return problems!.some(({ source, cause }) => source === '--config' && cause.includes('stay as they are'))
+      return problems!.some(({ source, cause }) => source === '--config' && cause.includes('listeners'))
     })
     assert.match(await ask('second'), /^HTTP\/1\.1 200 /)
   })

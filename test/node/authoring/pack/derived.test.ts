@@ -87,7 +87,7 @@ describe('modules that are derived from a form', () => {
 
   it('a future adapter that seems to store data gets a note', () => {
     const { notes } = derive(succession({ own: { future: './f.ts' }, future: { writesState: true } }))
-    assert.match(notes[0]!, /write "transform"/)
+    assert.match(notes[0]!, /\.\/f\.ts .*"transform"/)
   })
 
   it('forms without example values are reported', () => {
@@ -109,7 +109,7 @@ describe('modules that are derived from a form', () => {
 
     it('a peer that is two versions behind cannot run a derived future adapter', () => {
       const [note] = checked({ future: written }, { past: derived, future: derived })
-      assert.match(note!, /two versions behind cannot serve/)
+      assert.match(note!, /^Notes: .*derived.*two versions behind/)
     })
 
     it('an intercepting adapter is refused on top of a derived adapter', () => {

@@ -27,7 +27,7 @@ describe('the sources of a released version', function () {
       return await editedSources(project.path('v2'), next, project.parents)
     }
     assert.deepEqual(await notesAfter(`// A remark.\n${code.replace('/** Changes to', '/** All changes to')}`), [])
-    assert.match((await notesAfter(code.replace('?? null', "?? ''"))).join(), /v1\/store\.ts changed after version 1/)
+    assert.match((await notesAfter(code.replace('?? null', "?? ''"))).join(), /v1\/store\.ts changed .*\bversion 1\b/)
   })
 
   it('C27: the placeholder model counts only while the class has the placeholder methods', async () => {

@@ -46,10 +46,10 @@ describe('interfaces', () => {
       interface: { methods: { a: { kind: 'observer' }, b: { kind: 'mutator', idempotent: true } }, calls: {} },
       intercepts: []
     })
-    assert.throws(
-      () => readStatics('x.ts', { ...statics, methods: { a: 'observr' } }),
-      /methods\.a: .*'observer' or 'mutator'/
-    )
+    assert.throws(() => readStatics('x.ts', { ...statics, methods: { a: 'observr' } }), {
+      ...malformed,
+      message: /methods\.a: .*'observer'/
+    })
     for (const change of [
       { methods: undefined },
       { methods: { a: 'maybe' } },

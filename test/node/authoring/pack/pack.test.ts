@@ -81,12 +81,11 @@ describe('pack', function () {
     const waiting = (when: string) => second({ 'upgrade.ts': ["after({ delay: '1s' })", when] })
     await assert.rejects(waiting("after({ class: 'IntSet', version: 2 })"), {
       name: 'Malformed',
-      message: /wait for each other: ColorSet for ColorSet/
+      message: /ColorSet for ColorSet/
     })
     await assert.rejects(waiting("after({ class: 'Nobody', version: 1 })"), {
       name: 'UnknownClass',
-      message:
-        /class ColorSet: its schedule waits for class Nobody at version 1, which does not exist; the classes are ColorSet/
+      message: /class ColorSet: .*\bNobody\b.*\bColorSet\b/
     })
     await assert.doesNotReject(waiting("after({ class: 'ColorSet', version: 1, fraction: 0.9 })"))
     const orders =
@@ -137,10 +136,7 @@ describe('pack', function () {
     const { warnings } = await second({
       'v1/future.ts': ["static intercepts = ['delete']\n  insertColor () {", keeping]
     })
-    assert.match(
-      warnings.join(),
-      /^\.\/v1\/future\.ts \(the future adapter\): it keeps its own state, and does not see calls to delete, insert /
-    )
+    assert.match(warnings.join(), /^\.\/v1\/future\.ts .* delete, insert .*"static intercepts"/)
     const deaf = await second({ 'v1/future.ts': ['intercept () { return [] }', ''] })
     assert.match(deaf.warnings.join(), /"static intercepts" .*delete.*"intercept"/)
   })
@@ -164,7 +160,7 @@ describe('pack', function () {
       const exits = changes[module!]![1].includes('exit')
       await assert.rejects(second(changes), {
         name: 'Malformed',
-        message: exits ? /exited the process/ : new RegExp(module!.replace('.', '\\.'))
+        message: exits ? /exit.*\(3\)/ : new RegExp(module!.replace('.', '\\.'))
       })
     }
     await assert.rejects(second({ 'upgrade.ts': ['export default defineUpgrade', 'export default Object'] }), {
@@ -175,9 +171,9 @@ describe('pack', function () {
   it('C23: suggests a correction for a misspelled field, and a fix for a missing import', async () => {
     const cases: [Record<string, [string, string]>, RegExp][] = [
       [{ 'upgrade.ts': ["becomes: 'ColorSet'", "becoms: 'ColorSet'"] }, /"becoms"; did you mean becomes\?$/],
-      [{ 'upgrade.ts': ['description:', 'descripton:'] }, /; did you mean description\?$/],
-      [{ 'color-set.ts': ['./absent.ts', './missing.ts'] }, /color-set\.ts:\d+: .*; correct the path$/],
-      [{ 'color-set.ts': ['./absent.ts', '@a/b/c.js'] }, /; install it \("npm install @a\/b"\), or correct its name$/]
+      [{ 'upgrade.ts': ['description:', 'descripton:'] }, /descripton.* description\?$/],
+      [{ 'color-set.ts': ['./absent.ts', './missing.ts'] }, /color-set\.ts:\d+: .*missing\.ts.*; .*\bpath\b/],
+      [{ 'color-set.ts': ['./absent.ts', '@a/b/c.js'] }, /"npm install @a\/b"/]
     ]
     for (const [changes, message] of cases) await assert.rejects(second(changes), { name: 'Malformed', message })
   })

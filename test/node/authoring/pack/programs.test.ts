@@ -186,7 +186,7 @@ export default [readFileSync(new URL('./prices.csv', import.meta.url), 'utf8'), 
     await write('v1/prices.csv', 'another one of this name')
     await write('v1/both.ts', "import '../lib/prices.ts'\nexport { default } from './prices.ts'")
     const both = await buildFiles(directory, ['./v1/both.ts'])
-    assert.match(both.warnings.join(), /prices\.ts: .* not in the bundle/)
+    assert.match(both.warnings.join(), /prices\.ts: .* files: \['\.\/node_modules'\]/)
   })
   it('U9: secrets and sources are left out of a directory that the code names', async () => {
     const key = '-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA==\n-----END PRIVATE KEY-----\n'

@@ -125,10 +125,7 @@ describe('secrets in bundles', () => {
 
     it('a file of secrets is left out and named', async () => {
       const { warnings } = await pack({ directory: './shop' })
-      assert.match(
-        warnings.join(),
-        /left out.*shop\/prod\.env \(an environment file\).* files: \['\.\/shop\/prod\.env'\]/
-      )
+      assert.match(warnings.join(), /shop\/prod\.env \(an environment file\).* files: \['\.\/shop\/prod\.env'\]/)
       assert.ok(!(await holds({ directory: './shop' }, 'hunter2')))
       assert.ok(!(await holds({ files: ['./shop'] }, 'hunter2')))
     })
@@ -146,8 +143,7 @@ describe('secrets in bundles', () => {
       for (const more of [{ directory: './shop' }, { files: ['./shop' as const] }])
         await assert.rejects(pack(more as Partial<ObjectCommand>), {
           name: 'Usage',
-          message:
-            /every peer .* would get shop\/lib\/notes\.txt \(a private key\); .*exclude: \['shop\/lib\/notes\.txt'\]/
+          message: / shop\/lib\/notes\.txt \(a private key\); .*exclude: \['shop\/lib\/notes\.txt'\]/
         })
       assert.ok(!(await holds({ directory: './shop', exclude: ['shop/lib'] }, key)))
     })
@@ -188,7 +184,7 @@ export default defineUpgrade({ version: 1, description: '', classes: { Till: { o
         await write(`up/${name}`, `export default ${JSON.stringify(pem(ec))}`)
       const both = "import a from './.keys/a.js'\nimport b from './b:live.js'\nconst account = [a, b]"
       const insisting = "sharedKeys: ['./.keys/a.js', './b:live.js']"
-      await assert.rejects(packed(both), ({ message }: Error) => message.endsWith(insisting))
+      await assert.rejects(packed(both), ({ message }: Error) => message.includes(insisting))
       assert.equal(await packed(both, insisting), '')
 
       // A key that the bundler drops is not in the bundle.

@@ -137,7 +137,7 @@ export default defineUpgrade({ version: 1, description: 'jobs', classes: { Queue
     const { out } = await runUpstart(['init', '--client', join(directory, 'lib'), '--parent', first!.file, '--json'])
     const { files, notes } = JSON.parse(out)
     assert.deepEqual(files, ['queue.ts', 'queue_client.py'])
-    assert.match(notes.join('\n'), /^Queue\.tags is left out of both modules.* Set\b.*\nQueue: .* queue_client\b/)
+    assert.match(notes.join('\n'), /^Queue\.tags .*\bboth\b.* Set\b.*\nQueue: .* queue_client\b/)
   })
 
   it('U21: a class of any name has modules that work, and that the compiler accepts @long', async () => {
