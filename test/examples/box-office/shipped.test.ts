@@ -42,7 +42,7 @@ describe('examples/box-office', function () {
     ])
     const { code, out } = await runUpstart(['check', join(copy, 'v2'), '--parent', files[0]!, '--effort', 'short'])
     assert.equal(code, 1, out)
-    assert.match(out, /violates sequence: total\(\)@2 answers/)
+    assert.match(out, /violates sequence: total\(\)@2 /)
   })
 
   it('callers of three versions sell seats, before, between and after the upgrades', async () => {

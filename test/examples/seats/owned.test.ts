@@ -40,7 +40,7 @@ describe('examples/seats, one owner for each seat', () => {
     for (const _ of [1, 2])
       for (const seat of moved) at(ownerOf(seat, 2)).take(seat, at(ownerOf(seat, 1)).release(seat))
     assertKept(2)
-    for (const seat of moved) assert.throws(() => at(ownerOf(seat, 1)).book(seat, 'eve'), /name the newer roster/)
+    for (const seat of moved) assert.throws(() => at(ownerOf(seat, 1)).book(seat, 'eve'), /newer roster/)
   })
 
   it('and back, with what was booked there', () => {

@@ -70,7 +70,7 @@ describe('upstart-peer/testing', () => {
     await next.insertColor(3, 'green')
     await peer!.upgrade('IntSet')
     assert.deepEqual([await next.getColor(1), await next.getColor(3), await old.contains(2)], ['blue', 'green', false])
-    await assert.rejects(peer!.upgrade('ColorSet'), /ColorSet has no upgrade after version 2/)
+    await assert.rejects(peer!.upgrade('ColorSet'), /^Error: ColorSet .*\bversion 2\b.*"upgrades"/)
     await assert.rejects(peer!.object('IntSet', 1).colour(), { name: 'NoSuchMethod' })
   })
 
