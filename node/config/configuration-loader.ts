@@ -1,6 +1,6 @@
 /**
  * Loads the configuration of `upstart-peer` and generates its help text (SPEC J1). Flags take precedence over environment
- * variables, which take precedence over the configuration file.
+ * variables, which take precedence over the configuration file. An unknown flag, variable or key is an error.
  */
 import { parseArgs } from 'node:util'
 import type { z } from 'zod'
@@ -58,7 +58,7 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   if (values['version'] === true) return { action: 'version' }
   const path = values['config'] ?? (environment[CONFIG_VARIABLE] || undefined)
   // The YAML library is loaded only if there is a file, because startup time is downtime.
-  const file = path === undefined ? null : await (await import('./configuration-file.ts')).readFile(String(path))
+  const file = path === undefined ? null : (await import('./configuration-file.ts')).readFile(String(path))
   const given = new Map([
     ...fromSharedVariables(environment),
     ...fromFile(file),

@@ -123,7 +123,7 @@ function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
   return { ...derived, ...given } as TestUpgrade
 }
 
-function lineageOf(name: string, { object, version = 1, state = {}, upgrades = [] }: TestClass): Lineage {
+function buildLineage(name: string, { object, version = 1, state = {}, upgrades = [] }: TestClass): Lineage {
   for (const [key, value] of Object.entries(state)) checkStorable(key, value)
   const names = [name]
   const codeOf = (className: string, Class: ObjectClass | SimulationClass) => {
@@ -268,7 +268,7 @@ export class MemoryGroup implements TestGroup {
 
   constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
     this.name = group
-    this.lineages = Object.entries(classes).map(([name, one]) => lineageOf(name, one))
+    this.lineages = Object.entries(classes).map(([name, one]) => buildLineage(name, one))
     this.peers = Array.from({ length: peers }, (_, at) => new MemoryPeer(`peer${at + 1}`, this))
   }
 

@@ -1,4 +1,8 @@
-/** Formats the report of the check that needs no specification (SPEC Q42). The report says what was compared and what was not. */
+/**
+ * Formats the report of the check that needs no specification (SPEC Q42). The report says what was compared and what was not. A
+ * finding with the severity `broken` fails the check, and a difference fails it only with `--strict`. Otherwise a difference, a
+ * warning, or a class for which nothing was compared makes the verdict inconclusive.
+ */
 
 import { formatCount } from '../../../src/format.ts'
 import type { Finding } from '../../../src/spec/findings.ts'

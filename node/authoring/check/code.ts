@@ -53,7 +53,7 @@ export function linkedCode(plan: ClassPlan): LinkedCode {
 }
 
 /** Returns the chain that a peer runs before or after its upgrade, including the future simulation object if it has been started. */
-export function linksOf(code: LinkedCode, isUpgraded: boolean, isSimulated: boolean): LinkPlan[] {
+export function selectLinks(code: LinkedCode, isUpgraded: boolean, isSimulated: boolean): LinkPlan[] {
   const { old, new: next, past, future } = code
   if (isUpgraded) return past === null ? [next] : [past, next]
   return isSimulated && future !== null ? [old, future] : [old]

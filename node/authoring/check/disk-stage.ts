@@ -19,7 +19,7 @@ import { removeTreeSync } from '../../files/removed-trees.ts'
 import { ObjectRuntime, type RuntimeOutward } from '../../runtime/object-runtime.ts'
 import { Transform } from '../../runtime/transform.ts'
 import { ObjectState } from '../../sqlite/object-state.ts'
-import { CHECKED, isIdempotent, type LinkedCode, linksOf, planTransform, withRetries } from './code.ts'
+import { CHECKED, isIdempotent, type LinkedCode, planTransform, selectLinks, withRetries } from './code.ts'
 import { SimulatedProcess } from './file-crash-points.ts'
 
 const STOP_MS = 1_000
@@ -101,7 +101,7 @@ class DiskSubject implements Subject {
   readonly #clock: CodeClock | undefined
 
   constructor(code: LinkedCode, directory: string, hooks: Hooks, { rerun = {}, others, clock }: DiskSurroundings) {
-    this.#outward = outwardOf(others, hooks)
+    this.#outward = createOutward(others, hooks)
     this.#rerun = rerun
     this.#clock = hooks.isTimed === true ? clock : undefined
     this.#code = code
@@ -162,7 +162,7 @@ class DiskSubject implements Subject {
 
   async start(): Promise<void> {
     this.#clock?.begin()
-    const links = linksOf(this.#code, this.#upgraded, this.#simulated)
+    const links = selectLinks(this.#code, this.#upgraded, this.#simulated)
     const plan = { ...CHECKED, attemptDirectory: this.#at(this.#attempt), links }
     const runtime = await ObjectRuntime.warm(plan, this.#outward, (construct, link) =>
       withHooks(construct, link.interface, this.#hooks)
@@ -217,7 +217,7 @@ class DiskSubject implements Subject {
   }
 }
 
-const outwardOf = (others: OtherClasses | undefined, hooks: Hooks): RuntimeOutward => ({
+const createOutward = (others: OtherClasses | undefined, hooks: Hooks): RuntimeOutward => ({
   call: async (call) => passed(answerOfOther(others, { ...call, args: passed(call.args) }, hooks)),
   members: () => [],
   log: () => undefined,

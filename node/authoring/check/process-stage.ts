@@ -13,7 +13,7 @@ import { Encoded } from '../../encoding/encoded-value.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import type { ObjectProcess, Outward } from '../../host-protocol/host.ts'
-import { CHECKED, isIdempotent, type LinkedCode, linksOf, planTransform, withRetries } from './code.ts'
+import { CHECKED, isIdempotent, type LinkedCode, planTransform, selectLinks, withRetries } from './code.ts'
 
 const STOP_MS = 5_000
 /**
@@ -35,7 +35,7 @@ export class ProcessStage implements Stage {
    * @param codeDirectories the directories that sandboxed processes may read
    */
   constructor(code: LinkedCode, directory: string, codeDirectories: string[], others?: OtherClasses) {
-    this.#outward = outwardOf(others)
+    this.#outward = createOutward(others)
     this.#code = code
     this.#directory = directory
     // Authors run the check on their own code, so the code is granted everything that it asks for.
@@ -112,7 +112,7 @@ class ProcessSubject implements Subject {
   }
 
   async start(): Promise<void> {
-    const links = linksOf(this.#code, this.#attempt > 1, this.#simulated)
+    const links = selectLinks(this.#code, this.#attempt > 1, this.#simulated)
     const attemptDirectory = this.#at(this.#attempt)
     this.#process = await this.#host.warm(
       { ...CHECKED, attemptDirectory, links, needs: this.#code.needs },
@@ -127,7 +127,7 @@ class ProcessSubject implements Subject {
   }
 }
 
-const outwardOf = (others: OtherClasses | undefined): Outward => ({
+const createOutward = (others: OtherClasses | undefined): Outward => ({
   call: async (request) => Encoded.of(answerOfOther(others, { ...request, args: request.args.value as Value[] })),
   members: () => [],
   log: () => undefined

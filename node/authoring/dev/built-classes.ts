@@ -93,7 +93,7 @@ export async function buildClasses(source: string, work: string, paths: readonly
   const classes: BuiltClass[] = []
   for (const [at, one] of build.classes.entries()) {
     const former = hasParents && one.from !== null ? before.get(one.from) : undefined
-    const { current, past } = linksOf(one, definition.version, former, build, built)
+    const { current, past } = planLinks(one, definition.version, former, build, built)
     const older = past === undefined || former === undefined ? [] : await olderLinks(former, parents, work)
     const isWritten = past !== undefined && definition.classes[at]!.past?.startsWith('./') === true
     const links = [...older, ...(past === undefined ? [] : [past]), current]
@@ -108,7 +108,7 @@ export async function buildClasses(source: string, work: string, paths: readonly
  * @param former the previous version of the class, or undefined if no upgrade files were given
  * @param directory the directory of the built modules
  */
-function linksOf(
+function planLinks(
   { from, to, object, past }: ClassDefinition,
   version: number,
   former: ClassInForce | undefined,

@@ -70,7 +70,7 @@ function reasonToOmit(below: string): string | undefined {
   return isTypeScript(below) ? 'TypeScript' : undefined
 }
 
-interface NamedFiles {
+interface CollectedFiles {
   /** The contents of each file, by its path in the bundle. */
   files: Map<string, Uint8Array>
   /** The reason why each omitted file was left out, by its path relative to `upgrade.ts`. */
@@ -88,11 +88,11 @@ async function filesNamed(
   source: string,
   built: string,
   name: string
-): Promise<NamedFiles | undefined> {
+): Promise<CollectedFiles | undefined> {
   const isPlain = (path: string) => pathSchema.safeParse(path).success
   const [path, target] = [source, built].map((one) => join(dirname(one), name).replace(/\/$/, '')) as [string, string]
   if (!isPlain(target) || isTypeScript(name) || !existsSync(join(directory, path))) return undefined
-  const found: NamedFiles = { files: new Map(), left: new Map() }
+  const found: CollectedFiles = { files: new Map(), left: new Map() }
   for (const file of await findFiles(directory, path, [])) {
     if (file.type === 'directory') continue
     const below = file.path.slice(path.length)
@@ -121,7 +121,7 @@ export interface Asset {
   reader: string | undefined
 }
 
-export interface FilesBeside {
+export interface CollectedAssets {
   /** The files to include, by their path in the bundle. */
   assets: Map<string, Asset>
   /** Notes on which files were included, and on code that will probably not find its files. */
@@ -154,12 +154,12 @@ function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet
  * @param taken the paths that other files already use in the bundle
  * @param programs the sources of programs, which are skipped because programs list their own files
  */
-export async function filesBeside(
+export async function collectAssets(
   directory: string,
   outputs: ReadonlyMap<string, Metafile['outputs'][string]>,
   taken: ReadonlySet<string>,
   programs: ReadonlySet<string>
-): Promise<FilesBeside> {
+): Promise<CollectedAssets> {
   const assets = new Map<string, Asset>()
   /** Caches the analysis of each source file, because the modules of an upgrade share most of their sources. */
   const known = new Map<string, RelativeReads | undefined>()

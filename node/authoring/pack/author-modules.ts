@@ -21,11 +21,11 @@ export async function findUpgrade(source: string): Promise<string> {
   })
 }
 
-export const PACKAGE = new TextEncoder().encode('{"type":"module"}\n')
+export const PACKAGE_JSON = new TextEncoder().encode('{"type":"module"}\n')
 
 /** Writes built modules into a directory, together with a package.json that marks them as ES modules. */
 export async function writeModules(directory: string, modules: ReadonlyMap<string, Uint8Array>): Promise<void> {
-  for (const [path, bytes] of new Map([...modules, ['package.json', PACKAGE]])) {
+  for (const [path, bytes] of new Map([...modules, ['package.json', PACKAGE_JSON]])) {
     await mkdir(dirname(join(directory, path)), { recursive: true })
     await writeFile(join(directory, path), bytes)
   }

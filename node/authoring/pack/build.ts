@@ -10,9 +10,9 @@ import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import { BUNDLED_ENTRY_POINTS } from '../types/own-package.ts'
-import { AS_PROGRAM, filesBeside } from './assets.ts'
+import { AS_PROGRAM, collectAssets } from './assets.ts'
 import { packageOf } from './file-trees.ts'
-import { moduleOf, type PackedPrograms, type Programs, packPrograms } from './programs.ts'
+import { generateWrapper, type PackedPrograms, type Programs, packPrograms } from './programs.ts'
 import { keysInModules } from './secrets.ts'
 
 /** `.ts` in a checkout, `.js` in an installed package. */
@@ -62,7 +62,7 @@ const programModules = (programs: PackedPrograms['programs']): Plugin => ({
     onResolve({ filter: /.*/ }, ({ kind, path }) =>
       kind === 'entry-point' && programs[path] !== undefined ? { path, namespace: 'program' } : null
     )
-    onLoad({ filter: /.*/, namespace: 'program' }, ({ path }) => ({ contents: moduleOf(programs[path]!, path) }))
+    onLoad({ filter: /.*/, namespace: 'program' }, ({ path }) => ({ contents: generateWrapper(programs[path]!, path) }))
   }
 })
 
@@ -180,7 +180,7 @@ export async function buildFiles(
     for (const file of built.outputFiles) contents.set(outputPath(directory, file.path), file.contents)
   }
   const built = new Map(Object.entries(outputs).map(([path, output]) => [outputPath(directory, path), output]))
-  const files = [...built].map(([path, output]) => fileOf(path, output))
+  const files = [...built].map(([path, output]) => describeOutput(path, output))
   for (const [path, { length }] of shipped.files) {
     const packages = shipped.packages.get(path) ?? {}
     const ofPackages = Object.values(packages).reduce((sum, bytes) => sum + bytes, 0)
@@ -188,7 +188,7 @@ export async function buildFiles(
   }
   const programSources = new Set([...shipped.sources, ...shipped.linked].map((one) => one.slice(2)))
   const keys = await keysInModules(directory, built, contents, programSources)
-  const { assets, warnings } = await filesBeside(
+  const { assets, warnings } = await collectAssets(
     directory,
     built,
     new Set([...contents.keys(), 'package.json']),
@@ -251,7 +251,7 @@ async function bundled(
   }
 }
 
-function fileOf(path: string, { bytes, inputs }: Metafile['outputs'][string]): BuiltFile {
+function describeOutput(path: string, { bytes, inputs }: Metafile['outputs'][string]): BuiltFile {
   const packages: Record<string, number> = {}
   let sources = 0
   for (const [input, { bytesInOutput }] of Object.entries(inputs)) {
@@ -262,7 +262,7 @@ function fileOf(path: string, { bytes, inputs }: Metafile['outputs'][string]): B
   return { path, bytes, sources, packages }
 }
 
-const fixOf = (module: string): string =>
+const adviseOnImport = (module: string): string =>
   /^[./]/.test(module)
     ? 'correct the path'
     : `install it ("npm install ${module.split('/', module.startsWith('@') ? 2 : 1).join('/')}"), or correct its name`
@@ -275,7 +275,7 @@ function firstError(cause: unknown): string {
   const [, addon] = /^No loader is configured for "\.node" files: (.+)$/.exec(first.text) ?? []
   if (addon !== undefined) return `${addon} is a native addon, which cannot be bundled into a module; ${AS_PROGRAM}`
   const [, missing] = /^Could not resolve "(.+)"$/.exec(first.text) ?? []
-  const fix = missing === undefined ? '' : `; ${fixOf(missing)}`
+  const fix = missing === undefined ? '' : `; ${adviseOnImport(missing)}`
   return first.location === null || first.location.file.startsWith('generated:')
     ? `${first.text}, which upgrade.ts refers to${fix}`
     : `${first.location.file}:${first.location.line}: ${first.text}${fix}`

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
-import { type Declared, modulesOf, PACKAGE, readDeclarations } from './author-modules.ts'
+import { type Declared, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
 import { type Built, buildFiles, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import {
   type Derived,
@@ -14,7 +14,7 @@ import {
   linkedTransformText,
   withExactValues
 } from './derived.ts'
-import { checkOlderVersions, editionsOf, lineageOf, staticsIn } from './earlier-versions.ts'
+import { checkOlderVersions, findRelatedVersions, inspectClass, readLineage } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import { addFormKeys } from './replicated-forms.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
@@ -70,7 +70,7 @@ export async function buildUpgrade(
   const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts })
   built.warnings.push(...formNotes)
   // Without this file, a package.json in some parent directory would decide whether the modules are ES modules.
-  built.modules.set('package.json', PACKAGE)
+  built.modules.set('package.json', PACKAGE_JSON)
   const declared = await readDeclarations(classes, built)
   const isProgram = (module: string): boolean => definition.programs[module] !== undefined
   addTypes(
@@ -135,8 +135,8 @@ async function earlierVersions(
   const earlier = new Map<string, { lineage: ClassInForce[]; again: number[] }>()
   for (const { from, to, object } of classes) {
     if (from === null || programs[object] !== undefined) continue
-    const lineage = await lineageOf(before.get(from)!, files)
-    earlier.set(to, { lineage, again: again === undefined ? [] : await editionsOf(again, lineage, files) })
+    const lineage = await readLineage(before.get(from)!, files)
+    earlier.set(to, { lineage, again: again === undefined ? [] : await findRelatedVersions(again, lineage, files) })
   }
   return earlier
 }
@@ -223,7 +223,7 @@ async function derivedFor(
   const found = declared.get(object)!
   if (found.statics.form === undefined) return undefined
   const files = await formerCode(replaced, paths)
-  const { form } = await staticsIn(replaced.upgrade.object, files)
+  const { form } = await inspectClass(replaced.upgrade.object, files)
   if (!hasNewForm(found.statics.form, form)) return undefined
   const derived = derive({
     definition,
@@ -246,7 +246,7 @@ export async function buildTexts(
   const beside = new Set([...[...copied.keys()].map((path) => `./${path}`), ...Object.keys(texts)])
   const built = await buildFiles(directory, Object.keys(texts), 'copied', {}, { texts, beside })
   for (const [path, contents] of copied) built.modules.set(path, contents)
-  built.modules.set('package.json', PACKAGE)
+  built.modules.set('package.json', PACKAGE_JSON)
   return {
     ...built,
     classes,

@@ -9,7 +9,7 @@ import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedObjectText, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'
-import { type ClassInForce, filesOf, formerCode, isProgram } from './former-code.ts'
+import { type ClassInForce, collectModuleFiles, formerCode, isProgram } from './former-code.ts'
 import { isPlainService, type RollbackPlan } from './rollback-plan.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
@@ -89,7 +89,7 @@ function rollBackWithForm(
 ): ClassDefinition {
   const { from, to, needs } = upgrade
   const since = replaced.entry.content.version
-  const newer = copyModule(`${to}.newer`, upgrade.object, filesOf(upgrade.object, built.modules), copied)
+  const newer = copyModule(`${to}.newer`, upgrade.object, collectModuleFiles(upgrade.object, built.modules), copied)
   const module = (role: string, text: string, release?: number, imports = ''): string => {
     const name = moduleOfRelease(from!, release, role)
     texts[name] = `import Former from '${former}'
@@ -113,7 +113,12 @@ export default ${text}
   const direct = `transformBy([stepTo(Newer), ${back}])`
   const skipped = (): string => {
     if (upgrade.future === null || !built.convertedByHand.has(to)) return module('skipped', direct)
-    const there = copyModule(`${to}.there`, upgrade.transform!, filesOf(upgrade.transform!, built.modules), copied)
+    const there = copyModule(
+      `${to}.there`,
+      upgrade.transform!,
+      collectModuleFiles(upgrade.transform!, built.modules),
+      copied
+    )
     const imports = `import there from '${there}'\nimport back from '${transform}'\n`
     return module('skipped', `throughSkipped(${direct}, there, back)`, undefined, imports)
   }
@@ -183,7 +188,7 @@ function generateFuture({ upgrade, replaced, built }: ChangedClass, { texts, cop
   texts[name] =
     past === 'subtype'
       ? passingText(from!, methods, methods)
-      : again(copyModule(`${to}.past`, past.module, filesOf(past.module, built.modules), copied))
+      : again(copyModule(`${to}.past`, past.module, collectModuleFiles(past.module, built.modules), copied))
   return name
 }
 
@@ -201,7 +206,9 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
         ? again(module)
         : sharedSimulationText(module, [built.again])
   if (future !== null) {
-    texts[name] = served(copyModule(`${to}.future`, future.module, filesOf(future.module, built.modules), copied))
+    texts[name] = served(
+      copyModule(`${to}.future`, future.module, collectModuleFiles(future.module, built.modules), copied)
+    )
     return name
   }
   const passing = `./${from}.passing.js`

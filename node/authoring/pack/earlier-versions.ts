@@ -15,7 +15,7 @@ import { readParents } from './parent-files.ts'
 export const PASSING_PAST = '.passing-past.js'
 
 /** Lists the versions of a class that appear in the given upgrade files, newest first. */
-export async function lineageOf(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
+export async function readLineage(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
   const entries = new Map((await readParents(paths)).map((entry) => [entry.hash, entry]))
   const lineage = [last]
   for (let entry = entries.get(last.entry.content.parent); entry; entry = entries.get(entry.content.parent)) {
@@ -25,19 +25,19 @@ export async function lineageOf(last: ClassInForce, paths: readonly string[]): P
   return lineage
 }
 
-export async function staticsIn(module: string, files: BundledFiles): Promise<Statics> {
+export async function inspectClass(module: string, files: BundledFiles): Promise<Statics> {
   const [found] = await inspectBuilt(files, [{ role: 'class', name: module, path: module }])
   return found as Statics
 }
 
 const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
-  await staticsIn(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
+  await inspectClass(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
 
 /**
  * Returns the version `again` together with the related rolled-back versions. A version is related if it reintroduced `again`,
  * or if `again` reintroduced it. There can be several related versions, because a corrected version can be rolled back too.
  */
-export async function editionsOf(
+export async function findRelatedVersions(
   again: number,
   lineage: readonly ClassInForce[],
   paths: readonly string[]

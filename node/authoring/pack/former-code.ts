@@ -47,7 +47,7 @@ export async function formerCode({ upgrade, entry }: ClassInForce, paths: readon
     return await withScratchDirectory('former', async (directory) => {
       const unpacked = join(directory, 'bundle')
       await unpackUpgrade(path, unpacked)
-      return filesOf(upgrade.object, await allFiles(unpacked))
+      return collectModuleFiles(upgrade.object, await allFiles(unpacked))
     })
   }
   throw new Refusal(
@@ -67,7 +67,7 @@ async function allFiles(directory: string): Promise<Map<string, Uint8Array>> {
 }
 
 /** Returns a built module together with every file that it mentions by name, directly or through other modules. */
-export function filesOf(module: string, all: BundledFiles): BundledFiles {
+export function collectModuleFiles(module: string, all: BundledFiles): BundledFiles {
   const found = new Map<string, Uint8Array>()
   const left = [module]
   for (let path = left.pop(); path !== undefined; path = left.pop()) {

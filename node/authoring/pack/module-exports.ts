@@ -224,14 +224,14 @@ export function staticsOf(exported: any): Statics {
             number: form.number,
             through: form.through,
             prefixes: Object.keys(form.entries),
-            laws: lawsOf(exported, form)
+            laws: testLaws(exported, form)
           }
         }
       : {})
   }
 }
 
-function lawsOf({ prototype, methods }: any, form: StateForm): FormReport {
+function testLaws({ prototype, methods }: any, form: StateForm): FormReport {
   const report = tryForm(form)
   if (isAsync(prototype.valid) && !Object.hasOwn(Object(methods), 'valid')) report.broken.push(ASYNCHRONOUS_VALID)
   return report

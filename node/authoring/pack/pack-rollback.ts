@@ -2,6 +2,9 @@
  * Packs an upgrade together with its rollback (SPEC U12). The rollback is the next version. `pack` derives it, unless the
  * author has written it in the directory `undo` next to `upgrade.ts`. The rollback is stored in the bundle, so it is covered by
  * the signatures of the upgrade and is available on every peer.
+ *
+ * If the rollback cannot be derived, the upgrade is packed without a rollback and with a warning. An error in a rollback or a
+ * reverse migration that the author has written makes packing fail.
  */
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -17,7 +20,7 @@ import type { BuiltUpgrade } from './built-upgrade.ts'
 import { deriveRollback } from './derived-rollback.ts'
 import { classesInForce } from './former-code.ts'
 import { draftOptions, type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
-import { findLack, finishRollback, forbidsRollback, planRollback, type RollbackPlan } from './rollback-plan.ts'
+import { findMissingPart, finishRollback, forbidsRollback, planRollback, type RollbackPlan } from './rollback-plan.ts'
 import { storeRollback } from './stored-rollback.ts'
 
 const DIRECTORY = 'undo'
@@ -116,7 +119,7 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
         lack = "it has undo: 'never'"
         return new Map()
       }
-      const lacks = plan.classes.flatMap((one) => findLack(one, built) ?? [])
+      const lacks = plan.classes.flatMap((one) => findMissingPart(one, built) ?? [])
       const found = lacks.length > 0 ? lacks.join('; ') : await derivedFiles(plan, upgrade, built, options)
       if (typeof found !== 'string') return found
       lack = found

@@ -1,4 +1,8 @@
-/** Packs an upgrade: builds its modules, checks them against the earlier versions, and writes the signed upgrade file. */
+/**
+ * Packs an upgrade: builds its modules, checks them against the earlier versions, and writes the signed upgrade file. Packing is
+ * refused if the parents do not form a chain that ends at the previous version, or if existing callers would break. Likely
+ * mistakes only produce warnings. The file is written last, so a refused upgrade leaves no file.
+ */
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -23,7 +27,7 @@ import { type ClassInForce, classesInForce } from './former-code.ts'
 import { checkClass, forwardingWarnings, interceptionWarnings } from './interfaces.ts'
 import { newPermissions } from './new-permissions.ts'
 import { buildLog, readParents, toLogEntry } from './parent-files.ts'
-import { detourOf } from './same-release.ts'
+import { warnAboutDetour } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
 
 export { findUpgrade, readDefinition } from './author-modules.ts'
@@ -92,7 +96,11 @@ export interface Packed {
 }
 
 /** Describes the classes that call the class `name` but are not changed by the upgrade. */
-function callersOf(name: string, definitions: readonly ClassDefinition[], before: Map<string, ClassInForce>): string[] {
+function listUnchangedCallers(
+  name: string,
+  definitions: readonly ClassDefinition[],
+  before: Map<string, ClassInForce>
+): string[] {
   const named = new Set(definitions.map(({ from }) => from))
   return [...before].flatMap(([caller, { upgrade }]) => {
     const { calls } = upgrade.interface
@@ -257,7 +265,7 @@ function checkInterfaces(
   inForce: Map<string, ClassInForce>
 ): string[] {
   const { interface: object, future, past } = upgrade
-  const callers = one.from === null ? [] : callersOf(one.from, classes, inForce)
+  const callers = one.from === null ? [] : listUnchangedCallers(one.from, classes, inForce)
   const former = one.from === null ? null : inForce.get(one.from)!.upgrade
   const ofServer = checkServerUpgrade(one, upgrade, former)
   if (ofServer !== undefined) return ofServer
@@ -284,7 +292,7 @@ function checkInterfaces(
 }
 
 /** Returns the `changes` of each class. @throws Refusal if `changes` names a method that no version of the class has */
-function changesOf(
+function readChanges(
   definitions: readonly ClassDefinition[],
   upgrades: readonly ClassUpgrade[],
   parents: readonly Envelope<Manifest>[]
@@ -350,7 +358,7 @@ export async function packBuilt(
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
   const detours = upgrades.flatMap((one) => {
     const restored = rollback?.classes.find(({ to }) => to === one.from)
-    return detourOf(one, { version, again }, restored) ?? []
+    return warnAboutDetour(one, { version, again }, restored) ?? []
   })
   const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
   let bundle = await createArchive(modules)
@@ -380,7 +388,7 @@ export async function packBuilt(
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
   const upgrade = parseEntry(entry)
   checkReplaced(upgrade, options, earlier)
-  await options.verify?.({ upgrade, bundle, changes: changesOf(defined, upgrades, options.parents) })
+  await options.verify?.({ upgrade, bundle, changes: readChanges(defined, upgrades, options.parents) })
   const { out } = options
   await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
   const { hash } = upgrade

@@ -218,7 +218,7 @@ const serverText = (recipe: object): string => `export default class Server {
 `
 
 /** Returns the source of a program's wrapper module. @param module the name of the wrapper module */
-export function moduleOf({ role, packed, ...program }: PackedProgram, module: string): string {
+export function generateWrapper({ role, packed, ...program }: PackedProgram, module: string): string {
   if (role === 'server') return serverText({ ...program, packed })
   const make = `${role}Of`
   const bundle = 'import.meta.dirname'

@@ -8,7 +8,7 @@ import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/de
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { type FormFacts, newFormKey, type ReplicatedFacts } from '../../library/replicated/form-keys.ts'
 import { buildModules, bundledPath } from './build.ts'
-import { staticsIn } from './earlier-versions.ts'
+import { inspectClass } from './earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import { readParents } from './parent-files.ts'
 
@@ -40,9 +40,9 @@ export async function addFormKeys(
     if (from === null || upgrade.programs[object] !== undefined) continue
     const former = before.get(from)!
     if (!Object.hasOwn(former.upgrade.interface.methods, 'replicaVote')) continue
-    const own = await factsOf(bundledPath(object), await buildModules(directory, [object], 'linked'))
+    const own = await inspectReplicated(bundledPath(object), await buildModules(directory, [object], 'linked'))
     if (own === undefined || (own.forms.length === 1 && upgrade.replaces.length === 0)) continue
-    const known = await formsOf(former, paths)
+    const known = await readForms(former, paths)
     if (!own.usesKeys && own.forms.length > known.length)
       notes.push(
         `${definition.to}: the class extends code that an earlier release packed. That code cannot distinguish the new form from a form that was rolled back. Import the sources of the previous version instead`
@@ -61,11 +61,11 @@ export async function addFormKeys(
 const keyedText = (text: string, keys: readonly string[]): string =>
   `${text.replace('export default ', 'const Linked = ')}import { withFormKeys } from 'upstart-peer/forms/linked'\nexport default withFormKeys(Linked, ${JSON.stringify(keys)})\n`
 
-const factsOf = async (module: string, files: BundledFiles): Promise<ReplicatedFacts | undefined> =>
-  (await staticsIn(module, files)).replicated
+const inspectReplicated = async (module: string, files: BundledFiles): Promise<ReplicatedFacts | undefined> =>
+  (await inspectClass(module, files)).replicated
 
-const formsOf = async (packed: ClassInForce, paths: readonly string[]): Promise<FormFacts[]> =>
-  (await factsOf(packed.upgrade.object, await formerCode(packed, paths)))?.forms ?? []
+const readForms = async (packed: ClassInForce, paths: readonly string[]): Promise<FormFacts[]> =>
+  (await inspectReplicated(packed.upgrade.object, await formerCode(packed, paths)))?.forms ?? []
 
 async function packedForms(
   version: number,
@@ -75,7 +75,7 @@ async function packedForms(
   for (const entry of await readParents(paths)) {
     const upgrade = entry.content.classes.find((one) => one.to === to || one.to === from)
     if (entry.content.version === version && upgrade !== undefined)
-      return await formsOf({ upgrade, entry }, [entry.path])
+      return await readForms({ upgrade, entry }, [entry.path])
   }
   return undefined
 }

@@ -55,7 +55,7 @@ export const forbidsRollback = (classes: readonly { schedule: Schedule }[]): boo
 export const isPlainService = (one: Interface): boolean => isService(one) && Object.keys(one.methods).length === 1
 
 /** Returns what the author has to add before the rollback of a class can be derived, or undefined if nothing is missing. */
-export function findLack({ upgrade, isServer }: ClassRollback, built: BuiltUpgrade): string | undefined {
+export function findMissingPart({ upgrade, isServer }: ClassRollback, built: BuiltUpgrade): string | undefined {
   const { from, to, transform, future, past } = upgrade
   const lacksMigration = transform !== null && !built.undo.has(to)
   if (isServer) {

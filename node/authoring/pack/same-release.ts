@@ -20,7 +20,7 @@ export function releasesOf({ object }: ClassUpgrade): number[] {
  * @param rollback the class upgrade that introduced that simulation object
  * @returns a note for the author, or undefined if the callers reach the object directly
  */
-export const detourOf = (
+export const warnAboutDetour = (
   { to }: ClassUpgrade,
   { version, again }: { version: number; again: number | undefined },
   rollback: ClassUpgrade | undefined

@@ -1,6 +1,9 @@
 /**
  * Keeps secrets out of bundles, which are sent to every peer of the fleet (SPEC U9, Y20). Private keys are recognized by their
  * contents, whatever the file is called. Files that usually hold secrets are recognized by their names.
+ *
+ * A private key makes packing fail, and any other secret is left out with a warning. The author can include either kind by
+ * listing the file in upgrade.ts.
  */
 
 import { createPrivateKey } from 'node:crypto'
@@ -203,7 +206,7 @@ export async function withoutSecrets(
   if (keys.size === 0) return kept
   const paths = [...keys.keys()]
   throw new Refusal('Usage', `every peer of the fleet would get ${describeFiles(keys)}`, {
-    fix: `delete the key, or omit it with exclude: ${listOf(paths)} next to "command" in upgrade.ts. If all peers should have the key (${EXAMPLE}), include it explicitly with files: ${listOf(paths.map(asWritten))}`
+    fix: `delete the key, or omit it with exclude: ${formatList(paths)} next to "command" in upgrade.ts. If all peers should have the key (${EXAMPLE}), include it explicitly with files: ${formatList(paths.map(asWritten))}`
   })
 }
 
@@ -214,7 +217,7 @@ export const describeFiles = (files: Iterable<[path: string, what: string]>): st
   [...files].map(([path, what]) => `${path} (${what})`).join(', ')
 /** Formats a path as it would be written in `upgrade.ts`. */
 const asWritten = (path: string): string => (path.startsWith('../') ? path : `./${path}`)
-const listOf = (paths: readonly string[]): string =>
+const formatList = (paths: readonly string[]): string =>
   `[${paths.map((path) => `'${path.replace(/['\\]/g, '\\$&')}'`).join(', ')}]`
 
 /**
@@ -267,7 +270,7 @@ export function checkKeys(
       .map(
         (path) => `"sharedKeys" lists ${path}, but the bundle contains no private key from that file; remove the entry`
       )
-  const wanted = listOf([...shared, ...refused.map(([path]) => asWritten(path))])
+  const wanted = formatList([...shared, ...refused.map(([path]) => asWritten(path))])
   throw new Refusal(
     'Usage',
     `every peer of the fleet would get ${describeFiles(refused)} with the code that imports it`,

@@ -12,7 +12,7 @@ const NAME = 'rehearsal-of-a-form.js'
  * Reads the result of the test. Returns null if the class has no new form.
  * @param directory the state directory that the generated module wrote
  */
-export function resultIn(directory: string): RehearsedForm | null {
+export function readFormResult(directory: string): RehearsedForm | null {
   const state = new ObjectState(directory)
   try {
     return (state.space(OBJECT).get(REHEARSED) as unknown as RehearsedForm | undefined) ?? null

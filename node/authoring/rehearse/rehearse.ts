@@ -36,7 +36,7 @@ import { withPlan } from '../check/check-input.ts'
 import { isProgram } from '../pack/former-code.ts'
 import { inspect } from '../pack/module-exports.ts'
 import { writeRollback } from '../pack/rollback-file.ts'
-import { findingIn, rehearsalModule, resultIn } from './form-rehearsal.ts'
+import { findingIn, readFormResult, rehearsalModule } from './form-rehearsal.ts'
 import { compareStatuses, type PlayedRequests, RequestPlayer, type Statuses } from './request-player.ts'
 import { checkIsolation, type RehearsedServer, rehearseServer } from './server-rehearsal.ts'
 import { type FoundState, findState, freshDirectory, type HeldState, logWith, withoutState } from './state.ts'
@@ -351,7 +351,7 @@ class ObjectRehearsal {
       const plan = { ...common, ...tf, module, oldDirectory: copy, newDirectory }
       const conversion = await host.warmTransform(plan, (message, fields) => this.#say(message, fields))
       await conversion.run(() => undefined)
-      result.converted = resultIn(newDirectory)
+      result.converted = readFormResult(newDirectory)
       await removeTree(newDirectory)
     }
     const plan = { ...common, ...tf, oldDirectory: copy, newDirectory: fresh }

@@ -105,7 +105,7 @@ async function findPeerState(
       stored.statements.flatMap(({ content }) => (content.what === 'retire' ? [content.target] : []))
     )
     const log = logEndingWith(stored.fleet || upgrade.content.fleet, [...entries.values()], upgrade)
-    const wanted = lineagesOf(log, upgrade)
+    const wanted = listChangedObjects(log, upgrade)
     const held = stored.installed.flatMap(({ object, current, futures }) =>
       wanted.includes(object)
         ? [{ directory: join(data, 'objects', object, String(current.attempt)), object, ...current, futures }]
@@ -129,7 +129,7 @@ function findAttemptState(
   parents: readonly Envelope<Manifest>[]
 ): FoundState {
   const log = logEndingWith(upgrade.content.fleet, parents, upgrade)
-  const [object, ...others] = lineagesOf(log, upgrade)
+  const [object, ...others] = listChangedObjects(log, upgrade)
   if (object === undefined || others.length > 0)
     throw new Refusal(
       'Usage',
@@ -178,7 +178,7 @@ export function logWith(log: UpgradeLog, upgrade: Envelope<Manifest>): UpgradeLo
 }
 
 /** Lists the objects whose classes the upgrade changes, by lineage name. */
-const lineagesOf = (log: UpgradeLog, upgrade: Envelope<Manifest>): string[] =>
+const listChangedObjects = (log: UpgradeLog, upgrade: Envelope<Manifest>): string[] =>
   upgrade.content.classes.flatMap(({ from, to }) =>
     from === null ? [] : [log.schemaOf(upgrade.hash).lineageOf(to) ?? to]
   )

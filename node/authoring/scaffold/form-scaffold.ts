@@ -39,7 +39,7 @@ export const canHaveForms = (running: readonly Running[]): running is readonly F
 /** Generates the next version: the same classes, with forms that do not change anything yet. */
 export function formedVersion(version: number, running: readonly Formed[], replaces: readonly number[]): Sources {
   const sources: Sources = {
-    'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, running.map(upgradeOf), replaces)
+    'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, running.map(formatFormedUpgrade), replaces)
   }
   for (const one of running) {
     const file = fileNameOf(one.name)
@@ -53,7 +53,7 @@ export function formedVersion(version: number, running: readonly Formed[], repla
   }
 }
 
-function upgradeOf({ name, models, ways, ...permissions }: Formed): string {
+function formatFormedUpgrade({ name, models, ways, ...permissions }: Formed): string {
   const file = fileNameOf(name)
   return `    ${name}: {
       object: './${file}.ts',${waysField(file, ways)}

@@ -8,7 +8,7 @@ import { fileNameOf, firstVersion } from './scaffold.ts'
 
 /** Removes whitespace, quotes, commas and semicolons, which a formatter may have changed. */
 const unformatted = (text: string): string => text.replaceAll(/[\s;,'"]/g, '')
-const textOf = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
+const sourceText = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
 
 /**
  * Returns whether a class has a usable model. The placeholder model is usable as long as the class still has the methods that
@@ -24,14 +24,14 @@ export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Pr
   const model = SourceModule.open(file).findExport(name)
   if (model === 'unknown' || 'package' in model) return model !== 'unknown'
   const written = firstVersion([name])
-  if (textOf(model) !== textOf(SourceModule.open('models.ts', written['models.ts']).findExport(name) as Found))
+  if (sourceText(model) !== sourceText(SourceModule.open('models.ts', written['models.ts']).findExport(name) as Found))
     return true
   const { module, node } = SourceModule.open('class.ts', written[`${fileNameOf(name)}.ts`]).findExport(
     'default'
   ) as Found
   const methods = (isClass(node) ? node.body.body : []).flatMap((one) =>
     one.type === 'ClassMethod' && one.kind === 'method' && one.key.type === 'Identifier'
-      ? [{ name: one.key.name, text: textOf({ module, node: one }) }]
+      ? [{ name: one.key.name, text: sourceText({ module, node: one }) }]
       : []
   )
   if (!methods.every((one) => Object.hasOwn(upgrade.interface.methods, one.name))) return false

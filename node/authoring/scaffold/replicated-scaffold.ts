@@ -3,19 +3,19 @@ import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import {
   fileNameOf,
+  formatClassUpgrade,
+  formatProgramUpgrade,
   literal,
   MODEL_ADVICE,
   modelSources,
   nextVersion,
   permissionFields,
-  programUpgradeOf,
   type Running,
   type RunningProgram,
   type Sources,
   scheduleField,
   specification,
   upgradeFile,
-  upgradeOf,
   waySources,
   waysField
 } from './scaffold.ts'
@@ -37,7 +37,7 @@ type Texts = Readonly<Record<string, string>>
 
 const name = alike('a', 'b')
 const text = oneOf('one', 'two')
-${classes.map(modelOf).join('')}`
+${classes.map(formatModel).join('')}`
   return sources
 }
 
@@ -61,7 +61,7 @@ export default class ${name} extends Replicated<string> {
 }
 `
 
-const modelOf = (name: string): string => `
+const formatModel = (name: string): string => `
 export const ${name} = defineType({
   initial: {} as Texts,
   methods: ({ observer, mutator }) => ({
@@ -86,8 +86,8 @@ export function nextReplicated(
   const others = running.filter((one) => !isReplicated(one.interface))
   const sources: Sources = others.length + programs.length === 0 ? {} : nextVersion(version, others, programs, replaces)
   const classes = [
-    ...running.map((one) => (isReplicated(one.interface) ? replicatedUpgradeOf(one) : upgradeOf(one))),
-    ...programs.map(programUpgradeOf)
+    ...running.map((one) => (isReplicated(one.interface) ? formatReplicatedUpgrade(one) : formatClassUpgrade(one))),
+    ...programs.map(formatProgramUpgrade)
   ]
   sources['upgrade.ts'] = upgradeFile(version, `what is new in version ${version}`, classes, replaces)
   for (const one of replicated) {
@@ -125,7 +125,7 @@ export default class ${name} extends Former {
 }
 `
 
-function replicatedUpgradeOf({ name, models, ways, access, ...permissions }: Running): string {
+function formatReplicatedUpgrade({ name, models, ways, access, ...permissions }: Running): string {
   const file = fileNameOf(name)
   const own = Object.entries(access ?? {}).filter(([method]) => !Object.hasOwn(Replicated.methods, method))
   const members = `amongMembers('${name}')`

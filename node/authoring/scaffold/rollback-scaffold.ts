@@ -6,15 +6,15 @@
 import { describeRollback } from '../pack/rollback-plan.ts'
 import {
   fileNameOf,
+  formatClassUpgrade,
+  formatProgramUpgrade,
   modelSources,
-  programUpgradeOf,
   type Running,
   type RunningProgram,
   type Sources,
   specification,
   TRANSFORM,
   upgradeFile,
-  upgradeOf,
   type Way,
   wayFile
 } from './scaffold.ts'
@@ -51,7 +51,7 @@ export function formerSources(
 ): Sources {
   const upgradeText = (one: Former<Running> | Former<RunningProgram>): string => {
     const ways: Way[] = [{ from: one.since, to: version, transform: undefined }]
-    const text = 'program' in one ? programUpgradeOf({ ...one, ways }) : upgradeOf({ ...one, ways })
+    const text = 'program' in one ? formatProgramUpgrade({ ...one, ways }) : formatClassUpgrade({ ...one, ways })
     const named =
       one.called === one.name ? text : text.replace(`${one.name}: {`, `${one.called}: {\n      becomes: '${one.name}',`)
     return one.converts ? named.replace("// transform: './transform.ts'", "transform: './transform.ts'") : named

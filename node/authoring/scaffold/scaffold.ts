@@ -65,7 +65,7 @@ type Entries = Readonly<Record<string, string>>
 
 const name = alike('a', 'b')
 const text = oneOf('one', 'two')
-${classes.map(modelOf).join('')}`
+${classes.map(formatModel).join('')}`
   return sources
 }
 
@@ -92,7 +92,7 @@ export default class ${name} {
 }
 `
 
-const modelOf = (name: string): string => `
+const formatModel = (name: string): string => `
 export const ${name} = defineType({
   initial: {} as Entries,
   methods: ({ observer, mutator }) => ({
@@ -143,7 +143,7 @@ export function nextVersion(
   programs: readonly RunningProgram[],
   replaces: readonly number[]
 ): Sources {
-  const classes = [...running.map(upgradeOf), ...programs.map(programUpgradeOf)]
+  const classes = [...running.map(formatClassUpgrade), ...programs.map(formatProgramUpgrade)]
   const sources: Sources = {
     'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, classes, replaces),
     'transform.ts': TRANSFORM
@@ -201,7 +201,7 @@ export const unlessEmpty = <Value extends object>(value: Value | undefined): Val
 
 export const permissionFields = ({ access, needs }: Permissions): string => formatFields({ access, needs }, '      ')
 
-export function upgradeOf({ name, models, ways, ...permissions }: Running): string {
+export function formatClassUpgrade({ name, models, ways, ...permissions }: Running): string {
   const file = fileNameOf(name)
   const spec =
     models === null
@@ -220,7 +220,7 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
 
-export function programUpgradeOf({ name, program, ways, ...permissions }: RunningProgram): string {
+export function formatProgramUpgrade({ name, program, ways, ...permissions }: RunningProgram): string {
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
   const { early, writesWithin, failureStatuses } = program
   const code = { command, files: unlessEmpty(files), directory, exclude, environment }
@@ -249,7 +249,7 @@ export default class ${name} extends Former {
 }
 `
 
-const declarationOf = ({ kind, concurrent, idempotent }: MethodDeclaration): string =>
+const formatDeclaration = ({ kind, concurrent, idempotent }: MethodDeclaration): string =>
   `{ kind: '${kind}', ${concurrent === true ? 'concurrent: true, ' : ''}${idempotent === true ? 'idempotent: true, ' : ''}stateless: true }`
 
 const roleText = (when: 'Future' | 'Past', delegate: number): string =>
@@ -275,7 +275,7 @@ function programSimulation(
   const statics = `
   static override methods = {
     ...HttpSimulation.methods,
-${named.map(([method, one]) => `    ${method}: ${declarationOf(one)}`).join(',\n')}
+${named.map(([method, one]) => `    ${method}: ${formatDeclaration(one)}`).join(',\n')}
   } as const`
   return `import { HttpSimulation } from 'upstart-peer/http'${named.length === 0 ? '' : "\nimport type { Value } from 'upstart-peer'"}
 
@@ -309,7 +309,7 @@ ${adapterText(`${when}${name}`, Object.entries(methods), `${roleText(when, deleg
 const adapterText = (name: string, methods: readonly [string, MethodDeclaration][], comment: string): string =>
   `/** \`stateless\` means that the method stores nothing and calls its delegate at most once. Remove the flag from a method that no longer meets these conditions. */
 const methods = {
-${methods.map(([method, one]) => `  ${method}: ${declarationOf(one)}`).join(',\n')}
+${methods.map(([method, one]) => `  ${method}: ${formatDeclaration(one)}`).join(',\n')}
 } as const
 
 /**

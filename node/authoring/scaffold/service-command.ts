@@ -22,7 +22,7 @@ const LOGIN = /(:\/\/[^\s/:@]*:)([^\s/@]+)(?=@)/
  * Formats a command for the shell.
  * @param hasVariables whether the words use systemd's syntax for variables: `$NAME`, `${NAME}` and `$$`
  */
-export function commandOf(words: readonly string[], hasVariables = true): Command {
+export function formatCommand(words: readonly string[], hasVariables = true): Command {
   const secrets: Record<string, string> = {}
   const hide = (name: string, value: string): string => {
     const own = name.replace(/\W/g, '_').toUpperCase()

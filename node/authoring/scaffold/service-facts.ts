@@ -10,7 +10,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { isInside } from '../pack/file-trees.ts'
 import { findStarted, isInterpreter, wordsOf } from '../pack/started-program.ts'
 import { interpreterNote } from './interpreter.ts'
-import { commandOf, quoted } from './service-command.ts'
+import { formatCommand, quoted } from './service-command.ts'
 import type { UnitStop } from './stop-settings.ts'
 
 export interface ServiceFacts {
@@ -49,7 +49,7 @@ export const NO_FACTS: ServiceFacts = { environment: {}, writes: [], notes: [] }
  */
 const unlessHidden = <T>(instead: T) =>
   onCode(instead, 'ENOENT', 'EACCES', 'EPERM', 'EISDIR', 'ENOTDIR', 'ESRCH', 'ENAMETOOLONG')
-const textOf = (path: string): Promise<string | null> => readFile(path, 'utf8').catch(unlessHidden(null))
+const readText = (path: string): Promise<string | null> => readFile(path, 'utf8').catch(unlessHidden(null))
 
 const PROC = '/proc'
 /** The mask for O_WRONLY and O_RDWR in the flags of an open file. */
@@ -63,7 +63,7 @@ const LISTENING = '0A'
  */
 export async function factsOfProcess(pid: number, code?: string): Promise<ServiceFacts> {
   const of = join(PROC, String(pid))
-  const line = await textOf(join(of, 'cmdline'))
+  const line = await readText(join(of, 'cmdline'))
   const place = await readlink(join(of, 'cwd')).catch(unlessHidden(null))
   if (line === null || place === null)
     throw new Refusal('Usage', `--pid ${pid}: ${PROC} does not show this process`, {
@@ -85,7 +85,7 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
   const changed = directory === undefined ? [] : await changedSince(directory, begun)
   const packages = join(directory ?? place, 'node_modules')
   const words = line.replace(/\0$/, '').split('\0')
-  const { text: command, secrets } = commandOf(words, false)
+  const { text: command, secrets } = formatCommand(words, false)
   const program = await readlink(join(of, 'exe')).catch(unlessHidden(null))
   const note = program === null ? undefined : await interpreterNote(pid, program, words[0] ?? '', directory)
   return {
@@ -111,7 +111,7 @@ async function listPorts(of: string): Promise<number[]> {
   const open = new Set((await listDescriptors(of)).values())
   const ports: number[] = []
   for (const table of ['net/tcp', 'net/tcp6'])
-    for (const line of ((await textOf(join(of, table))) ?? '').split('\n').slice(1)) {
+    for (const line of ((await readText(join(of, table))) ?? '').split('\n').slice(1)) {
       const [, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
       if (state === LISTENING && open.has(`socket:[${inode}]`)) ports.push(Number.parseInt(local.split(':')[1]!, 16))
     }
@@ -121,7 +121,7 @@ async function listPorts(of: string): Promise<number[]> {
 async function writtenFiles(of: string): Promise<string[]> {
   const found: string[] = []
   for (const [name, target] of await listDescriptors(of)) {
-    const flags = /^flags:\s*(\d+)/m.exec((await textOf(join(of, 'fdinfo', name))) ?? '')?.[1] ?? '0'
+    const flags = /^flags:\s*(\d+)/m.exec((await readText(join(of, 'fdinfo', name))) ?? '')?.[1] ?? '0'
     if (!isAbsolute(target) || /^\/(dev|proc|sys|run|tmp)\//.test(target) || target.endsWith(' (deleted)')) continue
     if ((Number.parseInt(flags, 8) & WRITING) !== 0) found.push(target.replace(/-(wal|shm|journal)$/, ''))
   }
@@ -172,7 +172,7 @@ async function ownVariables(
   port: number | undefined,
   directory: string | undefined
 ): Promise<Record<string, string>> {
-  const text = (await textOf(join(of, 'environ'))) ?? ''
+  const text = (await readText(join(of, 'environ'))) ?? ''
   const all = splitAssignments(text.split('\0'))
   const pairs = all.filter(([name]) => !SESSION_VARIABLE.test(name))
   // systemd passes only the variables that are listed in the unit, so keep all variables.
@@ -196,7 +196,7 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
     if (NOT_OWN_CODE.test(entry.name)) continue
     if (entry.isDirectory()) for (const name of await namesInCode(path, names)) found.add(name)
     if (!entry.isFile() || ((await stat(path).catch(unlessHidden(null)))?.size ?? Infinity) > MAX_CODE_BYTES) continue
-    for (const [word] of ((await textOf(path)) ?? '').matchAll(/\b[A-Za-z_]\w+\b/g))
+    for (const [word] of ((await readText(path)) ?? '').matchAll(/\b[A-Za-z_]\w+\b/g))
       if (names.has(word)) found.add(word)
   }
   return found
@@ -244,7 +244,7 @@ export async function guessFacts(directory: string): Promise<ServiceFacts> {
 async function readPackageJson(directory: string): Promise<{ main?: string; scripts?: Record<string, string> }> {
   const path = join(directory, 'package.json')
   try {
-    return JSON.parse((await textOf(path)) ?? '{}')
+    return JSON.parse((await readText(path)) ?? '{}')
   } catch (cause) {
     throw new Refusal('Malformed', `${path} is not valid JSON (${(cause as Error).message})`, {
       fix: 'correct the file',
@@ -257,7 +257,7 @@ async function readPackageJson(directory: string): Promise<{ main?: string; scri
 async function findScript(directory: string, name = 'start'): Promise<string | undefined> {
   const script = (await readPackageJson(directory)).scripts?.[name]
   if (script !== undefined) return script
-  return /^web:\s*(.+)$/m.exec((await textOf(join(directory, 'Procfile'))) ?? '')?.[1]
+  return /^web:\s*(.+)$/m.exec((await readText(join(directory, 'Procfile'))) ?? '')?.[1]
 }
 
 async function guessEntryCommand(directory: string, names: readonly string[]): Promise<string | undefined> {
@@ -271,7 +271,7 @@ async function guessPort(directory: string, command: string): Promise<number | u
   const given = /(?:--?p(?:ort)?[= ]?|:)(\d{2,5})\b/.exec(command)?.[1]
   if (given !== undefined) return Number(given)
   const file = command.split(' ').find((word) => /\.(m?[jt]s|cjs|py)$/.test(word))
-  const source = file === undefined ? null : await textOf(resolve(directory, file))
+  const source = file === undefined ? null : await readText(resolve(directory, file))
   const found = /(?:\bport\b|listen\(|server\()[^\n]{0,60}?\b(\d{4,5})\b/i.exec(source ?? '')
   return found === null ? undefined : Number(found[1])
 }
@@ -293,7 +293,7 @@ export async function withoutNpm(directory: string, command: string): Promise<st
  */
 export async function withInterpreter(directory: string, command: string): Promise<string> {
   const [script] = command.split(' ', 1)
-  const text = script === undefined || script === '' ? null : await textOf(resolve(directory, script))
+  const text = script === undefined || script === '' ? null : await readText(resolve(directory, script))
   const interpreter = /^#!(\/\S+)/.exec(text ?? '')?.[1]
   if (interpreter === undefined || !isInside(directory, interpreter)) return command
   return `${relative(directory, interpreter)} ${command}`

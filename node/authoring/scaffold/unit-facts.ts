@@ -13,7 +13,7 @@ import { parseVariables } from '../../library/program/host-variables.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { commandWords, showUnit } from '../../os/systemd-unit.ts'
 import { wordsOf } from '../pack/started-program.ts'
-import { type Command, commandOf } from './service-command.ts'
+import { type Command, formatCommand } from './service-command.ts'
 import { factsOfProcess, NO_FACTS, namesInCode, type ServiceFacts, splitAssignments } from './service-facts.ts'
 
 const PROPERTIES = [
@@ -215,7 +215,8 @@ async function interpretSettings(settings: UnitSettings): Promise<ServiceFacts> 
   const state = new Set(['STATE_DIRECTORY'])
   if (writes.length > 0 && place.length > 1 && (await namesInCode(place, state)).size > 0)
     variables['STATE_DIRECTORY'] = writes.join(':')
-  const command: Command | undefined = words === undefined ? undefined : commandOf(splitQuotedValues(words, variables))
+  const command: Command | undefined =
+    words === undefined ? undefined : formatCommand(splitQuotedValues(words, variables))
   return {
     ...NO_FACTS,
     ...(isAbsolute(place) && place !== '/' ? { directory: place } : {}),

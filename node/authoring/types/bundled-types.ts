@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { methodsForClients, typesFile } from './client-plan.ts'
-import { declarationsOf } from './declarations.ts'
+import { extractDeclarations } from './declarations.ts'
 
 export interface BundledTypes {
   /** The contents of each declaration file, by its path in the bundle. */
@@ -30,7 +30,7 @@ export function bundledTypes(
     // Programs have no declarations, and generated modules use the declarations of the sources that they wrap.
     if (declared === undefined || !existsSync(path)) continue
     const methods = methodsForClients(declared, access).map(({ name }) => name)
-    const { text, unknown } = declarationsOf(path, to, methods)
+    const { text, unknown } = extractDeclarations(path, to, methods)
     files.set(typesFile(to), new TextEncoder().encode(text))
     if (unknown.length === 0 || !/\.[cm]?ts$/.test(path)) continue
     const causes = [...Map.groupBy(unknown, ({ why }) => why)].map(

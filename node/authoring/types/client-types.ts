@@ -115,7 +115,7 @@ export class ClientTypes implements Extension {
       typeParameters?: Node | null
     }
     const reader = new TypeReader(this.module, new Map(), 0, this).within(typeParameters)
-    const parameters = params.map((one) => parameterOf(one, reader)).filter(({ name }) => name !== 'this')
+    const parameters = params.map((one) => readParameter(one, reader)).filter(({ name }) => name !== 'this')
     const result = returnType?.type === 'TSTypeAnnotation' ? returnType.typeAnnotation : undefined
     const [sent, returned] = [parameters.map(({ type }) => type), [reader.type(result)]].map((some) =>
       this.#partsOf(some)
@@ -195,7 +195,7 @@ function nameOfMember(member: Node): string | undefined {
   return member.type === 'TSMethodSignature' && member.key.type === 'Identifier' ? member.key.name : undefined
 }
 
-function parameterOf(node: Node, reader: TypeReader): Parameter {
+function readParameter(node: Node, reader: TypeReader): Parameter {
   const named = node.type === 'RestElement' ? node.argument : node
   const { typeAnnotation, optional } = node as { typeAnnotation?: Node | null; optional?: boolean | null }
   const annotation = typeAnnotation?.type === 'TSTypeAnnotation' ? typeAnnotation.typeAnnotation : undefined

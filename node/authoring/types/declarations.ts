@@ -34,7 +34,7 @@ type Signature = ClassMethod | TSDeclareMethod | TSMethodSignature
  * @param name the name of the generated interface
  * @param methods the methods that callers can use
  */
-export function declarationsOf(path: string, name: string, methods: readonly string[]): DeclaredTypes {
+export function extractDeclarations(path: string, name: string, methods: readonly string[]): DeclaredTypes {
   const writer = new Writer(name)
   const found = SourceModule.open(path).findExport('default')
   const lines = methods.map((method) => `  ${writer.method(found, method)}`)
@@ -72,7 +72,7 @@ class Writer {
     const scope = new Set(parametersIn(typeParameters))
     const lastRequired = node.params.findLastIndex((one) => !isOmittable(one))
     const params = node.params.map((one, at) => this.#parameter(module, one, at, scope, at < lastRequired)).join(', ')
-    const result = returnType == null ? resultOf(node) : this.#type(module, returnType, scope)
+    const result = returnType == null ? inferResult(node) : this.#type(module, returnType, scope)
     if (result === undefined) this.#lacks('its result has no type')
     return `${method}${own}(${params}): ${result ?? 'unknown'}`
   }
@@ -255,7 +255,7 @@ function kindOf(node: Node): string | undefined {
  * Infers the return type of a method without an annotation. This works only if the method returns nothing, or only literals and
  * comparisons.
  */
-function resultOf(method: Signature): string | undefined {
+function inferResult(method: Signature): string | undefined {
   if (method.type !== 'ClassMethod' || method.generator) return undefined
   const returned = returnedBy(method.body)
   const kinds = new Set(returned.map((one) => (one === null ? 'void' : kindOf(one))))

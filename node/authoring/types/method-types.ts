@@ -108,7 +108,7 @@ export class TypeReader {
       case 'TSIntersectionType':
         return merged(node.types.map((one) => this.type(one)))
       case 'TSLiteralType':
-        return literalOf(node.literal)
+        return readLiteral(node.literal)
       case 'TSTypeLiteral':
         return this.#object(node.members)
       case 'TSTypeReference':
@@ -160,7 +160,7 @@ export class TypeReader {
   }
 }
 
-function literalOf(literal: Node): ValueType {
+function readLiteral(literal: Node): ValueType {
   if (literal.type === 'StringLiteral' || literal.type === 'NumericLiteral' || literal.type === 'BooleanLiteral')
     return { kind: 'literal', value: literal.value }
   const unsigned = literal.type === 'UnaryExpression' ? literal.argument : literal

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 
 /** The root directory of the checkout or of the built package. */
-export const PACKAGE = join(import.meta.dirname, '../../..')
+export const PACKAGE_ROOT = join(import.meta.dirname, '../../..')
 const ENDING = import.meta.filename.endsWith('.ts') ? '.ts' : '.d.ts'
 
 /** The entry points that both the bundler and the type checker resolve, as paths without an extension. */
@@ -31,5 +31,5 @@ const TYPED = {
 
 /** The file with the types for each import specifier. */
 export const ENTRY_FILES: ReadonlyMap<string, string> = new Map(
-  Object.entries(TYPED).map(([name, path]) => [name, join(PACKAGE, path + ENDING)])
+  Object.entries(TYPED).map(([name, path]) => [name, join(PACKAGE_ROOT, path + ENDING)])
 )

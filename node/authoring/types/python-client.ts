@@ -27,7 +27,7 @@ interface Writers {
 }
 
 /** Returns the parameter declarations of a method, and the argument expressions that it sends. */
-function parametersOf({ name, signature }: TypedMethod, { hints, shapes, inClass }: Writers): [string[], string[]] {
+function formatParameters({ name, signature }: TypedMethod, { hints, shapes, inClass }: Writers): [string[], string[]] {
   if (signature === undefined) return [['*args: Any'], ['*args']]
   shapes.add(name, signature.parameters)
   const names = PythonNames.local()
@@ -49,7 +49,7 @@ function parametersOf({ name, signature }: TypedMethod, { hints, shapes, inClass
 
 function methodText(own: string, method: TypedMethod, writers: Writers): string {
   const { name, signature, isRepeatable, needsCbor } = method
-  const [declared, sent] = parametersOf(method, writers)
+  const [declared, sent] = formatParameters(method, writers)
   const result = writers.inClass(writers.hints.hint(signature?.result, `${capitalized(name)}Result`))
   const traits = `${isRepeatable ? ', repeatable=True' : ''}${needsCbor ? ', cbor=True' : ''}`
   const call = `self._call('${name}', [${sent.join(', ')}]${traits})`

@@ -21,7 +21,7 @@ interface Imported {
 }
 
 /** Resolves an import path to a file. For a JavaScript module, it prefers the type declarations next to it. */
-function fileOf(path: string): string | undefined {
+function resolveImport(path: string): string | undefined {
   const plain = path.replace(/\.[cm]?js$/, '')
   const candidates = [path, path.replace(/\.ts$/, '.d.ts'), `${path}.ts`, `${path}/index.ts`]
   return (plain === path ? candidates : [`${plain}.d.ts`, `${plain}.ts`, path]).find(
@@ -149,7 +149,7 @@ export class SourceModule {
   #follow({ from, name }: Imported): Found | Missing {
     const own = ENTRY_FILES.get(from)
     if (own === undefined && !/^\.\.?\//.test(from)) return { package: from }
-    const path = own ?? fileOf(join(dirname(this.path), from))
+    const path = own ?? resolveImport(join(dirname(this.path), from))
     const found = path === undefined ? 'unknown' : SourceModule.open(path, undefined, this.#known).findExport(name)
     // Do not return 'unknown' for an imported name, because callers would mistake it for a built-in type.
     return found === 'unknown' ? { package: from } : found

@@ -6,7 +6,7 @@ import { writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { dirname, join, relative, resolve } from 'node:path'
 import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
-import { ENTRY_FILES, PACKAGE } from './own-package.ts'
+import { ENTRY_FILES, PACKAGE_ROOT } from './own-package.ts'
 
 export interface TypeReport {
   /** The errors, in the format `v2/seats.ts:12: Property 'hold' does not exist`. */
@@ -78,7 +78,7 @@ function configurationFor(directory: string, modules: readonly string[]): object
  * the author's compiler options.
  */
 const isForeign = (path: string): boolean =>
-  path.includes('/node_modules/') || ['src', 'node'].some((own) => path.startsWith(join(PACKAGE, own, '/')))
+  path.includes('/node_modules/') || ['src', 'node'].some((own) => path.startsWith(join(PACKAGE_ROOT, own, '/')))
 
 const ERROR = /^(.+)\((\d+),\d+\): error TS\d+: (.*)$/
 

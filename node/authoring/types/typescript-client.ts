@@ -82,7 +82,7 @@ function namesIn(node: Node): Extract<Node, { type: 'Identifier' }>[] {
   return [...(own === undefined ? [] : [own]), ...childrenOf(node).flatMap(namesIn)]
 }
 
-function callOf({ name, isRepeatable, needsCbor }: TypedMethod): string {
+function formatCall({ name, isRepeatable, needsCbor }: TypedMethod): string {
   const traits = [...(isRepeatable ? ['repeatable: true'] : []), ...(needsCbor ? ['cbor: true'] : [])]
   return `    ${name}: (...args) => call('${name}', args${traits.length === 0 ? '' : `, { ${traits.join(', ')} }`})`
 }
@@ -110,7 +110,7 @@ ${types.declarations.map((one) => `\nexport ${writer.textOf(one)}\n`).join('')}
 export function connect${className}(url: string, options: ClientOptions = {}): ${writer.interfaceName} {
   const call = callerOf(url, '${className}', options)
   return {
-${methods.map(callOf).join(',\n')}
+${methods.map(formatCall).join(',\n')}
   }
 }
 

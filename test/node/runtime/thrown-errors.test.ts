@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { PACKAGE } from '../../../node/authoring/pack/author-modules.ts'
+import { PACKAGE_JSON } from '../../../node/authoring/pack/author-modules.ts'
 import { buildModules } from '../../../node/authoring/pack/build.ts'
 import { logs } from '../../../node/cli/logs.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
@@ -56,7 +56,7 @@ describe('errors of hosted code', () => {
     const bundle = `bundles/${'a'.repeat(64)}`
     for (const [path, bytes] of await buildModules(join(directory, 'source'), ['./cart.ts']))
       write(`${bundle}/${path}`, bytes)
-    write(`${bundle}/package.json`, PACKAGE)
+    write(`${bundle}/package.json`, PACKAGE_JSON)
     // Peers do not have the sources.
     removeDirectory(join(directory, 'source'))
     const host = new ProcessHost({

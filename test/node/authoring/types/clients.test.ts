@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { pino } from 'pino'
-import { declarationsOf } from '../../../../node/authoring/types/declarations.ts'
+import { extractDeclarations } from '../../../../node/authoring/types/declarations.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/versions/author-api.ts'
@@ -105,7 +105,7 @@ describe('types for clients', function () {
 
   it('U20: the declarations are self-contained, and omit the comments of the author', () => {
     const names = ['sell', 'order', 'list', 'isOpen', 'hash', 'from']
-    const { text } = declarationsOf(join(directory, 'v1/hall.ts'), 'Hall', names)
+    const { text } = extractDeclarations(join(directory, 'v1/hall.ts'), 'Hall', names)
     assert.equal(text.replace(/^\/\/.*\n/, ''), TYPES)
   })
 
@@ -125,7 +125,7 @@ export default class Hall {
 }
 `
     })
-    const { text, unknown } = declarationsOf(join(source, 'hall.ts'), 'Hall', ['row', 'page'])
+    const { text, unknown } = extractDeclarations(join(source, 'hall.ts'), 'Hall', ['row', 'page'])
     assert.match(text, /row\(zone: unknown, seats: unknown\): Row\n {2}page\(gone: unknown\): Page\n/)
     assert.match(text, /interface Row \{ seats: number \}[\s\S]*interface Page \{ title: string \}/)
     assert.deepEqual([...new Set(unknown.map(({ method }) => method))], ['row', 'page'])

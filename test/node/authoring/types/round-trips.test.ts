@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { declarationsOf } from '../../../../node/authoring/types/declarations.ts'
+import { extractDeclarations } from '../../../../node/authoring/types/declarations.ts'
 import { pythonClient } from '../../../../node/authoring/types/python-client.ts'
 import { typescriptClient } from '../../../../node/authoring/types/typescript-client.ts'
 import { createTestGroup } from '../../../../node/testing/index.ts'
@@ -31,7 +31,7 @@ async function startInMemory(sources: string[]): Promise<Subject> {
     async writeClients(lib) {
       const names = Object.keys(First.methods)
       const methods = names.map((name) => ({ name, isRepeatable: false }))
-      const plan = { className: 'Shop', version: 1, methods, types: declarationsOf(paths[0]!, 'Shop', names).text }
+      const plan = { className: 'Shop', version: 1, methods, types: extractDeclarations(paths[0]!, 'Shop', names).text }
       mkdirSync(lib)
       writeFileSync(join(lib, 'shop.ts'), typescriptClient(plan).text)
       writeFileSync(join(lib, 'shop.py'), pythonClient(plan).text)
