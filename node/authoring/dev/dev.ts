@@ -194,10 +194,16 @@ class Session {
   #onChange(): void {
     clearTimeout(this.#settling)
     this.#settling = setTimeout(() => {
-      this.#reloading = this.#reloading
-        .then(() => this.#build())
-        .catch((error: Error) => this.#init.say(`not reloaded, the previous code still runs: ${error.message}`))
+      this.#reloading = this.#reloading.then(() => this.#build()).catch((error: Error) => this.#reportFailure(error))
     }, SETTLE_MS)
+  }
+
+  /** Reports a failed reload. The previous code may have failed to restart too, for example on state that the new code changed. */
+  async #reportFailure({ message }: Error): Promise<void> {
+    const outcomes = await Promise.allSettled([...this.#running.values()].map(({ process }) => process))
+    const stopped = [...this.#running.keys()].filter((_, at) => outcomes[at]!.status === 'rejected')
+    const state = stopped.length === 0 ? 'the previous code still runs' : `and ${stopped.join(', ')} is not running`
+    this.#init.say(`not reloaded, ${state}: ${message}`)
   }
 
   async #add(built: BuiltClass): Promise<void> {

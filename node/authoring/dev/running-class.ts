@@ -84,26 +84,21 @@ export class RunningClass {
     return await process.call(call)
   }
 
-  /** Restarts the object with new code. If the new code fails to start, it restarts the previous code and throws. */
+  /**
+   * Restarts the object with new code. If the new code fails to start, this method restarts the previous code and throws the
+   * error of the new code. Calls that arrive in the meantime wait for whichever process starts.
+   */
   async reload(built: BuiltClass): Promise<void> {
-    const [before, former] = [this.#process, this.#built]
-    const changed = (async () => {
-      await before.then(
+    const changed = this.#process
+      .then(
         (process) => process.stop(STOP_MS),
-        () => undefined // a failure to start was already reported by `reload` or by the session
+        () => undefined // a failure to start was already reported by `#restart` or by the session
       )
-      return await this.#start(built)
-    })()
+      .then(() => this.#start(built))
+    this.#process = changed.catch(() => this.#restart(this.#built))
+    await Promise.allSettled([this.#process])
+    await changed
     this.#built = built
-    this.#process = changed
-    try {
-      await changed
-    } catch (error) {
-      this.#built = former
-      this.#process = this.#start(former)
-      await this.#process
-      throw error
-    }
   }
 
   async close(): Promise<void> {
@@ -170,9 +165,17 @@ export class RunningClass {
     const [current] = await Promise.allSettled([this.#process])
     if (this.#isClosed || current.status === 'rejected' || current.value !== process) return
     this.#init.outward.log(`${this.name} exited: ${reason}; restarting it`, {})
-    const again = delay(RESTART_MS).then(() => this.#start(this.#built))
-    this.#process = again
-    const [outcome] = await Promise.allSettled([again])
-    if (outcome.status === 'rejected') this.#init.outward.log(`${this.name} did not start: ${outcome.reason}`, {})
+    this.#process = delay(RESTART_MS).then(() => this.#restart(this.#built))
+    await Promise.allSettled([this.#process])
+  }
+
+  /** Starts code that has run before, and logs the reason if it no longer starts. */
+  async #restart(built: BuiltClass): Promise<ObjectProcess> {
+    try {
+      return await this.#start(built)
+    } catch (error) {
+      this.#init.outward.log(`${this.name} did not start: ${error}`, {})
+      throw error
+    }
   }
 }
