@@ -113,8 +113,11 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
         if (typeof run !== 'function' || Object.hasOwn(own.methods ?? {}, name)) continue
         const value = async () => {
           state.isUnseen = true
-          await run.call(this)
-          state.isUnseen = false
+          try {
+            await run.call(this)
+          } finally {
+            state.isUnseen = false
+          }
         }
         Object.defineProperty(this, name, { configurable: true, writable: true, value })
       }
