@@ -19,7 +19,7 @@ describe('the page of examples/box-office', function () {
   })
   after(() => fleet.close())
 
-  it('its client is what "upstart init --client" writes, and nothing else names a method', async () => {
+  it('its client is the output of "upstart init --client", and no other file spells out a method name', async () => {
     for (const version of [1, 2, 3]) await fleet.pack('box-office', join(EXAMPLE, `v${version}`))
     const parents = [1, 2, 3].flatMap((version) => ['--parent', join(fleet.directory, `${version}.upgrade`)])
     const { code, error } = await runUpstart(['init', '--client', join(fleet.directory, 'lib'), ...parents])
@@ -29,7 +29,7 @@ describe('the page of examples/box-office', function () {
       assert.doesNotMatch(textOf(file), /\bany\b|['"`](sell|refund|order|total|guestIn)\b/)
   })
 
-  it('two guests book seats, and each sees those of the other @long', async function () {
+  it("two guests book seats, and each sees the other's bookings @long", async function () {
     const browser: Browser | undefined = await openBrowser()
     if (browser === undefined) return this.skip() // lacks: chromium
     const port = 21_000 + (process.pid % 10_000)

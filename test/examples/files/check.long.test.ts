@@ -48,7 +48,7 @@ describe('examples/files under check', function () {
   const violations = ({ check }: ClassReport) => check!.passes.flatMap(({ violation }) => violation ?? [])
   const rules = (report: ClassReport) => new Set(violations(report).map(({ rule }) => rule))
 
-  it('the example: nothing is wrong, and of its refusals exactly setMode after the upgrade is policy', async () => {
+  it('the example passes, and setMode after the upgrade is the only refusal that could be dropped', async () => {
     const report = await checked(join(FILES, 'v2'))
     assert.equal(report.stage, 'on a disk')
     assert.deepEqual(violations(report), [])
@@ -57,7 +57,7 @@ describe('examples/files under check', function () {
     assert.deepEqual(report.check!.droppableByInterception, [])
   })
 
-  it('a past SO that answers a mode where the list is rich is served where it must refuse', async () => {
+  it('finds a past adapter that returns a mode for an access list that no mode can represent', async () => {
     const lies = 'return (list.owner! << 3) | list.everyone!'
     const report = await variant('past-perm-fs.ts', [
       'const mode = modeOf(list)',
@@ -67,27 +67,27 @@ describe('examples/files under check', function () {
     assert.ok(violations(report).some(({ text }) => /^getMode\(.\)@1 must be refused/.test(text)))
   })
 
-  it('a future SO that lets a rich list through as the nearest mode is found, by the call itself or by getMode', async () => {
+  it('finds a future adapter that rounds an access list to the nearest mode', async () => {
     const nearest = 'const { owner = 0, everyone = 0 } = list\n    const mode = modeOf({ owner, everyone })'
     const report = await variant('future-acl-fs.ts', ['const mode = modeOf(list)', nearest])
     assert.deepEqual(rules(report), new Set(['disallow']))
     assert.ok(violations(report).some(({ text }) => /^setAcl\(.*\)@2 must be refused/.test(text)))
   })
 
-  it('a specification that lets it through is wrong by itself: getMode would be answered from nothing', () => {
+  it('a specification that allows such a list is invalid, because it leaves the result of getMode undetermined', () => {
     const lax = { ...spec, disallows: { ...spec.disallows, before: { ...spec.disallows.before, setAcl: () => false } } }
     assert.deepEqual(findBreaches(spec), [])
     assert.ok(findBreaches(lax).some(({ law, text }) => law === 'undetermined' && text.includes('getMode')))
   })
 
-  it('a TF that forgets what modes said is found across the upgrade', async () => {
+  it('finds a migration that loses the modes', async () => {
     const report = await variant('transform.ts', ['rights: listOf(entry.rights)', 'rights: listOf(0o64)'])
     assert.deepEqual(rules(report), new Set(['sequence']))
     const [shortest] = violations(report)
     assert.ok(shortest!.lines.some(({ step }) => step.do === 'upgrade'))
   })
 
-  it('a TF that makes something else when it is run again is found', async () => {
+  it('finds a migration that produces a different state when it runs again', async () => {
     const begin = 'export default async function transform('
     const report = await variant(
       'transform.ts',

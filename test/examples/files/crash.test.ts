@@ -63,12 +63,12 @@ describe('examples/files, killed between its own writes', function () {
     return bench
   }
 
-  it('nothing is wrong with the example @long', async () => {
+  it('the example passes @long', async () => {
     assert.equal(await judgeEach(await bench(), CALLS, cutAnywhere), undefined)
   })
 
   for (const [what, from, to] of DEFECTS)
-    it(`${what}: found so, and not by kills between calls${what === DEFECTS[0]![0] ? '' : ' @long'}`, async () => {
+    it(`${what}: found by a kill during a call, but not by kills between calls${what === DEFECTS[0]![0] ? '' : ' @long'}`, async () => {
       const broken = await bench(from, to)
       assert.equal(await judgeEach(broken, CALLS, crashAnywhere), undefined)
       const found = await judgeEach(broken, CALLS, cutAnywhere)

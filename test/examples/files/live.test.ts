@@ -8,7 +8,7 @@ describe('examples/files on real peers', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('files, owners and modes become access lists; each version refuses what it would lie about', async () => {
+  it('files, owners and modes become access lists, and each version refuses the calls that it cannot serve correctly', async () => {
     const peer = await fleet.embed('p0')
     const client = await fleet.client()
     await fleet.rosters(client, 1)

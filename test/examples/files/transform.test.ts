@@ -11,7 +11,7 @@ const DIRECTORIES = 150
 const FILES = 20
 const EXAMPLE = join(import.meta.dirname, '../../../examples/files')
 
-describe('examples/files: the TF', function () {
+describe('examples/files: the migration', function () {
   this.timeout(120_000)
   let root: string
   let host: ProcessHost
@@ -62,7 +62,7 @@ describe('examples/files: the TF', function () {
     return contents
   }
 
-  it('killed when half is done it is run again from what it found, with progress, and makes the same @long', async () => {
+  it('after a kill at the halfway point, it reruns from the unchanged old state, reports progress, and gives the same result @long', async () => {
     const tree = (attempt: number) => join(root, String(attempt), 'files/object/tree')
     const before = await contentsOf(tree(1))
     const first = await warm(2)

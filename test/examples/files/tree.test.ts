@@ -22,7 +22,7 @@ describe('examples/files: a tree of real files', () => {
     return tree
   }
 
-  it('keeps contents under their own names, where any tool finds them, and forgets none over a restart (F1)', async () => {
+  it('stores contents as ordinary files under their own names, and keeps them across a restart (F1)', async () => {
     const tree = await opened()
     assert.equal(await tree.create('docs/readme', 'ann', 0o64), true)
     assert.equal(await tree.create('docs/readme', 'bob', 0o60), false)
@@ -36,7 +36,7 @@ describe('examples/files: a tree of real files', () => {
     assert.deepEqual(await again.entry('docs/readme'), { owner: 'ann', rights: 0o64, content: 1 })
   })
 
-  it('refuses paths that lead out of it, or meet its own names, and owners that are none', async () => {
+  it('refuses paths that escape the tree or clash with its internal files, and invalid owners', async () => {
     const tree = await opened()
     for (const path of ['', '/a', '../a', 'a/../b', 'a//b', '.table', 'a~1', 'a/', 'x'.repeat(101), 'a\0'])
       await assert.rejects(tree.create(path, 'ann', 0), TypeError, path)
@@ -53,7 +53,7 @@ describe('examples/files: a tree of real files', () => {
     remove: (tree) => tree.remove('a')
   }
   for (const [name, change] of Object.entries(changes)) {
-    it(`${name}: killed at any write it is done or not done, and leaves nothing that stays (F2)`, async () => {
+    it(`${name}: is atomic if it is killed at any write, and leaves no permanent garbage (F2)`, async () => {
       const seen = new Set<string>()
       let completed = false
       for (let writes = 0; !completed; writes++) {

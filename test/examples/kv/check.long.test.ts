@@ -122,7 +122,7 @@ describe('examples/kv under check', function () {
   })
   after(async () => await rm(directory, { recursive: true, force: true }))
 
-  it('nothing is wrong with the example, and it refuses nothing', async () => {
+  it('the example passes, and refuses no call', async () => {
     const { code, bench } = await load(join(ROOT, 'examples/kv'), VERSIONS, PARTS, spec, 'disk')
     const effort = { calls: 150, most: 75, histories: 2, killed: 0, seed: 7 }
     const report = await check(spec, code, { main: bench.stage }, effort)

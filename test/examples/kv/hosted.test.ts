@@ -93,7 +93,7 @@ describe('examples/kv, packed and hosted', function () {
     objects.set(peer, object)
   }
 
-  it('a group goes from v1 to v2, one member at a time, and loses nothing @long', async () => {
+  it('a group upgrades from v1 to v2, one member at a time, and loses nothing @long', async () => {
     await Promise.all(PEERS.map((peer) => start(peer, 1, [plan(1, 'current')])))
     await Promise.all(PEERS.map((peer) => joined(peer, 1)))
     await Promise.all(Array.from({ length: 100 }, (_, i) => call(PEERS[i % 3]!, 1, 'put', `k${i}é`, `${i}`)))

@@ -216,11 +216,11 @@ describe('examples/kv, any history', () => {
   })
   const runs = Number(process.env['KV_RUNS'] ?? 40)
 
-  it('K7, K8: each key is one register through upgrades, crashes and lost disks', async function () {
+  it('K7, K8: each key behaves as one register through upgrades, crashes and lost disks', async function () {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0), { numRuns: runs, endOnFailure: true })
   })
-  it('K7, K8: and while messages are lost @long', async function () {
+  it('K7, K8: each key behaves as one register while messages are lost too @long', async function () {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0.15), { numRuns: runs, endOnFailure: true })
   })

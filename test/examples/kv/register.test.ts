@@ -26,7 +26,7 @@ describe('examples/kv, lost proposals', () => {
     Register.patienceMs = patienceMs
   })
 
-  it('K3: a coordinator that proposed, and then would rather not, buries what it proposed', async () => {
+  it('K3: a coordinator that withdraws its proposal overwrites that proposal', async () => {
     const accepted: Entry[] = []
     let round = 0
     const register = new Register<Entry>(
@@ -51,7 +51,7 @@ describe('examples/kv, lost proposals', () => {
     )
   })
 
-  it('K3: without a majority: OutcomeUnknown, whether something was proposed or not', async () => {
+  it('K3: without a majority, a call fails with OutcomeUnknown, whether or not it made a proposal', async () => {
     const register = (accepts: boolean) =>
       new Register<Entry>(
         new Clock('me', 1),
@@ -68,7 +68,7 @@ describe('examples/kv, lost proposals', () => {
     await assert.rejects(register(true).change('k', write), { name: 'OutcomeUnknown' })
   })
 
-  it('K7: a listing ends, however many members answer at one instant', async () => {
+  it('K7: a listing finishes, however many members respond at the same moment', async () => {
     const page: Page = { rows: [], next: null, joined: true, clock: '' }
     for (const answers of [1, 2, 3]) {
       const pages = () => Array.from({ length: 3 }, (_, i) => (i < answers ? Promise.resolve(page) : away()))
@@ -78,7 +78,7 @@ describe('examples/kv, lost proposals', () => {
     }
   })
 
-  it('K16: a compare-and-set that was answered "not written" does not come up later', async () => {
+  it('K16: a compare-and-set that reported "not written" does not take effect later', async () => {
     const fleet = await Fleet.create()
     try {
       await fleet.member(0).call(1, 'put', ['k', 'v'])

@@ -42,7 +42,7 @@ describe('examples/kv, state of a released version', () => {
     assert.deepEqual([flat.get('default/greeting')?.entry.value, flat.joined], ['hello', true])
   })
 
-  it('its members and those of today are one group while it is upgraded', async () => {
+  it('members with the released code and with the current code form one group during an upgrade', async () => {
     const [path] = globSync(join(directory, 'p4/bundles/*/kv.js'))
     const { default: released } = (await import(path!)) as { default: Code }
     assert.notEqual(released, KV)

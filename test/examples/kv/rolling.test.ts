@@ -49,7 +49,7 @@ class Clients {
 }
 
 describe('examples/kv, a rolling upgrade', () => {
-  it('K18: no call fails, no write is lost, all four pairs of versions call each other', async () => {
+  it('K18: no call fails, no write is lost, and all four pairs of versions call each other', async () => {
     const fleet = await Fleet.create()
     try {
       const clients = new Clients(fleet)
@@ -76,7 +76,7 @@ describe('examples/kv, a rolling upgrade', () => {
     }
   })
 
-  it('K17: the transform streams a log of many frames, the last line of a key wins, and reports progress', async () => {
+  it('K17: the migration streams a log of many frames, and keeps the last line for each key', async () => {
     const fleet = await Fleet.create(1)
     try {
       const [member] = fleet.members

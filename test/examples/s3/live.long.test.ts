@@ -40,7 +40,7 @@ type Client = ReturnType<typeof clientOf>
 
 const keysIn = ({ body }: Answer): string[] => [...body.matchAll(/<Key>(.*?)<\/Key>/g)].map(([, key]) => key!)
 
-describe('examples/s3: a service that already runs', function () {
+describe('examples/s3: an existing service', function () {
   this.timeout(180_000)
   let fleet: LiveFleet
   let service: ChildProcess | undefined
@@ -88,7 +88,7 @@ describe('examples/s3: a service that already runs', function () {
     await installPackage('s3rver-3', 's3rver', at('up/v2/service'))
   }
 
-  it('is adopted with its data, and carried over its breaking release; no request of either release fails', async () => {
+  it('is adopted with its data and upgraded to an incompatible release, and no client of either release sees a failure', async () => {
     const port = await startService()
     const old = clientOf({ port }, 'MINE')
     const before = ['a/one.txt', 'a/two.txt', 'three']

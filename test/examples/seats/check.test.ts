@@ -26,7 +26,7 @@ describe('examples/seats under check', function () {
   })
   after(async () => await rm(directory, { recursive: true, force: true }))
 
-  it('who leaves at version 1 and comes again is new at version 2, wherever the node upgrades', async () => {
+  it('a guest who cancels at version 1 and books again is a new party at version 2, whenever the peer upgrades', async () => {
     const { bench } = await load(join(ROOT, 'examples/seats'), VERSIONS, PARTS, spec)
     for (const calls of [
       [reserve, book],
@@ -36,7 +36,7 @@ describe('examples/seats under check', function () {
       assert.equal(await judgeEach(bench, calls, upgradeAnywhere), undefined)
   })
 
-  it('a version that forgets what the older one cannot say is found', async () => {
+  it('finds a version that loses the data that the older version cannot represent', async () => {
     const copy = await variantOf('seats', directory, 'v2/seats.ts', ['last === undefined', 'last !== null'])
     const { bench } = await load(copy, VERSIONS, PARTS, spec)
     const found = await judgeEach(bench, [next, reserve, leave], upgradeAnywhere)

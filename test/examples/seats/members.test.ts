@@ -73,7 +73,7 @@ describe('examples/seats, in memory', () => {
     }
   })
 
-  it('E10: each version reads what the other wrote, and keeps what only it can say', async () => {
+  it('E10: each version reads what the other wrote, and keeps the data that only it can represent', async () => {
     const [a, b] = group as [Member, Member]
     const seat = (version: number) => a.call(version, 'seat', ['1A'])
     await a.call(2, 'reserve', ['1A', { name: 'ann', guests: 3 }])
@@ -95,7 +95,7 @@ describe('examples/seats, in memory', () => {
     assert.deepEqual(await seat(2), { party: { name: 'ann', guests: 1 }, waiting: [] })
   })
 
-  it('E8, E11: a repetition changes nothing, at whatever member and version; seats are listed in order', async () => {
+  it('E8, E11: a retry changes nothing at any member or version, and seats are listed in order', async () => {
     const [a, b, c] = group as [Member, Member, Member]
     for (const seat of ['2B', '1A', '10']) await a.call(1, 'book', [seat, 'ann'])
     assert.equal(await b.call(1, 'cancel', ['2B', 'ann'], 'id'), null)
@@ -112,13 +112,13 @@ describe('examples/seats, in memory', () => {
     for (const member of group) assert.deepEqual(await member.call(1, 'sold', []), ['10', '2B'])
   })
 
-  it('E8: seats are listed to the end, beyond one page', async () => {
+  it('E8: a listing of more than one page is complete', async () => {
     const seats = Array.from({ length: 510 }, (_, seat) => `${1_000 + seat}`)
     await Promise.all(seats.map((seat, index) => group[index % 3]!.call(1, 'book', [seat, 'ann'])))
     for (const version of [1, 2]) assert.deepEqual(await group[0]!.call(version, 'sold', []), seats)
   })
 
-  it('E12: a member alone with its state waits, until a roster says that it is alone', async () => {
+  it('E12: the only member that still has its state waits until a roster makes it the only member', async () => {
     const { patienceMs } = Register
     Register.patienceMs = 100
     try {

@@ -25,7 +25,7 @@ describe('examples/seats, one owner for each seat', () => {
     }
   }
 
-  it('a seat has one guest, whoever comes next, and a repetition changes nothing', () => {
+  it('a seat keeps its first guest, and a retry changes nothing', () => {
     for (const [index, seat] of SEATS.entries())
       for (const turn of [0, 1, 2, 0, 1]) {
         const guest = GUESTS[(index + turn) % 3]!
@@ -34,7 +34,7 @@ describe('examples/seats, one owner for each seat', () => {
     assertKept(1)
   })
 
-  it('seats move to the owners of a newer roster, also if the move is repeated', () => {
+  it('seats move to their owners under a newer roster, even if the move is retried', () => {
     const moved = SEATS.filter((seat) => ownerOf(seat, 1) !== ownerOf(seat, 2))
     assert.ok(moved.length > 0 && moved.length < SEATS.length, `${moved.length} seats move`)
     for (const _ of [1, 2])
@@ -43,7 +43,7 @@ describe('examples/seats, one owner for each seat', () => {
     for (const seat of moved) assert.throws(() => at(ownerOf(seat, 1)).book(seat, 'eve'), /newer roster/)
   })
 
-  it('and back, with what was booked there', () => {
+  it('seats move back with the bookings that were made in the meantime', () => {
     for (const seat of SEATS) {
       assert.equal(at(ownerOf(seat, 2)).book(seat, 'joe'), 'waiting')
       const [from, to] = [ownerOf(seat, 2), ownerOf(seat, 1)]

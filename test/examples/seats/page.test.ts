@@ -29,7 +29,7 @@ async function* shownIn(body: AsyncIterable<Uint8Array>): AsyncGenerator<Shown> 
 }
 
 describe('the page of examples/seats', () => {
-  it('shows each booking and cancellation, while members are upgraded and away', async () => {
+  it('shows each booking and cancellation while members are upgraded or down', async () => {
     const upgrades = [{ object: SeatsTwo, future: SeatsTwo, past: SeatsOne }]
     const group = await createTestGroup({ classes: { Seats: { object: SeatsOne, upgrades } }, peers: 3 })
     const [a, b, c] = group.peers as [(typeof group.peers)[0], (typeof group.peers)[0], (typeof group.peers)[0]]

@@ -13,13 +13,13 @@ import { EXTENTS } from '../../../scripts/src/mutation/verdict.ts'
 const page = readFileSync(join(import.meta.dirname, '../../fixtures/broken-examples.md'), 'utf8')
 
 /** The check of the check: what is broken is found, and test/fixtures/broken-examples.md has the history (SPEC Q17). */
-describe('the shipped code of the sets, broken in one place', function () {
+describe('the code of examples/sets with one planted defect', function () {
   this.timeout(120_000)
   const byFile = new Map<string, ExampleMutant[]>()
   for (const mutant of exampleMutants) byFile.set(mutant.within, [...(byFile.get(mutant.within) ?? []), mutant])
   for (const [file, all] of byFile) {
     const found = all.filter(({ same }) => same === undefined).length
-    it(`Q17: ${file}: ${found} of ${all.length} are found, the others are not wrong`, async () => {
+    it(`Q17: ${file}: ${found} of ${all.length} mutants are found, and the others are equivalent to the original`, async () => {
       for (const mutant of all) {
         const tried = await tryMutant(mutant, mutant.same === undefined ? undefined : EXTENTS.quick.memory)
         assert.ok(!isMissed(tried), `${mutant.what}: ${tried.found?.history.join('; ') ?? 'nothing was found'}`)
@@ -29,7 +29,7 @@ describe('the shipped code of the sets, broken in one place', function () {
     })
   }
 
-  it('a text that is not there once is no mutant', async () => {
+  it('a mutant is refused unless its text occurs exactly once', async () => {
     const absent = { within: 'examples/sets/v2/transform.ts', what: 'nothing', from: 'no such text', to: '' }
     await assert.rejects(tryMutant(absent), /is there 0 times, not once/)
   })

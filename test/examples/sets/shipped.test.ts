@@ -8,7 +8,7 @@ import { runUpstart } from '../../node/cli/run-upstart.ts'
 
 const SETS = join(import.meta.dirname, '../../../examples/sets')
 
-describe('the sets as they are shipped', function () {
+describe('examples/sets', function () {
   this.timeout(60_000)
   let directory: string
   before(async () => {
@@ -39,7 +39,7 @@ describe('the sets as they are shipped', function () {
     return runUpstart(['check', join(SETS, source), ...options, '--effort', 'short'])
   }
 
-  it('IntSet → ColorSet → FlavorSet: versions 1, 2, 3 pack on each other, and each step is right @long', async () => {
+  it('IntSet → ColorSet → FlavorSet: versions 1, 2 and 3 can be packed, and each upgrade passes the check @long', async () => {
     const files = await packed('v1', 'v2', 'v3')
     for (const [source, parents] of [
       ['v2', files.slice(0, 1)],
@@ -51,7 +51,7 @@ describe('the sets as they are shipped', function () {
     }
   })
 
-  it('GrowSet → IntSet: packs, and is right', async () => {
+  it('GrowSet → IntSet: can be packed, and passes the check', async () => {
     const { code, out } = await check('grow/v2', (await packed('grow/v1', 'grow/v2')).slice(0, 1))
     assert.equal(code, 0, out)
     assert.match(out, /delete@2 +mutator +delegated +intercepted/)

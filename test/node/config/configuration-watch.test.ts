@@ -9,7 +9,7 @@ import type { Refusal } from '../../../src/errors.ts'
 import { until } from '../../harness/fleet.ts'
 
 describe('configuration file', () => {
-  it('J1: changes are followed, also those during the start', async () => {
+  it('J1: changes are applied, including changes that are made during startup', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-configuration-'))
     const file = join(directory, 'peer.yaml')
     const read = async () => ({ name: await readFile(file, 'utf8') }) as Configuration
@@ -29,7 +29,7 @@ describe('configuration file', () => {
     }
   })
 
-  it('J9: a mistake has its whole fix in the field that the status shows', async () => {
+  it('J9: an error keeps its whole fix in the field that the status shows', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-configuration-'))
     const file = join(directory, 'peer.yaml')
     try {

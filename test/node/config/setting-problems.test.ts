@@ -34,7 +34,7 @@ describe('settings that do not work (SPEC J9)', () => {
   })
   afterEach(async () => await rm(directory, { recursive: true }))
 
-  it('J9: each is logged at once, after 1 and 10 minutes, then each hour, and when it works', () => {
+  it('J9: a problem is logged immediately, after 1 and 10 minutes, then hourly, and when it is resolved', () => {
     found = [PROBLEM]
     const logged: number[] = []
     for (let minute = 0; minute <= 200; minute++) {
@@ -50,7 +50,7 @@ describe('settings that do not work (SPEC J9)', () => {
     assert.equal(lines.at(-1), '--allow /x works now')
   })
 
-  it('J9: one that comes and goes each minute does not fill the log', () => {
+  it('J9: a problem that comes and goes every minute does not flood the log', () => {
     for (let minute = 0; minute < 60; minute++) {
       found = minute % 2 === 0 ? [PROBLEM] : []
       problems.poll()
@@ -60,7 +60,7 @@ describe('settings that do not work (SPEC J9)', () => {
     assert.equal(lines.filter((line) => line.endsWith('works now')).length, 3)
   })
 
-  it('J9: the list is that of this moment, with the time since when; a reader of the directory sees the same', () => {
+  it('J9: the list has the current problems with their start times, and the data directory has the same list', () => {
     found = [PROBLEM]
     const since = new Date(now).toISOString()
     assert.deepEqual(problems.poll(), [{ ...PROBLEM, since }])
@@ -74,7 +74,7 @@ describe('settings that do not work (SPEC J9)', () => {
     assert.deepEqual(readProblems(directory), [])
   })
 
-  it('J9: a refused start stays readable, with the setting that it names', () => {
+  it('J9: the reason for a failed start is recorded, together with the setting that it concerns', () => {
     const refusal = new Refusal('Usage', '--ticket /t: cannot be read: there is no such file', {
       fix: 'give another; or none'
     })

@@ -33,14 +33,14 @@ describe('configuration of a daemon', () => {
     return await requested([...args, '--config', path])
   }
 
-  it('D29: --drain bounds how long calls run on, in milliseconds', async () => {
+  it('D29: --drain limits how long running calls may continue, in milliseconds', async () => {
     assert.equal((await read()).drainMs, 10_000)
     assert.equal((await read('--drain', '250')).drainMs, 250)
     for (const wrong of ['-1', '1.5', 'soon', '9999999', ''])
       await assert.rejects(read(`--drain=${wrong}`), { name: 'Usage', message: /--drain: / }, wrong)
   })
 
-  it('J11: --join-timeout is a duration; a bare number is of milliseconds', async () => {
+  it('J11: --join-timeout is a duration, and a number without a unit is in milliseconds', async () => {
     assert.equal((await read()).joinTimeoutMs, null)
     for (const [text, ms] of [
       ['90s', 90_000],
@@ -67,7 +67,7 @@ describe('configuration of a daemon', () => {
       await assert.rejects(read('--announce', one), { name: 'Usage', message: /--announce: / }, one)
   })
 
-  it('H12: --cpu-limit is a number of processors; without it there is no limit', async () => {
+  it('H12: --cpu-limit is a number of CPUs, and there is no limit by default', async () => {
     assert.equal((await read()).cpuLimit, null)
     for (const wrong of ['0', '-1', 'half', '0.01', '1e9'])
       await assert.rejects(read(`--cpu-limit=${wrong}`), { name: 'Usage', message: /--cpu-limit: / }, wrong)
@@ -75,7 +75,7 @@ describe('configuration of a daemon', () => {
     else await assert.rejects(read('--cpu-limit', '0.5'), { name: 'Usage', message: /--cpu-limit: .*Linux/ })
   })
 
-  it('J1: a flag wins over the environment, the environment over the file, the file over the default', async () => {
+  it('J1: flags override variables, variables override the file, and the file overrides the defaults', async () => {
     await writeFile(path, 'data: of-file\nroot: of-file\ngroup: of-file\nkeepMs: 5')
     const variables = {
       UPSTART_PEER_CONFIG: path,
@@ -91,7 +91,7 @@ describe('configuration of a daemon', () => {
     )
   })
 
-  it('J1: the directory and the root that upstart is told count where nothing else gives them', async () => {
+  it('J1: UPSTART_DATA and UPSTART_ROOT are used if no other source sets those values', async () => {
     const shared = { UPSTART_DATA: 'shared', UPSTART_ROOT: 'shared.json', UPSTART_PEER: '/ip4/127.0.0.1/tcp/1/p2p/x' }
     const { configuration, sources } = await requested([], shared)
     assert.deepEqual([configuration.data, configuration.root, configuration.bootstrap], ['shared', 'shared.json', []])
@@ -101,7 +101,7 @@ describe('configuration of a daemon', () => {
     assert.deepEqual([named.configuration.data, named.configuration.root], ['of-file', 'own.json'])
   })
 
-  it('J1: every field can be said by a flag, a variable and the file, to the same effect', async () => {
+  it('J1: a flag, a variable and the file set a field to the same value', async () => {
     const samples: Record<string, [flags: string[], variable: string, file: unknown]> = {
       data: [['d2'], 'd2', 'd2'],
       listen: [
@@ -129,12 +129,12 @@ describe('configuration of a daemon', () => {
       assert.ok(help.includes(value ? ` --${flag} ${value} ` : ` --${flag}, `), flag)
   })
 
-  it('J1: the help says of each flag what it is for, of no two the same', () => {
+  it('J1: no two flags have the same help text', () => {
     const told = FIELDS.map(({ about }) => about)
     assert.equal(new Set(told).size, told.length)
   })
 
-  it('J1: an unknown name is answered with the one that was meant', async () => {
+  it('J1: an unknown name is refused with a suggestion', async () => {
     await assert.rejects(read('--log-leve', 'info'), /Unknown option '--log-leve'; did you mean --log-level\?/)
     await assert.rejects(
       requested(NEEDED, { UPSTART_PEER_LOGLEVEL: 'info' }),
@@ -147,7 +147,7 @@ describe('configuration of a daemon', () => {
     await requested(NEEDED, { UPSTART_PEER_SERVICE_HOST: '10.0.0.1', UPSTART_PEER_PORT_4001_TCP_ADDR: '10.0.0.1' })
   })
 
-  it('J1: a mistake in the file is told with its line and column', async () => {
+  it('J1: an error in the file is reported with its line and column', async () => {
     for (const [text, message] of [
       ['data: d\ngroup: [a', /peer\.yaml:2:\d+: Flow sequence/],
       ['data: d\ndata: e', /peer\.yaml:2:1: .*unique/],
@@ -166,7 +166,7 @@ describe('configuration of a daemon', () => {
     )
   })
 
-  it('J1: what is meant is read, however it is written', async () => {
+  it('J1: shorthands and quoted values are accepted', async () => {
     const { configuration } = await fromFile(
       'data: d\nroot: r\nlisten: /ip4/127.0.0.1/tcp/1\nlabels: zone=a\ndrainMs: 10s\nkeepMs: 1h30m'
     )
@@ -180,7 +180,7 @@ describe('configuration of a daemon', () => {
     }
   })
 
-  it('J1: what cannot be meant is named as it was written, with what is taken', async () => {
+  it('J1: an invalid value is quoted in the error, together with the expected format', async () => {
     for (const [args, message] of [
       [['--http', `unix:/${'x'.repeat(110)}`], /--http: unix:\/x+: .* 111 bytes.* 103/],
       [['--proxy', `A@1=unix:/${'x'.repeat(110)}`], /--proxy: A@1=.*: .* 111 bytes/],
@@ -197,7 +197,7 @@ describe('configuration of a daemon', () => {
     assert.equal((await fromFile('', ...NEEDED)).configuration.data, 'd')
   })
 
-  it('J1: what --print-config prints is a file that says the same, and where each value is from', async () => {
+  it('J1: --print-config prints an equivalent file, with the source of each value', async () => {
     const first = await requested([...NEEDED, '--label', 'zone=a', '--label', 'odd=#: x', '--no-mdns'], {
       UPSTART_PEER_GROUP: 'g'
     })
@@ -229,14 +229,14 @@ describe('configuration of a daemon', () => {
     assert.equal((await requested(['--config', path])).configuration.data, 'd')
   })
 
-  it('J1: a text that looks like a number arrives as it was written', async () => {
+  it('J1: a string that looks like a number is kept as it was written', async () => {
     for (const text of ['25921e05', '0123', '1.10', '0x1F', '1_000', 'true', 'NO', '12345678901234567890']) {
       const { configuration } = await fromFile(`data: d\nroot: r\nname: ${text}\nlabels: { a: ${text}, ${text}: b }`)
       assert.deepEqual([configuration.name, configuration.labels], [text, { a: text, [text]: 'b' }])
     }
   })
 
-  it('J1: variables lose the quotes and the carriage return of their file', async () => {
+  it('J1: quotes and carriage returns from an environment file are removed from variables', async () => {
     const meant = join(directory, 'data')
     const dataOf = async (text: string) =>
       (await requested([], { UPSTART_ROOT: 'r', UPSTART_PEER_DATA: text })).configuration.data
@@ -276,7 +276,7 @@ describe('configuration of a daemon', () => {
     })
   })
 
-  it('J2: an area of the log has a level of its own, or that of the rest', async () => {
+  it('J2: an area of the log uses its own level, or else the default level', async () => {
     assert.deepEqual(levelsOf('warn,network=debug'), { rest: 'warn', areas: { network: 'debug' } })
     for (const wrong of ['loud', 'info,nowhere=debug', 'network=', ''])
       await assert.rejects(

@@ -129,7 +129,7 @@ Till('${gateway.url}', to=lambda method, args: {'group': 'hall', 'key': args[0]}
     )
   })
 
-  it('U21: a target with a mistake is refused instead of reaching some peer', async () => {
+  it('U21: an invalid target is refused instead of reaching an arbitrary peer', async () => {
     const targets = [
       { group: 'hall', key: 'a', rooster: 1 },
       { group: 'hall', key: 12 },

@@ -45,7 +45,7 @@ describe('the signatures of generated clients', function () {
   })
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  it('U21: names of the languages, defaults and recursive types work in Python', async () => {
+  it('U21: reserved names, defaults and recursive types work in Python', async () => {
     const module = await writeClients(directory, planOf('Odd', MEMBERS, DECLARATIONS))
     const received: Value[][] = []
     const gateway = await gatewayFor('Odd@1', async ({ method, args }) => void received.push([method, ...sent(args)]))
@@ -111,7 +111,7 @@ export type Pick1<T> = T extends string ? never : T`
     assert.doesNotMatch(typescript.text + python.text, /'callback'/)
   })
 
-  it('C44: no module has the name of one of the standard library of Python', async () => {
+  it('C44: no generated module shadows a module of the Python standard library', async () => {
     const names = await runPython(
       directory,
       'import keyword, sys\nprint(*sys.stdlib_module_names, *keyword.kwlist, sep="\\n")'
