@@ -1,4 +1,4 @@
-/** Examples with a defect planted in them, and the histories over one sequence of calls. */
+/** Plants defects in copies of the examples, and judges the histories that are built from one sequence of calls. */
 import assert from 'node:assert/strict'
 import { cp, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import type { CallStep, CheckSetup, Violation } from '../../src/spec/steps.ts'
 
 export const ROOT = join(import.meta.dirname, '../..')
 
-/** A copy of an example in which texts of one file were replaced. @param file its path inside the example */
+/** Copies an example, and replaces strings in one file of the copy. @param file the path of that file inside the example */
 export async function variantOf(
   example: string,
   directory: string,
@@ -28,7 +28,7 @@ export async function variantOf(
   return copy
 }
 
-/** The first violation of all histories that this weave makes of the calls, by the shortest of these. */
+/** Judges every history that `weave` builds from the calls, and returns the first violation with its shortest history. */
 export async function judgeEach(
   bench: CheckSetup,
   calls: readonly CallStep[],

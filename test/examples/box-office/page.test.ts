@@ -36,7 +36,7 @@ describe('the page of examples/box-office', function () {
     const peer = await fleet.embed('p0', 'g0', { gateway: [`BoxOffice@3=127.0.0.1:${port}`] })
     const client = await fleet.client()
     for (const version of [1, 2, 3]) await client.injectUpgrade(join(fleet.directory, `${version}.upgrade`))
-    // Whatever version it runs by now, it answers version 3.
+    // The peer serves version 3, whichever version it runs by now.
     await until('it serves', () => peer.status().objects['BoxOffice']?.serving === true)
     const server = await servePage(`http://127.0.0.1:${port}`, 0)
     try {

@@ -1,4 +1,4 @@
-/** The example of forms, as it is shipped: three versions that pack on each other, and are right. */
+/** Tests that the three versions of the example for forms can be packed and behave correctly. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -20,7 +20,7 @@ describe('examples/box-office', function () {
       directory,
       [1, 2, 3].map((version) => join(EXAMPLE, `v${version}`))
     )
-    // It is below.
+    // The forms have no example values, but the tests below check them against their specifications.
     const others = packed.flatMap(({ warnings }) => warnings).filter((text) => !text.includes(': not checked,'))
     assert.deepEqual(others, [])
     files = packed.map(({ file }) => file)

@@ -1,4 +1,4 @@
-/** SPEC F4, Q: the check over a disk finds what is wrong with variants of the example, and nothing in the example. */
+/** SPEC F4, Q: the check on disk finds the defects in variants of the example, and passes the example itself. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -39,7 +39,7 @@ describe('examples/files under check', function () {
     return report!
   }
 
-  /** The check of a copy of version 2 in which texts of one file were replaced. */
+  /** Checks a copy of version 2 in which strings in one file have been replaced. */
   async function variant(file: string, ...changes: [from: string, to: string][]): Promise<ClassReport> {
     const copy = await variantOf('files', directory, join('v2', file), ...changes)
     return await checked(join(copy, 'v2'))

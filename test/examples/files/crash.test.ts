@@ -1,4 +1,4 @@
-/** SPEC Q23, F2: defects of the example's own files that only a kill between its writes shows, and the check finds. */
+/** SPEC Q23, F2: the check finds defects that show only if the example is killed between two of its file writes. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -23,7 +23,7 @@ const CALLS = [
   callStep({ side: 'old', method: 'remove', args: ['a'] })
 ]
 
-/** What is broken in tree.ts, which both versions share. */
+/** The defects that are planted in tree.ts, which both versions share. */
 const DEFECTS: readonly [what: string, from: string, to: string][] = [
   [
     'a table is written in its place',
@@ -55,7 +55,7 @@ describe('examples/files, killed between its own writes', function () {
   })
   after(async () => await rm(directory, { recursive: true, force: true }))
 
-  /** The example with one text of tree.ts replaced, on a disk, under the part of its specification that this is about. */
+  /** Loads the example with one string of tree.ts replaced, and with the part of its specification that covers file contents. */
   async function bench(from = '', to = ''): Promise<CheckSetup> {
     const copy = await variantOf('files', directory, 'tree.ts', [from, to])
     const { default: spec } = (await import(join(copy, 'v2/spec.ts'))) as { default: Specification }
@@ -76,7 +76,7 @@ describe('examples/files, killed between its own writes', function () {
     })
 })
 
-/** Files are made, written and removed; what has to do with rights is left out. */
+/** Restricts the specification to creating, writing, reading and removing files. Permissions are left out. */
 function contents(spec: Specification): Specification {
   const kept = ['create', 'write', 'remove', 'read', 'list']
   const only = <Part extends object>(part: Part): Part =>

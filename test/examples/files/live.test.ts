@@ -47,7 +47,7 @@ describe('examples/files on real peers', function () {
   })
 })
 
-/** Where the content of a file lies in a peer's data directory. */
+/** Returns the path at which a peer stores the contents of a file. */
 async function contentOf(directory: string, name: string): Promise<string> {
   const found = (await readdir(directory, { recursive: true })).find((path) => path.includes(`/docs/${name}~`))
   assert.ok(found !== undefined, `${name} is not below ${directory}`)

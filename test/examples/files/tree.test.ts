@@ -1,4 +1,4 @@
-/** SPEC F1, F2: a tree on a disk, and what a kill before, or in the middle of, any of its writes leaves. */
+/** SPEC F1, F2: a tree on disk stays consistent if its process is killed before or during any write. */
 import assert from 'node:assert/strict'
 import { promises } from 'node:fs'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
@@ -92,7 +92,7 @@ describe('examples/files: a tree of real files', () => {
     return JSON.stringify(seen)
   }
 
-  /** A later change in each directory takes away what the killed one left. */
+  /** Asserts that a later change in each directory removes the files that the killed change left behind. */
   async function assertClean(directory: string): Promise<void> {
     const tree = await opened(directory)
     for (const path of ['z', 'new/deep/z']) {
@@ -115,7 +115,7 @@ describe('examples/files: a tree of real files', () => {
 
 class Killed extends Error {}
 
-/** Lets so many writes of `node:fs/promises` pass; the one after them is cut in the middle. @returns whether all passed */
+/** Allows the given number of writes through `node:fs/promises`, and interrupts the next write. @returns whether `run` finished */
 async function killedAfter(writes: number, run: () => Promise<void>): Promise<boolean> {
   const { writeFile, rename, unlink, mkdir, open } = promises
   let left = writes

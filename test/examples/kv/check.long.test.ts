@@ -1,4 +1,4 @@
-/** SPEC K, Q24, Q25: one node of the example under check; defects planted in it are found. */
+/** SPEC K, Q24, Q25: the check of a single peer of the example finds planted defects. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -29,10 +29,10 @@ interface Defect {
   file: string
   from: string
   to: string
-  /** Mutators of the histories. */
+  /** The mutator calls from which the histories are built. */
   calls: readonly CallStep[]
   rule: Rule
-  /** How the shortest history ends. */
+  /** A pattern for the end of the shortest failing history. */
   ends: RegExp
   weave?: typeof cutAnywhere
 }

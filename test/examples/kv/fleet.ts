@@ -1,7 +1,7 @@
 /**
- * A group of kv members in one process: the real chain and the example's real code, over a network that passes copies,
- * can lose messages, and can lose members. A crashed member starts from what was durable, in a directory of its own, so
- * that nothing its dead code still does can reach its successor.
+ * Runs a group of kv members in one process, with the real chain and the example's real code. The network copies messages, and
+ * can lose messages and members. A crashed member restarts from its durable state in a new directory, so that code which still
+ * runs from before the crash cannot affect it.
  */
 import assert from 'node:assert/strict'
 import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises'
@@ -23,15 +23,15 @@ import { MemoryStore } from '../../src/versions/memory-store.ts'
 export type Code = ObjectStatics & { new (context: any): HostedObject }
 export type Version = 1 | 2
 
-/** Loses a message: the request is not executed, or its reply does not come back. */
+/** What happens to a message. A lost request is not executed. If the reply is lost, the request has been executed. */
 export type Fate = 'passes' | 'request lost' | 'reply lost'
 
 export class Fleet {
   readonly members: Member[]
   readonly root: string
-  /** Fate of the next message between two different members. */
+  /** Decides what happens to the next message between two members. */
   fate: (from: string, to: string, method: string) => Fate = () => 'passes'
-  /** Messages that were executed, by ⟨caller's version, version of the callee's object⟩. */
+  /** The number of executed messages for each pair of the caller's version and the callee's version. */
   readonly pairs = new Map<string, number>()
   calls = 0
 
@@ -44,7 +44,7 @@ export class Fleet {
     this.members = Array.from({ length: size }, (_, i) => new Member(this, `member${i}`))
   }
 
-  /** `size` members at v1, all serving and joined. */
+  /** Creates `size` members at v1, and waits until they have joined the group. */
   static async create(size = 3, first: Code = KV): Promise<Fleet> {
     const fleet = new Fleet(await mkdtemp(join(tmpdir(), 'kv-')), size, first)
     await Promise.all(fleet.members.map((member) => member.start()))
@@ -56,7 +56,7 @@ export class Fleet {
     return this.members[i % this.members.length]!
   }
 
-  /** One round of every member that is up; those that cannot finish one yet are passed over. */
+  /** Runs one catch-up round on every running member. Members that cannot finish a round yet are skipped. */
   async catchUp(version?: Version): Promise<void> {
     for (const member of this.members.filter((one) => one.up)) {
       await member.call(version ?? member.version, 'catchUp').catch((error) => {
@@ -127,19 +127,19 @@ export class Member {
     this.up = true
   }
 
-  /** Ends in order: what runs is waited for. */
+  /** Stops the member gracefully, after its running calls have finished. */
   async down(): Promise<void> {
     if (!this.#chain) return
     this.up = false
     const chain = this.#chain
     this.#chain = null
-    // Nothing is added to a chain that stops.
+    // A link cannot be added to a chain that is stopping.
     await this.#simulating
     await chain.drain()
     await chain.stop()
   }
 
-  /** Ends as by a kill. With `emptyAt` its disk is lost as well, and the member that takes its place runs that version. */
+  /** Simulates a kill. With `emptyAt` the disk is lost too, and the replacement member runs that version. */
   async crash({ emptyAt }: { emptyAt?: Version } = {}): Promise<void> {
     assert.ok(this.#chain)
     this.up = false
@@ -147,7 +147,7 @@ export class Member {
     this.#chain = null
     this.#instances = []
     this.#directory = this.#fresh()
-    // It dies before its disk is looked at: what it acknowledged meanwhile would be missing there.
+    // Kill the chain before copying its disk. Otherwise the copy would lack writes that are acknowledged in the meantime.
     this.#dead.add(chain)
     chain.crash(new CallError('OutcomeUnknown', 'killed'))
     this.#store = emptyAt ? new MemoryStore() : this.#store.crash()
@@ -237,7 +237,7 @@ export class Member {
         peer: this.peer,
         group: 'g',
         store: this.#store,
-        // The dead send nothing: what a killed process still does here stays here.
+        // A killed process sends no messages, even if its code still runs here.
         outward: (call) => (this.#dead.has(chain) ? new Promise(() => {}) : fleet.deliver(this, structuredClone(call))),
         members: () => fleet.members.map((one) => ({ peer: one.peer, self: one === this, reachable: one.up })),
         log: () => undefined,

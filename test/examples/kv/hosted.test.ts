@@ -66,7 +66,7 @@ describe('examples/kv, packed and hosted', function () {
     const passed = { version, method, args: Encoded.of(args), callId: `call${++calls}`, held: false, timeoutMs: 10_000 }
     return (await object.call(passed)).value
   }
-  /** A round that the object began by itself, before all members served, may still fail. */
+  /** Retries the catch-up, because a round that the object started before all members were serving may still fail. */
   const joined = async (peer: string, version: number) => {
     for (let tries = 1; ; tries++) {
       try {

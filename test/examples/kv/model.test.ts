@@ -1,6 +1,6 @@
 /**
- * SPEC K7, K8, K14: whatever clients at both versions do at whatever members, while members are upgraded, crash, come
- * back, lose their disk, and messages are lost, each key behaves as one register: nothing acknowledged is lost or stale.
+ * SPEC K7, K8, K14: each key behaves as one register, so no acknowledged write is lost and no read is stale. Clients of both
+ * versions call any member, while members upgrade, crash, restart and lose their disks, and while messages are lost.
  */
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
@@ -15,11 +15,11 @@ interface Action {
   version: Version
   member: number
   key: number
-  /** Called again with the same id, at this member and version, whatever the first call said. */
+  /** If set, the call is retried with the same id at this member and version, whatever its first outcome was. */
   again: { member: number; version: Version } | null
 }
 interface Attempt {
-  /** none: certainly not executed. */
+  /** `none` means that the call was certainly not executed. */
   outcome: 'done' | 'none' | 'unknown'
   result: any
   calledAt: number
@@ -42,7 +42,7 @@ const event: fc.Arbitrary<Event> = fc.record({
 })
 const step = fc.record({ actions: fc.array(action, { minLength: 1, maxLength: 5 }), event })
 
-/** The last key is one of a namespace that v1 does not know. */
+/** The last key is in a namespace that v1 does not know. */
 const KEYS = [
   ['default', 'a'],
   ['default', 'b'],
@@ -67,7 +67,7 @@ class Run {
     const version = flat ? one.version : 2
     const value = `v${++this.#writes}`
     const id = `id${this.#writes}`
-    // What the client last heard of the key: sometimes stale, as it should be.
+    // The last version of the key that the client saw. It is sometimes stale on purpose.
     const known = [...this.versions].filter(([, at]) => at.startsWith(`${one.key}:`)).at(-1)
     const expected = this.#writes % 3 === 0 ? undefined : known
     const kind = one.kind === 'put' && !flat ? 'cas' : one.kind === 'cas' && version === 1 ? 'put' : one.kind
@@ -95,7 +95,7 @@ class Run {
     const at = kind === 'put' ? 1 : kind === 'cas' || !flat ? 2 : one.again.version
     const second = await this.#attempt(() => call(at, one.again!.member))
     if (first.outcome === 'done' && !(kind === 'cas' && !first.result.ok)) {
-      // It took effect: the retry has to be answered alike, and to do nothing.
+      // The first call took effect, so the retry must get the same response and change nothing.
       if (second.outcome === 'done' && JSON.stringify(first.result) !== JSON.stringify(second.result)) {
         this.unexpected.push(`${kind} ${id}: ${JSON.stringify(first.result)}, then ${JSON.stringify(second.result)}`)
       }
@@ -105,7 +105,7 @@ class Run {
       note(first)
       return note(second)
     }
-    // Whatever the first one did by the time of the second one's answer, that answer is about both.
+    // The response to the retry also covers any effect that the first call has had by then.
     if (second.outcome === 'none') return note(first)
     note({ ...second, calledAt: first.outcome === 'none' ? second.calledAt : first.calledAt })
   }
@@ -141,7 +141,7 @@ class Run {
       const result = await call()
       return { outcome: 'done', result, calledAt, repliedAt: ++this.#tick }
     } catch (error: any) {
-      // The host names the code's own `Unavailable` an ApplicationError.
+      // The host reports an `Unavailable` that the code throws as an ApplicationError.
       const name = error.name === 'ApplicationError' ? (error.cause?.name ?? error.name) : error.name
       if (name === 'Unavailable') return { outcome: 'none', result: undefined, calledAt, repliedAt: never }
       if (name !== 'OutcomeUnknown') this.unexpected.push(`${name}: ${error.message}`)
@@ -162,8 +162,8 @@ class Run {
     else if (kind === 'wipe' && one.up && othersUp) {
       await one.crash({ emptyAt: one.version })
       await one.start()
-      // One lost disk at a time: the next fault comes when this member holds again what it held, in both spaces (the
-      // named one is there before anybody is upgraded: the future SOs').
+      // Only one disk is lost at a time, so wait until this member has recovered both key spaces. The future adapters keep the
+      // named space even before any member has upgraded.
       for (const version of [1, 2] as const) {
         for (let tries = 0; !(await one.call(version, 'catchUp').catch(() => null)); tries++) assert.ok(tries < 100)
       }

@@ -1,4 +1,4 @@
-/** SPEC K5, K6, K10, K11: what a member holds after it was away, was killed, or lost its disk. */
+/** SPEC K5, K6, K10, K11: the state of a member after it was down, was killed, or lost its disk. */
 import assert from 'node:assert/strict'
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -47,7 +47,7 @@ describe('examples/kv, recovery', () => {
       await fleet.member(2).start()
       await fleet.catchUp()
       await fleet.catchUp(2)
-      // Two of three suffice, and one of them was away.
+      // The remaining majority includes the member that was down.
       await fleet.member(0).down()
       await assertFull(fleet, 1, 'k')
     })
@@ -58,7 +58,7 @@ describe('examples/kv, recovery', () => {
         await fleet.member(0).down()
         await fill(fleet, 'k')
         await fleet.member(0).start()
-        // Every acknowledged write lay at the members 1 and 2. Member 0 may know nothing of them yet.
+        // Members 1 and 2 hold every acknowledged write. Member 0 may not have any of them yet.
         await fleet.member(1).crash({ emptyAt: version })
         await fleet.member(1).start()
         await fleet.member(1).call(1, 'catchUp')

@@ -1,4 +1,4 @@
-/** SPEC K3, K8, K16: proposals that no majority accepted, and come up again at the wrong moment. */
+/** SPEC K3, K8, K16: a proposal that no majority accepted must not resurface later. */
 import assert from 'node:assert/strict'
 import { absent, type Entry, hasValue } from '../../../examples/kv/replica.ts'
 import {
@@ -82,14 +82,14 @@ describe('examples/kv, lost proposals', () => {
     const fleet = await Fleet.create()
     try {
       await fleet.member(0).call(1, 'put', ['k', 'v'])
-      // No member sees by itself what another one holds.
+      // Drop the catch-up requests, so that no member learns another member's state in the background.
       const cut = (lost: (from: string, to: string, method: string) => boolean) => {
         fleet.fate = (...message) => (message[2] === 'page' || lost(...message) ? 'request lost' : 'passes')
       }
       cut((from, _, method) => from === 'member0' && method === 'accept')
       const set = ['default', 'k', null, 'late', {}]
       await assert.rejects(fleet.member(0).call(1, 'delete', ['k']), { name: 'OutcomeUnknown' })
-      // It finds the deletion that only this member accepted, and follows it, at this member only.
+      // This call builds on the deletion that only this member accepted, and again only this member accepts it.
       await assert.rejects(fleet.member(0).call(2, 'compareAndSet', set, 'id'), { name: 'OutcomeUnknown' })
       cut((_, to) => to === 'member0')
       assert.equal((await fleet.member(1).call(2, 'compareAndSet', set, 'id')).ok, false)

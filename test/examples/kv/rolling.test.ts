@@ -16,7 +16,7 @@ class Clients {
     this.#fleet = fleet
   }
 
-  /** Like the daemon's client: what was not executed goes to another member. */
+  /** Retries a call that was not executed at another member, as the real client does. */
   async call(version: Version, at: number, method: string, args: Value[]): Promise<any> {
     this.calls++
     for (let tries = 0; ; tries++) {

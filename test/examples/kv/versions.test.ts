@@ -1,4 +1,4 @@
-/** SPEC K14 to K17: what the versions mean to each other, on every kind of node. */
+/** SPEC K14 to K17: how calls at one version affect the other version, on members of either version. */
 import assert from 'node:assert/strict'
 import { Fleet } from './fleet.ts'
 

@@ -65,7 +65,7 @@ describe('examples/python on real peers @long', function () {
     await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
     await client.injectUpgrade(await fleet.pack('python/v2'))
 
-    // Both versions on the program of version 1.
+    // The program of version 1 serves both versions.
     assert.deepEqual(await depot('where', 'nuts'), { floor: 10 })
     await depot('put', 'nuts', 5, 'shelf')
     assert.equal(await stock('count', 'nuts'), 15)
@@ -73,7 +73,7 @@ describe('examples/python on real peers @long', function () {
     assert.deepEqual(await depot('where', 'nuts'), { shelf: 3 })
     assert.equal(await stock('count', 'nuts'), 3)
 
-    // Callers go on while the node upgrades. What was answered counts; each id may be sent again until it is.
+    // Callers continue while the peer upgrades. Each call that got a response must be counted exactly once.
     let isOver = false
     const added = { stock: 0, depot: 0 }
     const callers = [

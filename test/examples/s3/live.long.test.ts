@@ -1,6 +1,6 @@
 /**
- * SPEC Y10, Y20, Y21, C31: a published server that runs with its data becomes version 1 as it is, and is upgraded over its breaking
- * release under clients of both.
+ * SPEC Y10, Y20, Y21, C31: an existing third-party server becomes version 1, unchanged and with its data. It is then upgraded
+ * to an incompatible release while clients of both releases are active.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -22,7 +22,7 @@ interface Answer {
   who: unknown
 }
 
-/** A client that signs with a key of its own, and knows nothing of upgrades. */
+/** Creates a client that signs with the given key and knows nothing about upgrades. */
 const clientOf =
   (place: RequestOptions, key: string) =>
   async (method: string, path: string, content?: string): Promise<Answer> => {
@@ -80,7 +80,7 @@ describe('examples/s3: an existing service', function () {
     assert.equal(code, 0, `upstart ${args.join(' ')}: ${out}${error}`)
   }
 
-  /** Version 1 is what `init` makes of the running service; version 2 is the example, with the new release. */
+  /** `init` generates version 1 from the running service. Version 2 is the example, with the new release. */
   async function writeVersions(port: number): Promise<void> {
     const options = ['--service', 'store', '--command', 'npm start', '--port', String(port), '--writes', 'data']
     await upstart('init', 'up', '--class', 'Store', ...options, '--each-host')

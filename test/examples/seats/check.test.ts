@@ -1,4 +1,4 @@
-/** SPEC E10, Q: both versions of the example on one node, against what callers see. */
+/** SPEC E10, Q: checks both versions of the example against their specification, on a single peer. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

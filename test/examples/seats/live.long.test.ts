@@ -1,6 +1,6 @@
 /**
- * SPEC E7, N27: seats of both kinds on three real peers, sold through an upgrade, kills, a peer that stands still, a lost disk and an
- * backup of one, and the loss of all: no booking is lost, and no seat has two guests.
+ * SPEC E7, N27: both kinds of seats are sold on three real peers. The test upgrades, kills and freezes peers, loses a disk,
+ * restores an old backup, and finally restores all members. No booking is lost, and no seat has two guests.
  */
 import assert from 'node:assert/strict'
 import { readdir, rm } from 'node:fs/promises'
@@ -21,9 +21,9 @@ type Seat = { guest: string; waiting: string[] }
 
 /** Every guest books every seat, again and again. */
 class Guests {
-  /** ⟨kind, seat⟩ → who was told that the seat is booked. */
+  /** The guests who got the response "booked", by kind and seat. */
   readonly booked: Map<string, Set<string>>
-  /** Whether version 2 has been told to the fleet. */
+  /** Whether version 2 has been injected. */
   knowsNew = false
   readonly #client: Client
   readonly #kinds: readonly Kind[]
@@ -38,7 +38,7 @@ class Guests {
     this.#round = earlier === undefined ? 0 : 1_000_000
   }
 
-  /** They book while `work` goes on, and a little longer. */
+  /** Keeps booking while `work` runs, and a little longer. */
   async during(work: () => Promise<void>): Promise<void> {
     const names = Array.from({ length: GUESTS }, (_, index) => `guest ${index}`)
     const booking = Promise.all(this.#kinds.flatMap((kind) => names.map((guest) => this.#run(kind, guest))))
@@ -54,7 +54,7 @@ class Guests {
     await Promise.all([booking, worked()])
   }
 
-  /** Until every guest has probably booked every seat once more. */
+  /** Waits until every guest has probably booked every seat once more. */
   async goOn(): Promise<void> {
     const goal = this.#calls + 2 * this.#kinds.length * GUESTS * SEATS.length
     await until('bookings go on', () => this.#calls >= goal, UP_MS)
@@ -86,7 +86,7 @@ class Guests {
     else assert.equal(answer, 'waiting')
   }
 
-  /** Repeats with the same id what may or may not have been done. */
+  /** Calls a method, and retries with the same id if the outcome is unknown. */
   async #call(kind: Kind, version: number, method: string, args: Value[], id?: string, peer?: string): Promise<Value> {
     const key = String(args[0])
     const to = peer !== undefined ? { peer } : { group: GROUP, ...(kind === 'Seats' ? {} : { key, roster: 1 }) }
@@ -125,7 +125,7 @@ describe('examples/seats on real peers', function () {
     await allServe('Seats', 1)
     await allServe('OwnedSeats', 1)
     const data = ({ name }: Daemon) => join(directory, name)
-    /** Until the member votes: two that lack their newest state would wait for each other. */
+    /** Restarts a member and waits until it votes. Two members that both lack their newest state would wait for each other. */
     const restart = async (daemon: Daemon) => {
       const known = daemon.stderr.length
       await processes.restart(daemon)
@@ -153,7 +153,7 @@ describe('examples/seats on real peers', function () {
       first.knowsNew = true
       await allServe('Seats', 2)
       await first.goOn()
-      // It answers nobody, and does not know that time passes.
+      // The frozen peer responds to nobody, and does not notice that time passes.
       b.process.kill('SIGSTOP')
       await new Promise((resolve) => setTimeout(resolve, 8_000))
       b.process.kill('SIGCONT')
@@ -165,7 +165,7 @@ describe('examples/seats on real peers', function () {
     await first.assertKept('Seats')
     await first.assertKept('OwnedSeats')
 
-    // What only one member had is lost with its disk. The others give back what the group keeps.
+    // Seats with a single owner would be lost with the owner's disk. Replicated seats are recovered from the other members.
     const second = new Guests(client, ['Seats'], first)
     second.knowsNew = true
     await second.during(async () => {
@@ -182,7 +182,7 @@ describe('examples/seats on real peers', function () {
     })
     for (const { peer } of [a, b, c]) await second.assertKept('Seats', peer)
 
-    // Each backup lacks what was booked after it, and the next one has that.
+    // Each backup lacks a later booking, which the next backup contains.
     const late = (at: number, method: string, ...args: Value[]) =>
       client.call({ class: 'Seats', version: 1, method, args: [`late ${at}`, ...args], to: { group: GROUP } })
     const third = new Guests(client, ['Seats'], second)

@@ -83,7 +83,7 @@ describe('examples/seats, in memory', () => {
     await a.upgrade()
     assert.equal(await b.call(1, 'cancel', ['1A', 'bob']), 'ann')
     assert.deepEqual(await seat(2), { party: { name: 'ann', guests: 3 }, waiting: [] })
-    // Of who had left in between nothing comes back, nor of a seat that was free.
+    // The party size of a guest who has cancelled must not reappear, even if the seat became free.
     await b.call(2, 'reserve', ['1A', { name: 'bob', guests: 2 }])
     await b.call(1, 'cancel', ['1A', 'bob'])
     await b.call(1, 'book', ['1A', 'bob'])

@@ -19,7 +19,7 @@ const CODE: Record<number, Code> = { 1: SeatsOne, 2: SeatsTwo }
 export class Member {
   readonly peer: string
   version = 1
-  /** No message reaches it, or comes from it. */
+  /** Whether the member can neither send nor receive messages. */
   isCutOff = false
   readonly #group: readonly Member[]
   #store = new MemoryStore()
@@ -33,7 +33,7 @@ export class Member {
     this.peer = peer
   }
 
-  /** As the host does: the old class beside the new one, or the new one beside the old one. */
+  /** Starts the class of the member's version, with the class of the other version as its adapter. */
   async start(): Promise<void> {
     const links =
       this.version === 1
@@ -45,7 +45,7 @@ export class Member {
     this.#chain = chain
   }
 
-  /** Ends in order, and goes on at version 2 with the same state. */
+  /** Stops gracefully, and restarts at version 2 with the same state. */
   async upgrade(): Promise<void> {
     await this.end()
     this.version = 2
@@ -64,7 +64,7 @@ export class Member {
     return this.#store.crash()
   }
 
-  /** Ends as by a kill, and starts again from its disk, or from another one. */
+  /** Simulates a kill, and restarts from the member's own disk or from the given disk. */
   async restart(disk: MemoryStore = this.#store.crash()): Promise<void> {
     const chain = this.#chain!
     const instances = this.#instances
@@ -126,7 +126,7 @@ export class Member {
         peer: this.peer,
         group: 'hall',
         store: this.#store,
-        // The dead send nothing.
+        // A killed process sends no messages.
         outward: (call) => (this.#dead.has(chain) ? new Promise(() => undefined) : this.#send(structuredClone(call))),
         members: () => this.#group.map((one) => ({ peer: one.peer, self: one === this, reachable: true })),
         log: () => undefined,
@@ -153,7 +153,7 @@ export async function startGroup(): Promise<Member[]> {
   return group
 }
 
-/** Until all members vote. */
+/** Waits until all members vote. */
 export async function settled(group: readonly Member[]): Promise<void> {
   for (;;) {
     if ((await Promise.all(group.map((member) => member.votes()))).every(Boolean)) return

@@ -1,4 +1,4 @@
-/** SPEC E14: browsers see each booking, whichever members answer, for one question of the page's server. */
+/** SPEC E14: browsers see every booking, whichever members respond to the server of the page. */
 import assert from 'node:assert/strict'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -9,7 +9,7 @@ import { createTestGroup } from '../../../node/testing/index.ts'
 
 type Shown = Record<string, { guest: string }>
 
-/** What a browser shows of the events that it gets. */
+/** Yields the seats that a browser shows after each event. */
 async function* shownIn(body: AsyncIterable<Uint8Array>): AsyncGenerator<Shown> {
   let [text, seats] = ['', {} as Shown]
   for await (const part of body) {

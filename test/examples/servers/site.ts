@@ -67,7 +67,7 @@ export class Site {
   readonly #supervised = new Set<Member>()
   readonly #packed: string[] = []
 
-  /** Undefined where this host lacks root, namespaces, bubblewrap or the programs. */
+  /** Returns undefined if this host lacks root, namespaces, bubblewrap or the programs. */
   static async create(system: System): Promise<Site | undefined> {
     if (process.getuid?.() !== 0 || (await trySandbox()).bwrap === null) return undefined
     const programs = await fetchPrograms(system.programs)
@@ -107,7 +107,7 @@ export class Site {
     this.writer = new Worker(new URL('./writer.ts', import.meta.url), { inside: this.operator.inside })
   }
 
-  /** What stands before a command that is to run on a member's host, as the user of its server. */
+  /** Returns the prefix that runs a command on a member's host, under the account of its server. */
   asServer({ host }: Member): string[] {
     const drop = ['setpriv', `--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups', '--pdeathsig=KILL']
     return [...host.inside, ...(this.system.isUnprivileged ? drop : [])]
@@ -211,7 +211,7 @@ export class Site {
     return join(home, 'kills.json')
   }
 
-  /** Has the peer killed with SIGKILL once at each of these host commands, so many ms after the command was given. */
+  /** Arranges for the peer to get SIGKILL once at each of these host commands, the given number of milliseconds after the command. */
   killAt(member: Member, steps: Record<string, number>): void {
     writeFileSync(this.#killsOf(member), JSON.stringify(steps))
     chmodSync(this.#killsOf(member), 0o666)
@@ -268,7 +268,7 @@ export class Site {
     return this.#packed.at(-1)!
   }
 
-  /** Undefined while the peer is down. */
+  /** Returns the status of a member's peer, or undefined while the peer is down. */
   status({ data }: Member): Promise<Status | undefined> {
     return new Promise((resolve) => {
       const down = () => resolve(undefined)
@@ -278,7 +278,7 @@ export class Site {
     })
   }
 
-  /** What each peer says of its own server. */
+  /** Returns each peer's record of its own server. */
   async records(): Promise<(ObjectRecord | undefined)[]> {
     const statuses = await Promise.all(this.members.map((member) => this.status(member)))
     return statuses.map((status) => status?.peers.find(({ self }) => self)?.objects[this.system.name])

@@ -12,7 +12,7 @@ import { EXTENTS } from '../../../scripts/src/mutation/verdict.ts'
 
 const page = readFileSync(join(import.meta.dirname, '../../fixtures/broken-examples.md'), 'utf8')
 
-/** The check of the check: what is broken is found, and test/fixtures/broken-examples.md has the history (SPEC Q17). */
+/** Tests the check itself. Each planted defect must be found, with the history that test/fixtures/broken-examples.md lists (SPEC Q17). */
 describe('the code of examples/sets with one planted defect', function () {
   this.timeout(120_000)
   const byFile = new Map<string, ExampleMutant[]>()

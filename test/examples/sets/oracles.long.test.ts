@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { families } from '../../../examples/sets/variants/index.ts'
 import { judgeDesign } from '../../../scripts/src/mutation/designs.ts'
 
-/** The designs of the model's worked examples: the check must say of each what is known of it (SPEC Q17). */
+/** The check must give the known verdict for each design of the worked examples (SPEC Q17). */
 describe('designs of the sets', function () {
   this.timeout(60_000)
   for (const family of families) {

@@ -16,7 +16,7 @@ describe('examples/sets', function () {
   })
   after(async () => await rm(directory, { recursive: true, force: true }))
 
-  /** Packs versions, each on those before; nothing is to be warned of. */
+  /** Packs the versions in order, each with the earlier versions as its parents. */
   async function packed(...sources: string[]): Promise<string[]> {
     const files: string[] = []
     for (const source of sources) {

@@ -143,7 +143,7 @@ describe('configuration of a daemon', () => {
     await assert.rejects(fromFile('data: d\nlog-level: info'), usageError(/peer\.yaml:2:1: .*log-level;.* logLevel\?/))
     await assert.rejects(fromFile('memoryLimit: 5'), usageError(/ memoryLimitMib\?/))
     await assert.rejects(fromFile('banana: 5'), usageError(/ banana; [^?]*$/))
-    // Kubernetes' own, of a service that is called upstart-peer.
+    // Kubernetes sets these variables for a service that is called upstart-peer.
     await requested(NEEDED, { UPSTART_PEER_SERVICE_HOST: '10.0.0.1', UPSTART_PEER_PORT_4001_TCP_ADDR: '10.0.0.1' })
   })
 
@@ -242,7 +242,7 @@ describe('configuration of a daemon', () => {
       (await requested([], { UPSTART_ROOT: 'r', UPSTART_PEER_DATA: text })).configuration.data
     for (const text of [`"${meant}"`, `'${meant}'`, `${meant}\r`, `"${meant}"\r`])
       assert.equal(await dataOf(text), meant)
-    // A peer that began there has its identity there.
+    // An existing directory with such a name is kept, because it may hold the identity of a peer.
     const literal = join(directory, 'data\r')
     await mkdir(literal)
     assert.equal(await dataOf(literal), literal)

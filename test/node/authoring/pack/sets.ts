@@ -1,4 +1,4 @@
-/** The sets of the founding method as upgrade directories on disk: version 1, and version 2 with colours. */
+/** The sets from the Upstart paper as the sources of two upgrades: version 1, and version 2 with colours. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 

@@ -173,7 +173,7 @@ export interface DrawnParameter {
 }
 
 export interface DrawnMethod {
-  /** Of the mutator that stores its arguments and returns them. The observer that reads them has the prefix `get_`. */
+  /** The name of the mutator that stores its arguments and returns them. The observer that reads them has the prefix `get_`. */
   name: string
   parameters: DrawnParameter[]
 }

@@ -27,7 +27,7 @@ export function planOf(className: string, members: readonly string[], declaratio
   }
 }
 
-/** Writes both modules. @returns the one in TypeScript */
+/** Writes both clients, and returns the imported TypeScript client. */
 export async function writeClients(directory: string, plan: ClientPlan): Promise<any> {
   const name = pythonModuleName(plan.className)
   writeFileSync(join(directory, `${name}.py`), pythonClient(plan).text)
@@ -48,7 +48,7 @@ export interface TestGateway {
   close(): Promise<void>
 }
 
-/** A gateway on a free port. @param open that of an earlier release */
+/** Opens a gateway on a free port. @param open the function of an earlier release, to test that release's gateway */
 export async function gatewayFor(
   pinned: string,
   call: (request: CallRequest) => Promise<Value>,
@@ -60,5 +60,5 @@ export async function gatewayFor(
   return { url: new URL(JSON.parse(lines[0]!).gateway).origin, close: () => gateway.close(0) }
 }
 
-/** A value after its way from one process to another. */
+/** Returns a value as it would arrive in another process. */
 export const sent = <Kind>(value: Kind): Kind => Encoded.of(value).value as Kind

@@ -20,7 +20,7 @@ export interface Subject {
   url(version: number): string
   /** Calls without a generated client. */
   call(version: number, method: string, ...args: Value[]): Promise<Value>
-  /** Goes to version 2, and the second time to its rollback. */
+  /** Upgrades to version 2 on the first call, and rolls back on the second call. */
   advance(): Promise<void>
   close(): Promise<void>
 }
