@@ -50,7 +50,10 @@ export class KeptHistories {
     const found = kept.find((one) => one.id === id)
     if (found !== undefined) return found
     const known = kept.map((one) => one.id).join(', ') || 'none'
-    throw new Refusal('Usage', `--replay ${id}: there is no such history (saved in ${this.#directory}: ${known})`)
+    throw new Refusal(
+      'Usage',
+      `--replay ${id}: there is no such history; the histories in ${this.#directory} are: ${known}`
+    )
   }
 
   /**
