@@ -63,6 +63,11 @@ export interface RouterInit {
   absence?(className: string, version: number): string | undefined
 }
 
+export interface RoutedRequest extends CallRequest {
+  /** Called before each attempt, with the peer that the attempt is sent to. */
+  onAttempt?: ((peer: string) => void) | undefined
+}
+
 export interface CallCount {
   class: string
   version: number
@@ -131,7 +136,7 @@ export class Router {
   }
 
   /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
-  call(request: CallRequest): Promise<Value> {
+  call(request: RoutedRequest): Promise<Value> {
     const { class: className, version, method, to = 'any', id, timeoutMs = DEFAULT_TIMEOUT_MS, signal } = request
     let args: Encoded
     try {
@@ -152,7 +157,7 @@ export class Router {
       observersOnly: false,
       signal
     }
-    return this.#route(call, to, id !== undefined).then(decoded)
+    return this.#route(call, to, id !== undefined, request.onAttempt).then(decoded)
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
@@ -174,7 +179,7 @@ export class Router {
    * Tries all candidates in rounds, with backoff between rounds. This is a single async function to keep the common case of one
    * attempt cheap.
    */
-  async #route(call: Call, to: Target, hasOwnId: boolean): Promise<Encoded> {
+  async #route(call: Call, to: Target, hasOwnId: boolean, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
     try {
       const attempts = this.#prepare(call, to, hasOwnId)
       for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS)) {
@@ -182,6 +187,7 @@ export class Router {
         for (let index = 0; index < candidates.length; ) {
           const timeoutMs = Math.ceil(attempts.deadline - performance.now())
           if (timeoutMs <= 0) throw expired(attempts)
+          onAttempt?.(candidates[index]!.peer)
           try {
             const attempted = timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs }
             const value = await this.#attempt(candidates[index]!, attempted)

@@ -53,7 +53,10 @@ interface Origin {
  */
 type Opened = { peer: string; status: number; reason?: string; headers: Headers; length?: number } & BodyChunk
 
-/** Makes a call. `peer` is null if any peer may handle it. */
+/**
+ * Makes one call of a request. `peer` is null until a response has named the peer that runs the request. Any peer may handle
+ * the first call, but a later call with a null peer, such as `cancel`, must be sent to the peer that received the first call.
+ */
 export type Caller = (step: Step, peer: string | null) => Promise<Value>
 export type Answer = (request: HttpRequest) => Promise<HttpResponse>
 

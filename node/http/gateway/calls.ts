@@ -2,7 +2,8 @@
 import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
-import type { CallRequest, Value } from '../../../src/versions/author-api.ts'
+import type { Value } from '../../../src/versions/author-api.ts'
+import type { RoutedRequest } from '../../calls/router.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { decodeForeign } from '../../encoding/cbor.ts'
 import { encodeValue } from '../../encoding/value-codec.ts'
@@ -20,7 +21,7 @@ import type { Route, SettledRoute } from './passthrough.ts'
 
 /** The peer that a gateway calls through. */
 export interface CallingPeer {
-  call(request: CallRequest): Promise<Value>
+  call(request: RoutedRequest): Promise<Value>
   interfaceOf(className: string, version: number): Interface | undefined
   readonly id: string
   /** Returns the current route for an HTTP request to the object. */

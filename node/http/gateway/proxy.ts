@@ -10,7 +10,7 @@ import { type Connection, connectionPair } from '../../http1/connection.ts'
 import { type Body, bytesOf, type HttpRequest } from '../../http1/message.ts'
 import { INTERNAL_ERROR, problemOf } from '../../http1/problem.ts'
 import { RequestConnection, type Respond } from '../../http1/request-connection.ts'
-import { forward, type Step } from '../../http1/tunnel.ts'
+import { type Caller, forward } from '../../http1/tunnel.ts'
 import type { CallingPeer } from './calls.ts'
 import type { MemoryBudget } from './memory-budget.ts'
 import type { Service } from './passthrough.ts'
@@ -65,7 +65,7 @@ export class CalledService implements Service {
     setBytes(reservedBytes)
     const { disconnected } = request.client!
     try {
-      const response = await forward(request, (step, peer) => this.#call(step, peer ?? this.#home, disconnected))
+      const response = await forward(request, this.#newCaller(disconnected))
       const body = response.body && withTracking(response.body, (bytes) => setBytes(reservedBytes + bytes))
       await respond({ ...response, body })
     } catch (error) {
@@ -77,17 +77,28 @@ export class CalledService implements Service {
     }
   }
 
-  #call(step: Step, peer: string | null, signal: AbortSignal): Promise<Value> {
+  /** Returns the function that makes the calls of one request. */
+  #newCaller(signal: AbortSignal): Caller {
     const { pinned, waitMs } = this.#init
-    return this.#init.peer.call({
-      class: pinned.class,
-      version: pinned.version,
-      method: 'http',
-      args: [step as unknown as Value],
-      to: peer === null ? 'any' : { peer },
-      // The cancellation must reach the object after the client has disconnected.
-      ...(step.step === 'cancel' ? { timeoutMs: CANCEL_MS } : { timeoutMs: Math.max(waitMs, MIN_CALL_MS), signal })
-    })
+    // The client may disconnect before the response has named its peer. The cancellation then goes to the peer that the router
+    // tried last, because no other peer can be running the request.
+    let chosen = this.#home
+    const onAttempt = (peer: string): void => {
+      chosen = peer
+    }
+    return (step, named) => {
+      const peer = named ?? chosen
+      return this.#init.peer.call({
+        class: pinned.class,
+        version: pinned.version,
+        method: 'http',
+        args: [step as unknown as Value],
+        to: peer === null ? 'any' : { peer },
+        onAttempt,
+        // The cancellation must reach the object after the client has disconnected.
+        ...(step.step === 'cancel' ? { timeoutMs: CANCEL_MS } : { timeoutMs: Math.max(waitMs, MIN_CALL_MS), signal })
+      })
+    }
   }
 }
 

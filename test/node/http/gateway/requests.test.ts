@@ -4,11 +4,14 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { pino } from 'pino'
+import { Router } from '../../../../node/calls/router.ts'
+import { Encoded } from '../../../../node/encoding/encoded-value.ts'
 import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import { MemoryBudget } from '../../../../node/http/gateway/memory-budget.ts'
 import { type Answer, HttpTunnels, type Step } from '../../../../node/http1/tunnel.ts'
 import { answerOf } from '../../../../node/library/program/http.ts'
+import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/index.ts'
 import { until } from '../../../harness/fleet.ts'
 import { callingPeer } from './calling-peer.ts'
@@ -112,6 +115,47 @@ describe('requests of local programs', () => {
     client.destroy()
     await gone
   })
+
+  for (const refusals of [0, 1])
+    it(`Y9 a short request is cancelled on the peer that runs it, after ${refusals} refused attempts`, async () => {
+      const opened = Promise.withResolvers<string>()
+      const cancelled = Promise.withResolvers<string>()
+      const running = new Set<string>()
+      const candidates = ['a', 'b', 'c'].map((peer) => ({
+        peer,
+        addresses: [],
+        serving: true,
+        serves: [1, 1] as const
+      }))
+      let refused = 0
+      const router = new Router({
+        self: null,
+        reachable: () => true,
+        roster: () => undefined,
+        candidates: (_, __, to) => candidates.filter(({ peer }) => to === 'any' || ('peer' in to && to.peer === peer)),
+        calls: {
+          // The router prefers idle peers, so a cancellation that is routed anew avoids the peer that runs the request.
+          inFlight: (peer) => Number(running.has(peer)),
+          async call(peer, _, { args }) {
+            const [{ step }] = args.value as unknown as [Step]
+            if (step === 'cancel') cancelled.resolve(peer)
+            else if (refused++ < refusals) throw new CallError('Unavailable', 'the object is restarting')
+            else {
+              running.add(peer)
+              opened.resolve(peer)
+              await cancelled.promise
+              throw new CallError('Cancelled', 'the client has disconnected')
+            }
+            return Encoded.of(null)
+          }
+        }
+      })
+      const client = connect(await listen('proxy', (request) => router.call(request)), '127.0.0.1')
+      client.write(head('GET /news', 0))
+      const peer = await opened.promise
+      client.destroy()
+      assert.equal(await cancelled.promise, peer)
+    })
 
   it('Y9 an answer that is cut does not look whole to a client of HTTP/1.0', async () => {
     const { promise: heard, resolve: hear } = Promise.withResolvers<void>()
