@@ -1,4 +1,4 @@
-/** Decodes text files in the encodings that common editors and shells produce. */
+/** Decodes text files in the encodings that common editors and shells produce, and parses JSON that may be damaged. */
 import { Refusal } from './errors.ts'
 
 /**
@@ -15,6 +15,15 @@ export function decodeText(name: string, bytes: Uint8Array): string {
     const line = text.slice(0, text.indexOf('\u{fffd}')).split(/\r\n?|\n/).length
     const fix = `save the file as ${/\.csv$/i.test(name) ? '"CSV UTF-8"' : 'UTF-8'}`
     throw new Refusal('Malformed', `${name}: line ${line}: a character is not valid ${encoding.toUpperCase()}`, { fix })
+  }
+}
+
+/** Parses JSON, or returns undefined if the text is not valid JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
   }
 }
 

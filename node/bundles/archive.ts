@@ -9,6 +9,7 @@ import { createReadStream } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
+import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { type Extract, type Header, extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { isSystemError, onCode } from '../../src/error-codes.ts'
@@ -23,7 +24,16 @@ import { PARTIAL } from '../files/whole-file.ts'
 /** This limit is far above what real bundles need. It bounds the work that a malicious bundle can cause. */
 export const MAX_FILES = 4096
 
-const FIXED = { mode: 0o644, uid: 0, gid: 0, uname: '', gname: '', mtime: new Date(0), type: 'file' } as const
+/** The metadata of every file in a bundle or an upgrade file. */
+export const FIXED_HEADER = {
+  mode: 0o644,
+  uid: 0,
+  gid: 0,
+  uname: '',
+  gname: '',
+  mtime: new Date(0),
+  type: 'file'
+} as const
 
 /**
  * Validates the file names of an archive. It rejects unsafe paths, names that differ only in case, and names used for both a
@@ -68,18 +78,11 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
     names.add(name)
     // Avoid a copy, because a bundle may contain large archives.
     const { buffer, byteOffset, byteLength } = files.get(name)!
-    archive.entry({ ...FIXED, name }, Buffer.from(buffer, byteOffset, byteLength))
+    archive.entry({ ...FIXED_HEADER, name }, Buffer.from(buffer, byteOffset, byteLength))
   }
   archive.finalize()
-  const chunks: Uint8Array[] = []
-  for await (const chunk of archive) chunks.push(chunk as Uint8Array)
-  const { buffer, byteOffset, byteLength } = Buffer.concat(chunks)
+  const { buffer, byteOffset, byteLength } = await readToBuffer(archive)
   return new Uint8Array(buffer, byteOffset, byteLength)
-}
-
-/** Returns a tar header with the same fixed metadata as in a bundle. The project's other archives use this function. */
-export function fixedHeader(name: string, size: number): Pick<Header, 'name' | 'size'> {
-  return { ...FIXED, name, size }
 }
 
 /** Writes and syncs a file, and returns the SHA-256 of its contents. */

@@ -10,26 +10,30 @@
 
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
+import { cached } from '../../src/cached-promise.ts'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { type BundleTable, bundleSchema, MAX_PIECES } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { asUnshared, isUnshared } from '../encoding/frames.ts'
 import { Pool } from './pool.ts'
 import { DRAFT, formerName, layoutName, type PieceSource, piecesName, recordName } from './worker-messages.ts'
 
-export interface BundlesInit {
-  /** The maximum total size of pieces and unpacked bundles, in bytes. @default 16 GiB */
-  quotaBytes?: number
-  /** The disk space that must remain free for other data, in bytes. @default 64 MiB */
-  reserveBytes?: number
-  /** The number of worker threads. With two threads, pieces can be stored and sent while a bundle is being unpacked. @default 2 */
-  threads?: number
-  /** Bundles of up to this many bytes keep their piece files after unpacking. @default 16 MiB */
-  keepPiecesBytes?: number
-  /** The paths, within a bundle, of the small files whose contents are cached for `textIn`. @default none */
-  texts?: readonly string[]
+const DEFAULTS = {
+  /** The maximum total size of pieces and unpacked bundles, in bytes. */
+  quotaBytes: 16 * 2 ** 30,
+  /** The disk space that must remain free for other data, in bytes. */
+  reserveBytes: 64 * 2 ** 20,
+  /** The number of worker threads. With two threads, pieces can be stored and sent while a bundle is being unpacked. */
+  threads: 2,
+  /** Bundles of up to this many bytes keep their piece files after unpacking. */
+  keepPiecesBytes: 16 * 2 ** 20,
+  /** The paths, within a bundle, of the small files whose contents are cached for `textIn`. */
+  texts: [] as readonly string[]
 }
+
+export type BundlesInit = Partial<typeof DEFAULTS>
 
 export interface HeldBundle {
   bundle: string
@@ -38,68 +42,11 @@ export interface HeldBundle {
   unpacked: boolean
 }
 
-/** The bundle store. A bundle is identified by the SHA-256 of its archive, which is the field `sha256` of its table. */
-export interface Bundles {
-  /** The disk space used by all bundles, in bytes. */
-  readonly usedBytes: number
-  /** Lists all bundles on disk. The core needs this list at startup. */
-  held(): HeldBundle[]
-  /** Returns a bit field of the bundle's durably stored pieces. */
-  has(bundle: string): Uint8Array
-  /**
-   * Verifies and stores a piece. Resolves with true once the piece is durable, or with false if its hash is wrong. The caller
-   * must not use `bytes` afterwards, because an unshared buffer is transferred to a worker thread. Rejects with Refusal
-   * `NoSpace` or an I/O error.
-   */
-  store(table: BundleTable, index: number, bytes: Uint8Array): Promise<boolean>
-  /**
-   * Reuses the pieces that this bundle shares with other stored bundles. The pieces are verified again and hard-linked where
-   * possible. Resolves with the updated bit field, even if some pieces could not be reused.
-   */
-  reuse(table: BundleTable): Promise<Uint8Array>
-  /**
-   * Reads a stored piece into a new buffer and verifies it. Rejects with `WrongBundle` if the piece is missing or damaged. A
-   * damaged piece is treated as missing from then on.
-   */
-  read(bundle: string, index: number): Promise<Uint8Array>
-  /**
-   * Verifies and unpacks a bundle if necessary, and resolves with its directory. Rejects with a Refusal such as `WrongBundle`
-   * or `NoSpace`.
-   */
-  unpack(table: BundleTable): Promise<string>
-  /**
-   * Returns the directory of an unpacked bundle. The files are checked against the bundle's record and repaired from the pieces
-   * if they differ. Rejects with `WrongBundle` if pieces are damaged too. `has` then omits those pieces.
-   */
-  path(bundle: string): Promise<string>
-  /**
-   * Returns the contents of a file listed in `texts`. Returns null if the bundle has no such file, and undefined if the bundle
-   * is not unpacked on this peer.
-   */
-  textIn(bundle: string, path: string): string | null | undefined
-  /**
-   * Deletes a bundle. It disappears from `held` immediately, and its files are unlinked by the time the promise resolves.
-   * Pieces that are stored later are not affected.
-   */
-  remove(bundle: string): Promise<void>
-  /** Stops the worker threads. It is safe to call this more than once. */
-  close(): Promise<void>
-}
-
-const DEFAULTS: Required<BundlesInit> = {
-  quotaBytes: 16 * 2 ** 30,
-  reserveBytes: 64 * 2 ** 20,
-  threads: 2,
-  keepPiecesBytes: 16 * 2 ** 20,
-  texts: []
-}
-
 /** Opens the directory of bundles, and creates it if it is missing. Only the process that owns the store may call this. */
 export async function openBundles(directory: string, init: BundlesInit = {}): Promise<Bundles> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
-  const bundles = new DiskBundles(directory, { ...DEFAULTS, ...init })
+  const bundles = new Bundles(directory, { ...DEFAULTS, ...init })
   await bundles.survey()
-  bundles.expect()
   return bundles
 }
 
@@ -108,11 +55,13 @@ const HASH = /^[0-9a-f]{64}$/
 const UNCHECKED_BYTES = 64 * 2 ** 20
 
 /**
- * Implements `Bundles` with an in-memory index that is rebuilt from file names at startup. A piece enters the index only once
- * it is verified and durable. An unpacked bundle is checked against its record before this process first uses it. Hashing and
- * bulk I/O run on worker threads.
+ * The bundle store. A bundle is identified by the SHA-256 of its archive, which is the field `sha256` of its table.
+ *
+ * The store keeps an in-memory index that is rebuilt from file names at startup. A piece enters the index only once it is
+ * verified and durable. An unpacked bundle is checked against its record before this process first uses it. Hashing and bulk
+ * I/O run on worker threads.
  */
-class DiskBundles implements Bundles {
+export class Bundles {
   readonly #directory: string
   readonly #init: Required<BundlesInit>
   readonly #pool: Pool
@@ -169,30 +118,35 @@ class DiskBundles implements Bundles {
         )
       } else if (name.endsWith(layoutName('')) && !names.has(name.slice(0, 64))) await remove(name)
     }
-  }
-
-  /** Starts a worker thread early, because unpacked bundles have to be checked before their objects start. */
-  expect(): void {
+    // Start a worker thread early, because unpacked bundles have to be checked before their objects start.
     if (this.#unpacked.size > 0) this.#pool.begin()
   }
 
+  /** The disk space used by all bundles, in bytes. */
   get usedBytes(): number {
     let bytes = this.#pieces.bytes
     for (const unpacked of this.#unpacked.values()) bytes += unpacked
     return bytes
   }
 
+  /** Lists all bundles on disk. The core needs this list at startup. */
   held(): HeldBundle[] {
     const known = new Set([...this.#pieces.bundles(), ...this.#unpacked.keys()])
     return [...known].map((bundle) => ({ bundle, pieces: this.has(bundle), unpacked: this.#unpacked.has(bundle) }))
   }
 
+  /** Returns a bit field of the bundle's durably stored pieces. */
   has(bundle: string): Uint8Array {
     const bits = new Uint8Array(MAX_PIECES / 8)
     for (const index of this.#pieces.of(bundle).keys()) bits[index >> 3]! |= 1 << (index & 7)
     return bits
   }
 
+  /**
+   * Verifies and stores a piece. Resolves with true once the piece is durable, or with false if its hash is wrong. The caller
+   * must not use `bytes` afterwards, because an unshared buffer is transferred to a worker thread. Rejects with Refusal
+   * `NoSpace` or an I/O error.
+   */
   async store(table: BundleTable, index: number, bytes: Uint8Array): Promise<boolean> {
     const sha256 = table.pieces[index]
     if (sha256 === undefined) throw new RangeError(`bundle ${table.sha256} has no piece ${index}`)
@@ -208,6 +162,10 @@ class DiskBundles implements Bundles {
     return stored
   }
 
+  /**
+   * Reuses the pieces that this bundle shares with other stored bundles. The pieces are verified again and hard-linked where
+   * possible. Resolves with the updated bit field, even if some pieces could not be reused.
+   */
   async reuse(table: BundleTable): Promise<Uint8Array> {
     await this.#settled(table.sha256)
     const sources = new Map<string, PieceSource>()
@@ -234,6 +192,10 @@ class DiskBundles implements Bundles {
     return this.has(table.sha256)
   }
 
+  /**
+   * Reads a stored piece into a new buffer and verifies it. Rejects with `WrongBundle` if the piece is missing or damaged. A
+   * damaged piece is treated as missing from then on.
+   */
   async read(bundle: string, index: number): Promise<Uint8Array> {
     const piece = this.#pieces.of(bundle).get(index)
     if (piece === undefined)
@@ -255,15 +217,23 @@ class DiskBundles implements Bundles {
     else this.#ready.delete(bundle)
   }
 
+  /**
+   * Verifies and unpacks a bundle if necessary, and resolves with its directory. Rejects with a Refusal such as `WrongBundle`
+   * or `NoSpace`.
+   */
   unpack(table: BundleTable): Promise<string> {
-    return this.#once(table.sha256, async () => {
+    return cached(this.#ready, table.sha256, async () => {
       const difference = this.#unpacked.has(table.sha256) ? await this.#inspect(table.sha256) : 'it is not unpacked'
       return difference === null ? this.#location(table.sha256) : await this.#unpack(table)
     })
   }
 
+  /**
+   * Returns the directory of an unpacked bundle. The files are checked against the bundle's record and repaired from the pieces
+   * if they differ. Rejects with `WrongBundle` if pieces are damaged too. `has` then omits those pieces.
+   */
   path(bundle: string): Promise<string> {
-    return this.#once(bundle, async () => {
+    return cached(this.#ready, bundle, async () => {
       if (!this.#unpacked.has(bundle))
         throw new Refusal('WrongBundle', `bundle ${bundle} is not unpacked`, { fix: 'fetch and unpack it' })
       const difference = await this.#inspect(bundle)
@@ -278,6 +248,10 @@ class DiskBundles implements Bundles {
     })
   }
 
+  /**
+   * Returns the contents of a file listed in `texts`. Returns null if the bundle has no such file, and undefined if the bundle
+   * is not unpacked on this peer.
+   */
   textIn(bundle: string, path: string): string | null | undefined {
     return this.#unpacked.has(bundle) ? this.#texts.get(bundle)?.get(path) : undefined
   }
@@ -297,25 +271,26 @@ class DiskBundles implements Bundles {
     this.#texts.set(bundle, texts)
   }
 
+  /**
+   * Deletes a bundle. It disappears from `held` immediately, and its files are unlinked by the time the promise resolves.
+   * Pieces that are stored later are not affected.
+   */
   remove(bundle: string): Promise<void> {
     this.#pieces.deleteAll(bundle)
     this.#unpacked.delete(bundle)
     this.#texts.delete(bundle)
     this.#unreleased.delete(bundle)
     this.#ready.delete(bundle)
-    const removal = this.#settled(bundle).then(() => this.#delete(bundle))
+    // Delete the directory first. A crash then leaves only pieces behind, rather than an unpacked bundle that cannot be
+    // repaired.
+    const names = [bundle, recordName(bundle), layoutName(bundle), piecesName(bundle)]
+    const removal = this.#settled(bundle).then(() => this.#deleteNames(names))
     this.#removals.set(bundle, removal)
     const done = (): void => {
       if (this.#removals.get(bundle) === removal) this.#removals.delete(bundle)
     }
     removal.then(done, done)
     return removal
-  }
-
-  async #delete(bundle: string): Promise<void> {
-    // Delete the directory first. A crash then leaves only pieces behind, rather than an unpacked bundle that cannot be
-    // repaired.
-    await this.#deleteNames([bundle, recordName(bundle), layoutName(bundle), piecesName(bundle)])
   }
 
   /** Renames the entries to drafts in the given order, syncs the directory, and then deletes the drafts. */
@@ -340,6 +315,7 @@ class DiskBundles implements Bundles {
     await Promise.allSettled([this.#removals.get(bundle)])
   }
 
+  /** Stops the worker threads. It is safe to call this more than once. */
   async close(): Promise<void> {
     await this.#pool.close()
   }
@@ -396,18 +372,6 @@ class DiskBundles implements Bundles {
     await this.#deleteNames([piecesName(bundle)])
   }
 
-  /** Runs an action once per bundle and caches its result. A failure is not cached. */
-  #once(bundle: string, action: () => Promise<string>): Promise<string> {
-    const known = this.#ready.get(bundle)
-    if (known !== undefined) return known
-    const outcome = action().catch((error: unknown) => {
-      this.#ready.delete(bundle)
-      throw error
-    })
-    this.#ready.set(bundle, outcome)
-    return outcome
-  }
-
   async #inspect(bundle: string): Promise<string | null> {
     const difference = await this.#pool.run({ kind: 'inspect', root: this.#directory, bundle })
     const table = this.#unreleased.get(bundle)
@@ -457,7 +421,8 @@ class DiskBundles implements Bundles {
 
   /** Indexes the pieces of an unpacked bundle that have no piece files. If the record is unreadable, those pieces are fetched again. */
   async #surveyFiles(bundle: string): Promise<void> {
-    const table = tableIn(await readFile(join(this.#directory, recordName(bundle)), 'utf8'))
+    const record = tryParseJson(await readFile(join(this.#directory, recordName(bundle)), 'utf8'))
+    const table = bundleSchema.safeParse((record as { table?: unknown } | null | undefined)?.table).data
     if (table === undefined) return
     const held = this.#pieces.of(bundle)
     if (held.size === table.pieces.length) this.#unreleased.set(bundle, table)
@@ -496,15 +461,6 @@ function piecesInFiles(table: BundleTable): HeldPiece[] {
     const { offset, length } = pieceRange(table, index)
     return { name: `${index}-${sha256}`, bytes: length, offset }
   })
-}
-
-/** Returns the piece table in a record, or undefined if the record is damaged. */
-function tableIn(record: string): BundleTable | undefined {
-  try {
-    return bundleSchema.parse((JSON.parse(record) as { table?: unknown }).table)
-  } catch {
-    return undefined
-  }
 }
 
 interface HeldPiece {

@@ -5,6 +5,7 @@
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { withGuard } from '../../src/schedule/rollback-schedule.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 
@@ -18,22 +19,13 @@ export interface Hashed {
   content: Manifest
 }
 
-/** Parses JSON, or returns undefined if the text is not valid JSON. */
-export function jsonIn(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
-}
-
 /**
  * Returns the manifest of an upgrade's rollback, and fills in the upgrade's hash. The hash was not known when the rollback was
  * packed.
  * @param text The contents of `ROLLBACK_MANIFEST`.
  */
 export function completedRollback(text: string, { hash, content }: Hashed): Manifest {
-  const known = manifestSchema.safeParse(jsonIn(text))
+  const known = manifestSchema.safeParse(tryParseJson(text))
   if (!known.success || known.data.parent !== THIS_UPGRADE || known.data.version !== content.version + 1)
     throw new Refusal('Malformed', `version ${content.version}: the rollback in its bundle cannot be read`, {
       fix: 'write the next version by hand'

@@ -25,15 +25,17 @@ import {
   type PieceSource,
   PRIVATE_FILE,
   recordName,
-  type UnpackRecord,
   type Work
 } from './worker-messages.ts'
 
-const recordSchema: z.ZodType<UnpackRecord> = z.strictObject({
+/** A list of a bundle's unpacked files, stored next to their directory. It is used to detect and repair damage. */
+const recordSchema = z.strictObject({
   format: z.literal(1),
   table: bundleSchema,
+  /** Maps each file's relative path to its SHA-256. */
   files: z.record(pathSchema, hashSchema)
 })
+type UnpackRecord = z.infer<typeof recordSchema>
 
 /** Reads a range of a piece without verifying it. Returns null if the piece is missing. */
 export function readPiece(from: PieceSource, offset = 0, length?: number): Uint8Array | null {

@@ -6,6 +6,7 @@
 
 import { type FileHandle, open } from 'node:fs/promises'
 import { Readable } from 'node:stream'
+import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { mistakenFor } from '../../src/canonical-json.ts'
@@ -17,7 +18,7 @@ import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { PieceHasher } from '../../src/upgrade/piece-table.ts'
 import { Draft, PARTIAL } from '../files/whole-file.ts'
 import { ofFile, unreadable, unwritable } from '../os/system-errors.ts'
-import { fixedHeader } from './archive.ts'
+import { FIXED_HEADER } from './archive.ts'
 
 const BLOCK = 512
 const CHUNK_BYTES = 1024 * 1024
@@ -64,6 +65,9 @@ async function* chunks(handle: Source, offset: number, length: number): AsyncGen
   }
 }
 
+const readAll = async (source: AsyncIterable<Uint8Array>): Promise<Uint8Array> =>
+  new Uint8Array(await readToBuffer(source))
+
 interface Layout {
   entry: Uint8Array
   bundleLength: number
@@ -84,9 +88,7 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
       return { entry, bundleLength: size }
     }
     if (size > MAX_ENTRY_BYTES) throw new Refusal('Oversize', `entry: ${size} bytes, the limit is ${MAX_ENTRY_BYTES}`)
-    const bytes: Uint8Array[] = []
-    for await (const chunk of part) bytes.push(chunk as Uint8Array)
-    entry = new Uint8Array(Buffer.concat(bytes))
+    entry = await readAll(part as AsyncIterable<Uint8Array>)
   }
   const cause = await feeding
   throw new Refusal('Malformed', 'upgrade file: it does not hold entry.json and then bundle.tar', {
@@ -149,9 +151,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
       bundle: () => chunks(handle, offset, bundleLength),
       async piece(index) {
         const range = pieceRange(table, index)
-        const parts: Uint8Array[] = []
-        for await (const chunk of chunks(handle, offset + range.offset, range.length)) parts.push(chunk)
-        return new Uint8Array(Buffer.concat(parts))
+        return await readAll(chunks(handle, offset + range.offset, range.length))
       },
       async verify() {
         const { lengths, pieceLength: most } = table
@@ -196,8 +196,8 @@ export async function writeUpgradeFile(
     const writing = pipeline(archive, async (source: AsyncIterable<Uint8Array>) => {
       for await (const chunk of source) draft.write(chunk)
     })
-    archive.entry(fixedHeader('entry.json', entry.length), Buffer.from(entry))
-    const sink = archive.entry(fixedHeader('bundle.tar', bundleLength), () => archive.finalize())
+    archive.entry({ ...FIXED_HEADER, name: 'entry.json', size: entry.length }, Buffer.from(entry))
+    const sink = archive.entry({ ...FIXED_HEADER, name: 'bundle.tar', size: bundleLength }, () => archive.finalize())
     await Promise.all([writing, pipeline(Readable.from(bundle), sink)])
     await draft.sync()
     draft.publish()

@@ -27,7 +27,7 @@ export interface WorkResult {
   verify: boolean[]
   unpack: null
   inspect: string | null
-  record: UnpackRecord
+  record: { table: BundleTable }
 }
 
 /** The startup data of a worker thread. */
@@ -40,14 +40,6 @@ export type Request = { id: number; work: Work }
 export type Answer =
   | { id: number; ok: true; result: WorkResult[Work['kind']] }
   | { id: number; ok: false; error: ErrorFields }
-
-/** A list of a bundle's unpacked files, stored next to their directory. It is used to detect and repair damage. */
-export interface UnpackRecord {
-  format: 1
-  table: BundleTable
-  /** Maps each file's relative path to its SHA-256. */
-  files: Record<string, string>
-}
 
 export const recordName = (bundle: string): string => `${bundle}.files`
 export const piecesName = (bundle: string): string => `${bundle}.pieces`

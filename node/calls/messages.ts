@@ -106,21 +106,10 @@ function readReply(payload: Uint8Array): ReplyFrame {
 
 /** Throws CallError `PayloadTooLarge`. */
 export function writeCall(call: Call, id: number): Parts {
-  const {
-    class: className,
-    version,
-    method,
-    callId,
-    timeoutMs,
-    held,
-    observersOnly,
-    entry,
-    object,
-    by,
-    simulates
-  } = call
-  const flags = (held ? HELD : 0) + (observersOnly ? OBSERVERS_ONLY : 0)
-  const fields: unknown[] = [id, className, version, method, callId, Math.max(0, Math.round(timeoutMs)), flags]
+  const { entry, object, by, simulates } = call
+  const flags = (call.held ? HELD : 0) + (call.observersOnly ? OBSERVERS_ONLY : 0)
+  const timeoutMs = Math.max(0, Math.round(call.timeoutMs))
+  const fields: unknown[] = [id, call.class, call.version, call.method, call.callId, timeoutMs, flags]
   if (entry !== undefined || object !== undefined || by !== undefined || simulates !== undefined)
     fields.push(entry ?? null, object ?? null, by ?? null, simulates ?? null)
   return framed(fields, call.args, () => nameOf(call))

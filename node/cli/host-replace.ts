@@ -7,7 +7,7 @@
  */
 import { spawn } from 'node:child_process'
 import { Refusal, toRefusal } from '../../src/errors.ts'
-import { jsonIn } from '../bundles/rollback.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { type HostState, RemoteHost, TAR_FLAGS, TRANSFER } from '../fleet/remote-host.ts'
 import { awaitProgram, type Source, toSource } from '../fleet/ssh.ts'
@@ -132,7 +132,7 @@ async function transfer(
     if (ticket !== undefined) await target.remote.writeFile(state!.ticketFile, ticket.text)
   }
   setup.say(target, `restoring ${backup ?? 'that backup'}`)
-  const about = jsonIn(
+  const about = tryParseJson(
     await target.remote.receiveBackup(backup === undefined ? source.readDirectory(TRANSFER) : openBackup(backup))
   )
   const { peer } = (about ?? {}) as { peer?: string }

@@ -167,9 +167,7 @@ export class IpcChannel {
 
   /** The number of calls that are still waiting for a response. */
   get calls(): number {
-    let calls = 0
-    for (const { kind } of this.#pending.all()) if (CALLS.has(kind)) calls += 1
-    return calls
+    return this.#pending.all().filter(({ kind }) => CALLS.has(kind)).length
   }
 
   notify(kind: string, ...args: unknown[]): void {

@@ -29,11 +29,7 @@ import { markOfProcess, type ProcessMark, START_FAILED, WORK_PREFIX, withMark } 
 import { MemoryUsage, ProcessFamily, throttle } from './resource-limits.ts'
 import { commandLine, type Reach, sandboxOf } from './sandbox.ts'
 
-export type Settings = typeof HOST_DEFAULTS &
-  Pick<HostOptions, 'inspector' | 'stateDirectory' | 'outputDirectory'> & {
-    directory: string
-    compiledDirectory: string
-  }
+export type Settings = HostOptions & typeof HOST_DEFAULTS & { compiledDirectory: string }
 
 export interface HostedInit {
   /** The purpose of the process as shown by `ps`, such as `object KV 2`, `transform KV 2` or `probe`. */

@@ -7,6 +7,7 @@ import { appendFile, type FileHandle, open, readdir, readFile, stat } from 'node
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { onCode } from '../../src/error-codes.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { escaped } from '../os/control-characters.ts'
@@ -147,16 +148,9 @@ export async function lastLines(
   return count === 0 ? [] : linesIn(`${older}\n${newer}`).slice(-count)
 }
 
-function linesIn(text: string): OutputLine[] {
-  return text.split('\n').flatMap((line) => {
-    try {
-      return line === '' ? [] : [JSON.parse(line) as OutputLine]
-    } catch {
-      // Skip a partial line left by a peer that was killed.
-      return []
-    }
-  })
-}
+/** Parses log lines, skipping any partial line left by a peer that was killed. */
+const linesIn = (text: string): OutputLine[] =>
+  text.split('\n').flatMap((line) => (line === '' ? [] : ((tryParseJson(line) as OutputLine | undefined) ?? [])))
 
 async function whenThere(path: string): Promise<FileHandle> {
   for (;;) {

@@ -2,9 +2,9 @@
 import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
+import { cached } from '../../src/cached-promise.ts'
 import { CallError } from '../../src/errors.ts'
-import type { FailureStatus } from '../../src/http-method.ts'
-import { HTTP_METHOD } from '../../src/http-method.ts'
+import { type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -281,12 +281,7 @@ export class ProcessHost implements ServerHost {
 
   async probe(module: string): Promise<void> {
     const places = { writable: [], readable: [dirname(module)] }
-    const hosted = await this.#start(['probe'], places, () => undefined, {})
-    try {
-      await this.#ready(hosted, 'probe', module)
-    } finally {
-      await hosted.kill('the probe is over')
-    }
+    await this.#requestOnce(await this.#start(['probe'], places, () => undefined, {}), 'probe', module)
   }
 
   async endSurvivors(): Promise<number> {
@@ -340,19 +335,8 @@ export class ProcessHost implements ServerHost {
 
   async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
     const confined = (await sandboxOf(settings.sandbox)).bwrap !== null
-    if (confined) {
-      // The first word of the role selects the entry point of the process.
-      const program = role[0] === 'server' ? 'server' : 'compile'
-      if (!this.#compiled.has(program))
-        this.#compiled.set(
-          program,
-          this.#compile(program).catch((error) => {
-            this.#compiled.delete(program)
-            throw error
-          })
-        )
-      await this.#compiled.get(program)
-    }
+    // The first word of the role selects the entry point of the process.
+    if (confined) await cached(this.#compiled, role[0] === 'server' ? 'server' : 'compile', (one) => this.#compile(one))
     const { network, files } = grantedNeeds(places.needs, settings.allowed)
     const own = [...(confined ? [settings.compiledDirectory] : []), ...settings.codeDirectories]
     const readable = [...own, ...places.readable, ...files]
@@ -361,11 +345,13 @@ export class ProcessHost implements ServerHost {
 
   async #compile(program: string): Promise<void> {
     const hosted = await this.#track([program], { ...this.#settings, sandbox: 'none' }, NOTHING, () => undefined, {})
-    try {
-      await this.#ready(hosted, 'compile', null)
-    } finally {
-      await hosted.kill('the code is compiled')
-    }
+    await this.#requestOnce(hosted, 'compile', null)
+  }
+
+  /** Sends the only request of a short-lived process, and then kills the process. */
+  async #requestOnce(hosted: HostedProcess, kind: string, argument: unknown): Promise<void> {
+    await this.#ready(hosted, kind, argument)
+    await hosted.kill(`its ${kind} request has finished`)
   }
 
   async #track(role: string[], settings: Settings, confinement: Reach, log: Log, handlers: Handlers) {
@@ -430,7 +416,7 @@ class ChildObject implements ObjectProcess {
   readonly #concurrent: CallLane
   /** The links in ascending order of version. */
   #links: LinkPlan[]
-  #acceptsConnections = false
+  acceptsConnections = false
   failureStatuses: readonly FailureStatus[] | undefined
   #serving = false
   #stopping = false
@@ -468,13 +454,9 @@ class ChildObject implements ObjectProcess {
 
   async start(): Promise<Started> {
     const answer = startedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'start'))
-    this.#acceptsConnections = answer.acceptsConnections
+    this.acceptsConnections = answer.acceptsConnections
     this.failureStatuses = answer.failureStatuses
     return { stale: answer.stale }
-  }
-
-  get acceptsConnections(): boolean {
-    return this.#acceptsConnections
   }
 
   connect(version: number): Promise<Socket> {

@@ -8,6 +8,7 @@ import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { cached } from '../../src/cached-promise.ts'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
@@ -98,13 +99,8 @@ export function trySandbox(): Promise<Sandbox> {
       : 'it is available for Linux only'
     return Promise.resolve({ bwrap: null, isInstalled: false, reason: 'bubblewrap (bwrap) is not on the PATH', fix })
   }
-  const known = trials.get(file)
-  if (known !== undefined) return known
-  const trial = tryWithAndWithoutPorts(file)
-  trials.set(file, trial)
   // After an error it is still unknown whether bubblewrap works, so the next call tries again.
-  trial.catch(() => trials.delete(file))
-  return trial
+  return cached(trials, file, tryWithAndWithoutPorts)
 }
 
 /**
@@ -214,12 +210,7 @@ function programDirectories(): string[] {
   for (let directory = dirname(main); directory !== dirname(directory); directory = dirname(directory)) {
     if (existsSync(join(directory, 'node_modules'))) directories.push(join(directory, 'node_modules'))
     if (existsSync(join(directory, 'package.json'))) {
-      directories.push(
-        join(directory, 'package.json'),
-        join(directory, 'src'),
-        join(directory, 'node'),
-        join(directory, 'dist')
-      )
+      directories.push(...['package.json', 'src', 'node', 'dist'].map((name) => join(directory, name)))
     }
   }
   return directories

@@ -91,9 +91,8 @@ export async function openPort(server: Server, place: Place, flag = 'http'): Pro
   try {
     await listenAt(other, { host: '::1', port: (server.address() as AddressInfo).port }, flag)
   } catch (error) {
-    const { code } = (error as Refusal).cause as NodeJS.ErrnoException
     // The system does not support IPv6.
-    if (code === 'EADDRNOTAVAIL' || code === 'EAFNOSUPPORT') return []
+    if (hasCode((error as Refusal).cause, 'EADDRNOTAVAIL', 'EAFNOSUPPORT')) return []
     await new Promise((resolve) => server.close(resolve))
     throw error
   }

@@ -59,19 +59,22 @@ export function limitConnections(server: Server, most: number, idleMs = 300_000)
     const waits = response !== undefined && !response.headersSent && response.req.complete
     if (!waits) socket.destroy()
   })
-  server.on('connection', (socket) => {
-    const at = performance.now()
-    const holder: SlotHolder = {
-      holder: socket.remoteAddress ?? '',
-      value: () => ((busy.get(socket) ?? 0) > 0 ? Number.POSITIVE_INFINITY : at),
-      evict: () => socket.destroy()
-    }
-    if (!slots.acquire(holder)) socket.destroy()
-    socket.once('close', () => slots.release(holder))
-  })
+  server.on('connection', (socket) => admitSocket(slots, socket, () => (busy.get(socket) ?? 0) > 0))
   server.on('request', ({ socket }, response) => {
     asked.set(socket, response)
     busy.set(socket, (busy.get(socket) ?? 0) + 1)
     response.once('close', () => busy.set(socket, (busy.get(socket) ?? 1) - 1))
   })
+}
+
+/** Gives a connection a slot until it closes. The connection may be evicted while it is idle, and is closed if no slot is available. */
+export function admitSocket(slots: SlotPool, socket: Socket, isBusy: () => boolean): void {
+  const acceptedAt = performance.now()
+  const slot: SlotHolder = {
+    holder: socket.remoteAddress ?? '',
+    value: () => (isBusy() ? Number.POSITIVE_INFINITY : acceptedAt),
+    evict: () => socket.destroy()
+  }
+  socket.once('close', () => slots.release(slot))
+  if (!slots.acquire(slot)) socket.destroy()
 }

@@ -6,6 +6,7 @@ import { isUtf8 } from 'node:buffer'
 import { z } from 'zod'
 import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { trimSpace } from './message.ts'
 
 /** The location of a credential in a response: either a cookie or a path into the JSON body, such as ['user', 'token']. */
@@ -65,12 +66,8 @@ export function parseRequests(text: string, path: string): RecordedRequest[] {
       new Refusal('Malformed', `${path}, line ${at + 1}: ${why}`, {
         fix: 'give a file that "upstart-peer --record-requests" wrote'
       })
-    let value: unknown
-    try {
-      value = JSON.parse(line)
-    } catch {
-      throw malformed('it is not valid JSON')
-    }
+    const value = tryParseJson(line)
+    if (value === undefined) throw malformed('it is not valid JSON')
     const parsed = requestSchema.safeParse(value)
     if (!parsed.success) throw malformed(explain(parsed.error))
     return parsed.data
@@ -83,7 +80,7 @@ export function valueIn(
   answer: { cookies: readonly string[]; body: Buffer }
 ): string | undefined {
   if (cookie !== undefined) return cookiesIn(answer.cookies).get(cookie)
-  let at: unknown = jsonIn(answer.body)
+  let at = tryParseJson(answer.body.toString())
   for (const step of path ?? []) at = Object(at)[step]
   return typeof at === 'string' ? at : undefined
 }
@@ -96,12 +93,4 @@ export function cookiesIn(headers: readonly string[]): Map<string, string> {
       return name === undefined ? [] : [[name, trimSpace(value!)] as const]
     })
   )
-}
-
-export function jsonIn(body: Buffer): unknown {
-  try {
-    return JSON.parse(body.toString())
-  } catch {
-    return undefined
-  }
 }

@@ -122,22 +122,13 @@ export const isLoopback = (address: string): boolean => /^\/(ip4\/127\.|ip6\/::1
 
 const isRelayed = (address: Multiaddr): boolean => address.getComponents().some(({ name }) => name === 'p2p-circuit')
 
+const PRIVATE_IPV4 = ['10.0.0.0/8', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16', '172.16.0.0/12', '192.168.0.0/16']
+const PRIVATE_IPV6 = ['::1/128', 'fc00::/7', 'fe80::/10']
 const PRIVATE = new BlockList()
-for (const [network, prefix] of [
-  ['10.0.0.0', 8],
-  ['100.64.0.0', 10],
-  ['127.0.0.0', 8],
-  ['169.254.0.0', 16],
-  ['172.16.0.0', 12],
-  ['192.168.0.0', 16]
-] as const)
-  PRIVATE.addSubnet(network, prefix, 'ipv4')
-for (const [network, prefix] of [
-  ['::1', 128],
-  ['fc00::', 7],
-  ['fe80::', 10]
-] as const)
-  PRIVATE.addSubnet(network, prefix, 'ipv6')
+for (const subnet of [...PRIVATE_IPV4, ...PRIVATE_IPV6]) {
+  const [network, prefix] = subnet.split('/') as [string, string]
+  PRIVATE.addSubnet(network, Number(prefix), isIP(network) === 4 ? 'ipv4' : 'ipv6')
+}
 
 /** Whether only hosts of the same network can dial an address. DNS names count as public. */
 export function isPrivate(address: Multiaddr): boolean {

@@ -6,7 +6,6 @@
 
 import { randomBytes } from 'node:crypto'
 import { z } from 'zod'
-import { Refusal } from '../../src/errors.ts'
 import { peerIdSchema } from '../../src/names.ts'
 import { Inquiry } from '../../src/overlay/membership/duplicate-proof.ts'
 import {
@@ -14,24 +13,19 @@ import {
   type AttestationForm,
   MAX_ATTESTATION_BYTES
 } from '../../src/overlay/protocol/attestation.ts'
-import { exactDuration } from '../../src/schedule/duration.ts'
 import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
 import { frameOf } from '../encoding/frames.ts'
 import { attestNextToEarlierRelease } from './earlier-releases.ts'
 import type { Wires } from './network.ts'
-import { RequestWire, serveRequests } from './request-wire.ts'
-import { type SlotHolder, SlotPool } from './slot-pool.ts'
+import { RequestWire, shortWireHandler } from './request-wire.ts'
 import type { Wire } from './wire.ts'
 
 export const ATTEST = 'attest'
 
 const MAX_FRAME_BYTES = 2 * MAX_ATTESTATION_BYTES + 1024
-/** The maximum number of wires served concurrently. An inquiry uses a wire for about a second. */
-const MAX_WIRES = 16
-/** Limits on the number of requests per wire and on the lifetime of a wire. An inquiry sends four requests. */
-const MAX_REQUESTS = 16
-const WIRE_MS = 30_000
+/** An inquiry sends four requests, and uses its wire for about a second. */
+const LIMITS = { maxWires: 16, wireMs: 30_000, maxRequests: 16, maxRequestBytes: MAX_FRAME_BYTES }
 const ANSWER_MS = 5_000
 export const OPEN_TIMEOUT_MS = 5_000
 
@@ -55,22 +49,11 @@ export type AttestRequest = z.infer<typeof requestSchema>
 export type AttestAnswer = (request: AttestRequest, from: string) => Promise<Uint8Array | undefined>
 
 export async function serveAttest(wires: Pick<Wires, 'serve'>, answer: AttestAnswer): Promise<void> {
-  const slots = new SlotPool(MAX_WIRES)
-  await wires.serve(ATTEST, (wire) => {
-    const slot: SlotHolder = { holder: wire.peer, value: () => 0, evict: () => wire.abort('too many wires') }
-    slots.acquire(slot)
-    const timer = setTimeout(() => wire.abort(`open for ${exactDuration(WIRE_MS)}`), WIRE_MS).unref()
-    let requests = 0
-    void serveRequests(wire, MAX_FRAME_BYTES, async (payload) => {
-      requests += 1
-      if (requests > MAX_REQUESTS) throw new Refusal('Oversize', `more than ${MAX_REQUESTS} requests on one wire`)
-      const attestation = await answer(validated(requestSchema, decode(payload), 'request to attest'), wire.peer)
-      return frameOf(attestation === undefined ? {} : { attestation }, MAX_FRAME_BYTES)
-    }).finally(() => {
-      clearTimeout(timer)
-      slots.release(slot)
-    })
+  const handler = shortWireHandler(LIMITS, async (payload, from) => {
+    const attestation = await answer(validated(requestSchema, decode(payload), 'request to attest'), from)
+    return frameOf(attestation === undefined ? {} : { attestation }, MAX_FRAME_BYTES)
   })
+  await wires.serve(ATTEST, handler)
 }
 
 export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {

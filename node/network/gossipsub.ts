@@ -13,6 +13,7 @@ import {
   TopicValidatorResult
 } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, Libp2pEvents, PeerId, TypedEventTarget } from '@libp2p/interface'
+import { setNewest } from '../../src/bounded-map.ts'
 import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
 import { type Gossip, type GossipEvents, type GossipTopic, protocolOf, type Verdict } from './wire.ts'
@@ -174,6 +175,9 @@ interface GossipNode {
   services: { pubsub?: GossipSub }
 }
 
+/** The events after which a queued message may have a recipient. */
+const FLUSHING_EVENTS = ['subscription-change', 'gossipsub:graft', 'gossipsub:heartbeat'] as const
+
 /** Implements `Gossip` with gossipsub. Published messages wait in a bounded outbox until a subscribed peer is reachable. */
 export class GossipsubGossip implements Gossip {
   readonly #node: GossipNode
@@ -215,17 +219,13 @@ export class GossipsubGossip implements Gossip {
       const topic = this.#names.get(msg.topic)
       if (topic !== undefined) events.deliver(propagationSource.toString(), topic, msg.data)
     })
-    for (const event of ['subscription-change', 'gossipsub:graft', 'gossipsub:heartbeat'] as const) {
-      this.#pubsub.addEventListener(event, this.#flush)
-    }
+    for (const event of FLUSHING_EVENTS) this.#pubsub.addEventListener(event, this.#flush)
   }
 
   /** Gossipsub drops messages while no peer is subscribed, so messages are queued here until a peer subscribes. */
   publish(topic: GossipTopic, bytes: Uint8Array): void {
     const id = createHash('sha256').update(topic).update(bytes).digest('hex')
-    this.#outbox.delete(id)
-    this.#outbox.set(id, { topic, bytes })
-    if (this.#outbox.size > MAX_OUTBOX) this.#outbox.delete(this.#outbox.keys().next().value!)
+    setNewest(this.#outbox, id, { topic, bytes }, MAX_OUTBOX)
     this.#publishOutbox()
   }
 
@@ -235,9 +235,7 @@ export class GossipsubGossip implements Gossip {
   }
 
   close(): void {
-    for (const event of ['subscription-change', 'gossipsub:graft', 'gossipsub:heartbeat'] as const) {
-      this.#pubsub.removeEventListener(event, this.#flush)
-    }
+    for (const event of FLUSHING_EVENTS) this.#pubsub.removeEventListener(event, this.#flush)
   }
 
   #publishOutbox(): void {

@@ -5,6 +5,7 @@
 
 import { Refusal } from '../../src/errors.ts'
 import type { Message, MessageOf } from '../../src/overlay/protocol/messages.ts'
+import { within } from '../host-protocol/deadlines.ts'
 import { repeat } from '../os/repeating.ts'
 import type { Discovery } from './discovery.ts'
 import { OVERLAY_VERSIONS, type OverlayVersion } from './earlier-releases.ts'
@@ -115,6 +116,8 @@ interface Session {
   reason: string
   reopened: number
   unusedSweeps: number
+  /** Set while `connect` is waiting for the session to begin. */
+  outcome?: PromiseWithResolvers<Outcome> | undefined
 }
 
 /**
@@ -133,7 +136,6 @@ export class Network implements Wires {
   readonly #discovery: Discovery | undefined
   readonly #overlay: readonly string[]
   readonly #sessions = new Map<string, Session>()
-  readonly #awaiting = new Map<string, Set<(outcome: Outcome) => void>>()
   readonly #sweepMs: number
   #handlers: NetworkHandlers | undefined
   #endSweeps: () => void = () => undefined
@@ -226,7 +228,8 @@ export class Network implements Wires {
     const ended = () => unreachable(peer, 'the connection ended before a session began')
     if (session === undefined) throw ended()
     // Start the session timeout only now, because the dial has its own, longer timeout.
-    const outcome = this.#outcome(peer)
+    session.outcome ??= Promise.withResolvers()
+    const outcome = within(session.outcome.promise, SESSION_TIMEOUT_MS, ended)
     void this.#openSession(session)
     switch (await outcome) {
       case 'member':
@@ -345,7 +348,7 @@ export class Network implements Wires {
     if (session === undefined) return
     this.#sessions.delete(peer)
     session.outbound.end('disconnected', true)
-    this.#settle(peer, 'gone')
+    this.#settle(session, 'gone')
     if (session.member)
       this.#handlers?.disconnected(peer, session.reason === '' ? 'the connection ended' : session.reason)
   }
@@ -357,7 +360,7 @@ export class Network implements Wires {
     try {
       const opened = await this.#openOverlay(session.peer)
       if (opened === undefined) {
-        this.#settle(session.peer, 'stranger')
+        this.#settle(session, 'stranger')
       } else if (this.#sessions.get(session.peer) !== session || session.reason !== '') {
         opened.wire.abort('the session ended')
       } else {
@@ -414,14 +417,12 @@ export class Network implements Wires {
           return receive(message)
         }) ?? receive(message),
       part: (kind) => (kind === 'part' ? session.outbound.confirmPart() : session.outbound.onReceived()),
-      broken: (reason) => this.disconnect(wire.peer, reason, true),
-      // The peer may open its wire again on another connection. The session ends with the last connection.
-      closed: () => undefined
+      broken: (reason) => this.disconnect(wire.peer, reason, true)
     })
   }
 
   #becameMember(session: Session): void {
-    this.#settle(session.peer, 'member')
+    this.#settle(session, 'member')
     if (session.member) return
     session.member = true
     this.#handlers?.connected(session.peer)
@@ -433,25 +434,9 @@ export class Network implements Wires {
     })
   }
 
-  #outcome(peer: string): Promise<Outcome> {
-    return new Promise((resolve) => {
-      const waiting = this.#awaiting.get(peer) ?? new Set()
-      this.#awaiting.set(peer, waiting)
-      const timer = setTimeout(() => settled('gone'), SESSION_TIMEOUT_MS)
-      const settled = (outcome: Outcome): void => {
-        clearTimeout(timer)
-        waiting.delete(settled)
-        resolve(outcome)
-      }
-      waiting.add(settled)
-    })
-  }
-
-  #settle(peer: string, outcome: Outcome): void {
-    const waiting = this.#awaiting.get(peer)
-    if (waiting === undefined) return
-    this.#awaiting.delete(peer)
-    for (const settled of waiting) settled(outcome)
+  #settle(session: Session, outcome: Outcome): void {
+    session.outcome?.resolve(outcome)
+    session.outcome = undefined
   }
 
   /**

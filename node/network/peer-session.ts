@@ -7,7 +7,7 @@
 import { MAX_MESSAGE_BYTES, type Message, type MessageOf, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameAround, frameOf, isUnshared } from '../encoding/frames.ts'
+import { FrameReader, frameAround, frameOf, isUnshared, type Parts, sizeOf } from '../encoding/frames.ts'
 import { inVersion, OVERLAY_VERSIONS, type OverlayVersion, sendsWholePieces } from './earlier-releases.ts'
 import { IncomingPiece, OutgoingPiece, type PartMessage, partOf, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
@@ -24,7 +24,7 @@ const frames = new WeakMap<Message, [Uint8Array]>()
  * Encodes a message. Frames are cached, so a message for many neighbours is encoded once. A piece's bytes are not copied.
  * Throws Refusal `Malformed` or `Oversize`.
  */
-function frameOfMessage(message: Message): Uint8Array[] {
+function frameOfMessage(message: Message): Parts {
   if (message.kind === 'piece') return frameAround(message, MAX_MESSAGE_BYTES)
   let frame = frames.get(message)
   if (frame === undefined) {
@@ -40,8 +40,6 @@ interface Queued {
   frame: readonly Uint8Array[]
   length: number
 }
-
-const lengthOf = (frame: readonly Uint8Array[]): number => frame.reduce((sum, one) => sum + one.byteLength, 0)
 
 /**
  * The sending half of a session. Messages are sent in order, and pieces are sent only while no other message is waiting. The
@@ -142,8 +140,8 @@ export class Outbound {
     return false
   }
 
-  #enqueue(message: Message | undefined, frame: readonly Uint8Array[]): void {
-    const length = lengthOf(frame)
+  #enqueue(message: Message | undefined, frame: Parts): void {
+    const length = sizeOf(frame)
     if (!this.#hasRoom(length)) return
     this.#queue.push({ message, frame, length })
     this.#queuedBytes += length
@@ -203,10 +201,12 @@ export interface MessageHandlers {
   part(kind: PartMessage['kind']): void
   /** Called when the remote end sends a malformed message. Nothing after that message is read. */
   broken(reason: string): void
-  closed(reason: string): void
 }
 
-/** Reads the messages of a wire one by one. */
+/**
+ * The receiving half of a session. It reads the messages of a wire one by one. The closing of the wire does not end the session,
+ * because the peer may open another wire on another connection.
+ */
 export class Inbound {
   readonly #wire: Wire
   readonly #handlers: MessageHandlers
@@ -215,7 +215,7 @@ export class Inbound {
   readonly #chunks: Uint8Array[] = []
   #busy = false
   #ended = false
-  #closed: string | undefined
+  #isClosed = false
 
   constructor(wire: Wire, handlers: MessageHandlers) {
     this.#wire = wire
@@ -226,9 +226,8 @@ export class Inbound {
         this.#chunks.push(chunk)
         if (!this.#busy && !this.#ended) void this.#drain()
       },
-      closed: (reason) => {
-        this.#closed = reason
-        if (!this.#busy) handlers.closed(reason)
+      closed: () => {
+        this.#isClosed = true
       }
     })
   }
@@ -242,8 +241,7 @@ export class Inbound {
       await done
     }
     this.#busy = false
-    if (this.#closed !== undefined) this.#handlers.closed(this.#closed)
-    else if (!this.#ended) this.#wire.resume()
+    if (!this.#isClosed && !this.#ended) this.#wire.resume()
   }
 
   *#messages(): Generator<Message, void, undefined> {

@@ -168,14 +168,10 @@ export class RelayServer implements Startable {
   }
 
   #join(source: End, destination: End): void {
-    const circuit = new Circuit({
-      ...{ from: source.peer, to: destination.peer, source: source.stream, destination: destination.stream },
-      rate: this.#rate,
-      ended: () => {
-        if (!this.#circuits.delete(circuit)) return
-        this.#slots.release(circuit)
-        this.#endedBytes += circuit.bytes
-      }
+    const circuit = new Circuit(source, destination, this.#rate, () => {
+      if (!this.#circuits.delete(circuit)) return
+      this.#slots.release(circuit)
+      this.#endedBytes += circuit.bytes
     })
     this.#circuits.add(circuit)
     this.#slots.acquire(circuit)
@@ -205,16 +201,6 @@ export class ByteRateLimit {
   }
 }
 
-interface CircuitInit {
-  /** The peer that opened the connection, and its destination. */
-  from: string
-  to: string
-  source: Stream
-  destination: Stream
-  rate: ByteRateLimit
-  ended(): void
-}
-
 /**
  * A relayed connection with backpressure. libp2p pipes the two streams regardless of how fast either end reads. This class
  * reads from each stream no faster than the other stream can send.
@@ -227,16 +213,17 @@ class Circuit implements SlotHolder {
   readonly #streams: readonly Stream[]
   #usedAt = performance.now()
 
-  constructor({ from, to, source, destination, rate, ended }: CircuitInit) {
-    this.from = from
-    this.to = to
-    this.#streams = [source, destination]
+  /** @param source The end that opened the connection. */
+  constructor(source: End, destination: End, rate: ByteRateLimit, ended: () => void) {
+    this.from = source.peer
+    this.to = destination.peer
+    this.#streams = [source.stream, destination.stream]
     const passed = (bytes: number): void => {
       this.bytes += bytes
       this.#usedAt = performance.now()
     }
-    pace(source, destination, rate, passed)
-    pace(destination, source, rate, passed)
+    pace(source.stream, destination.stream, rate, passed)
+    pace(destination.stream, source.stream, rate, passed)
     for (const stream of this.#streams) stream.addEventListener('close', ended)
   }
 
@@ -249,10 +236,7 @@ class Circuit implements SlotHolder {
   }
 
   evict(): void {
-    this.abort('other peers need the relay, and this connection was used least recently')
-  }
-
-  abort(reason: string): void {
+    const reason = 'other peers need the relay, and this connection was used least recently'
     for (const stream of this.#streams) stream.abort(new Error(reason))
   }
 }

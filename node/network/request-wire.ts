@@ -1,11 +1,11 @@
-/** Both ends of a wire that carries requests and their responses, in order. The control and attest protocols use it. */
-import { pipe } from 'it-pipe'
+/** Both ends of a wire that carries requests and their responses, in order. The control, attest and ticket protocols use it. */
 import type { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { decode } from '../encoding/cbor.ts'
 import { FrameReader, frameOf } from '../encoding/frames.ts'
-import { duplexOf, type Wire } from './wire.ts'
+import { type SlotHolder, SlotPool } from './slot-pool.ts'
+import type { Wire } from './wire.ts'
 
 export interface RequestProtocol<Reply> {
   maxRequestBytes: number
@@ -41,7 +41,7 @@ export class RequestWire<Reply> {
     await this.#wire.close()
   }
 
-  protected async request(request: unknown): Promise<Reply> {
+  async request(request: unknown): Promise<Reply> {
     const frame = frameOf(request, this.#protocol.maxRequestBytes)
     if (!this.open) throw this.unanswered(this.#ended ?? 'closed')
     const reply = Promise.withResolvers<Reply>()
@@ -85,7 +85,10 @@ export class RequestWire<Reply> {
   }
 }
 
-/** The serving end. It resolves when the wire has closed. A malformed request, or an error thrown by `respond`, aborts only this wire. */
+/**
+ * The serving end. It handles one request at a time, with backpressure in both directions, and resolves when the wire has
+ * closed. A malformed request, or an error thrown by `respond`, aborts only this wire.
+ */
 export async function serveRequests(
   wire: Wire,
   maxRequestBytes: number,
@@ -93,12 +96,77 @@ export async function serveRequests(
   onData?: () => void
 ): Promise<void> {
   const reader = new FrameReader(maxRequestBytes)
-  async function* responses(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
-    for await (const chunk of chunks) {
-      onData?.()
-      for (const payload of reader.read(chunk)) yield await respond(payload)
+  const chunks: Uint8Array[] = []
+  let isClosed = false
+  let readable = Promise.withResolvers<void>()
+  let writable = Promise.withResolvers<void>()
+  wire.listen({
+    data: (chunk) => {
+      chunks.push(chunk)
+      wire.pause()
+      readable.resolve()
+    },
+    drained: () => writable.resolve(),
+    closed: () => {
+      isClosed = true
+      readable.resolve()
+      writable.resolve()
     }
+  })
+  try {
+    while (chunks.length > 0 || !isClosed) {
+      const chunk = chunks.shift()
+      if (chunk === undefined) {
+        readable = Promise.withResolvers()
+        wire.resume()
+        await readable.promise
+        continue
+      }
+      onData?.()
+      for (const payload of reader.read(chunk)) {
+        const response = await respond(payload)
+        if (!wire.open) throw new Error('the wire was closed before the response was sent')
+        writable = Promise.withResolvers()
+        if (!wire.send(response)) await writable.promise
+      }
+    }
+    await wire.close()
+  } catch (error) {
+    wire.abort((error as Error).message)
   }
-  const { source, sink } = duplexOf(wire)
-  await pipe(source, responses, sink).catch((error: Error) => wire.abort(error.message))
+}
+
+/** The limits of a protocol whose wires are opened for a few requests and then closed. */
+export interface ShortWireLimits {
+  maxWires: number
+  /** The lifetime of a wire, in milliseconds. */
+  wireMs: number
+  /** The maximum number of requests per wire. */
+  maxRequests: number
+  maxRequestBytes: number
+}
+
+/**
+ * Returns a handler that serves the wires of such a protocol. A wire that exceeds a limit is aborted. At the limit on wires, the
+ * peer with the most wires loses its oldest wire.
+ */
+export function shortWireHandler(
+  { maxWires, wireMs, maxRequests, maxRequestBytes }: ShortWireLimits,
+  respond: (payload: Uint8Array, from: string) => Promise<Uint8Array>
+): (wire: Wire) => void {
+  const slots = new SlotPool(maxWires)
+  return (wire) => {
+    const slot: SlotHolder = { holder: wire.peer, value: () => 0, evict: () => wire.abort('too many wires are open') }
+    slots.acquire(slot)
+    const timer = setTimeout(() => wire.abort(`the wire has been open for ${exactDuration(wireMs)}`), wireMs).unref()
+    let requests = 0
+    void serveRequests(wire, maxRequestBytes, (payload) => {
+      requests += 1
+      if (requests > maxRequests) throw new Refusal('Oversize', `more than ${maxRequests} requests on one wire`)
+      return respond(payload, wire.peer)
+    }).finally(() => {
+      clearTimeout(timer)
+      slots.release(slot)
+    })
+  }
 }

@@ -8,18 +8,24 @@ import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
 import { peerIdSchema } from '../../src/names.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameOf } from '../encoding/frames.ts'
+import { frameOf } from '../encoding/frames.ts'
 import type { Wires } from './network.ts'
-import { type SlotHolder, SlotPool } from './slot-pool.ts'
-import { unreachable, type Wire } from './wire.ts'
+import { RequestWire, shortWireHandler } from './request-wire.ts'
 
 const PROTOCOL = 'tickets'
-const MAX_WIRES = 16
 const MAX_REQUEST_BYTES = 3 * MAX_TICKET_BYTES
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
 /** A wire is closed after this time. The time is long enough for a peer to dial another peer before it replies. */
 const WIRE_MS = 45_000
+const LIMITS = { maxWires: 16, wireMs: WIRE_MS, maxRequests: 1, maxRequestBytes: MAX_REQUEST_BYTES }
+/** The response is validated later, because its schema depends on the request. */
+const CLIENT = {
+  maxRequestBytes: MAX_REQUEST_BYTES,
+  maxReplyBytes: MAX_REPLY_BYTES,
+  replySchema: z.unknown(),
+  answerMs: WIRE_MS
+}
 
 const ticket = z.string().max(MAX_TICKET_BYTES)
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
@@ -54,58 +60,25 @@ export interface TicketHandlers {
   fault(error: unknown): void
 }
 
-/** Resolves with the first frame of a wire, and aborts the wire if it takes too long. */
-function readFrame(wire: Wire, limit: number): Promise<unknown> {
-  const reader = new FrameReader(limit)
-  const timer = setTimeout(() => wire.abort('no reply in time'), WIRE_MS).unref()
-  return new Promise((resolve, reject) => {
-    wire.listen({
-      data: (chunk) => {
-        try {
-          for (const payload of reader.read(chunk)) resolve(decode(payload))
-        } catch (error) {
-          reject(error)
-          wire.abort('malformed frame')
-        }
-      },
-      closed: (reason) => {
-        clearTimeout(timer)
-        reject(unreachable(wire.peer, reason))
-      }
-    })
-  })
-}
-
 export async function serveTickets(wires: Wires, handlers: TicketHandlers): Promise<void> {
-  const slots = new SlotPool(MAX_WIRES)
-  await wires.serve(PROTOCOL, (wire) => {
-    const openedAt = performance.now()
-    const slot: SlotHolder = { holder: wire.peer, value: () => openedAt, evict: () => wire.abort('others are waiting') }
-    slots.acquire(slot)
-    respond(wire, handlers)
-      // A timeout or a lost connection affects only this wire.
-      .catch((error: Error) => wire.abort(error.message))
-      .finally(() => slots.release(slot))
-  })
+  const handler = shortWireHandler(LIMITS, async (payload, from) =>
+    frameOf(await respond(decode(payload), from, handlers), MAX_REPLY_BYTES)
+  )
+  await wires.serve(PROTOCOL, handler)
 }
 
-async function respond(wire: Wire, handlers: TicketHandlers): Promise<void> {
-  const request = requestSchema.safeParse(await readFrame(wire, MAX_REQUEST_BYTES)).data
-  let reply: unknown
+async function respond(received: unknown, from: string, handlers: TicketHandlers): Promise<unknown> {
+  const request = requestSchema.safeParse(received).data
   try {
     if (request === undefined) throw new Refusal('Malformed', 'the request is unknown to this release of upstart-peer')
-    handlers.admit(wire.peer, request.credential)
-    reply = request.op === 'list' ? handlers.list() : await handlers.deliver(request.ticket, request.forward)
+    handlers.admit(from, request.credential)
+    return request.op === 'list' ? handlers.list() : await handlers.deliver(request.ticket, request.forward)
   } catch (error) {
     const { family, name, message } = encodeError(error, MAX_TEXT)
-    if (family !== 'refusal') {
-      handlers.fault(error)
-      throw error
-    }
-    reply = { refused: name, text: message }
+    if (family === 'refusal') return { refused: name, text: message }
+    handlers.fault(error)
+    throw error
   }
-  wire.send(frameOf(reply, MAX_REPLY_BYTES))
-  await wire.close()
 }
 
 /** The sending side. Its methods throw Refusal, which is `WrongFleet` if the peer's release does not have this protocol. */
@@ -132,11 +105,9 @@ export class TicketSender {
     request: object,
     schema: z.ZodType<Reply>
   ): Promise<Reply> {
-    const wire = await this.#wires.wire(peer, [...addresses], PROTOCOL)
+    const wire = new RequestWire(await this.#wires.wire(peer, [...addresses], PROTOCOL), CLIENT)
     try {
-      if (!wire.open) throw unreachable(peer, 'the connection was closed')
-      wire.send(frameOf({ ...request, credential: this.#credential }, MAX_REQUEST_BYTES))
-      const reply = await readFrame(wire, MAX_REPLY_BYTES)
+      const reply = await wire.request({ ...request, credential: this.#credential })
       const refusal = refusalSchema.safeParse(reply).data
       if (refusal !== undefined) throw decodeError({ family: 'refusal', name: refusal.refused, message: refusal.text })
       const parsed = schema.safeParse(reply)

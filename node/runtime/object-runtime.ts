@@ -8,6 +8,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { cached } from '../../src/cached-promise.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
 import {
   FAILURE_STATUSES,
@@ -205,19 +206,13 @@ export class ObjectRuntime {
 
   #serviceOf(version: number): Promise<RequestService> {
     if (this.#rawVersions.size === 0) throw new Error('the object has no program that accepts connections')
-    let service = this.#services.get(version)
-    if (service === undefined) {
-      const call = (step: Step) => {
-        const args = [step as unknown as Value]
-        return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
-      }
-      // This is loaded on demand, because most objects have no HTTP clients whose requests need translation.
-      service = import('./request-service.ts').then((module) => new module.RequestService(call))
-      this.#services.set(version, service)
-      // This client gets the error, but the failure is not cached. It may be temporary, for example at the open file limit.
-      service.catch(() => this.#services.delete(version))
+    const call = (step: Step) => {
+      const args = [step as unknown as Value]
+      return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
     }
-    return service
+    // This is loaded on demand, because most objects have no HTTP clients whose requests need translation. A failure is not
+    // cached, because it may be temporary, for example at the open file limit.
+    return cached(this.#services, version, async () => new (await import('./request-service.ts')).RequestService(call))
   }
 
   get failureStatuses(): readonly FailureStatus[] | undefined {

@@ -77,10 +77,6 @@ export class ServerChannel {
     await this.hosted.conversation.request('install')
   }
 
-  async inspect(staged: StagedFiles | undefined): Promise<void> {
-    await this.hosted.conversation.request('inspect', staged ?? null)
-  }
-
   async run(name: HookName): Promise<HookResult> {
     const limits: Partial<Record<HookName, number>> = {
       check: this.facts.startMs,
@@ -105,7 +101,7 @@ export async function openInspection(
 ): Promise<ServerChannel> {
   const channel = await ServerChannel.open(version, access)
   try {
-    await channel.inspect(staged)
+    await channel.hosted.conversation.request('inspect', staged ?? null)
     return channel
   } catch (error) {
     await channel.hosted.kill('its read-only view of the data could not be created')

@@ -10,9 +10,10 @@ import { z } from 'zod'
 import { sha256 } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade } from '../../../src/upgrade/server.ts'
-import { completedRollback, type Hashed, jsonIn, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
+import { completedRollback, type Hashed, ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
 
 /** The file that lists, in order, the byte ranges that make up the rollback's bundle. */
@@ -94,7 +95,7 @@ async function reassembleBundle(unpacked: string, { version, bundle }: Manifest)
     if (!files.has(name)) files.set(name, await readFile(join(unpacked, name)))
     return files.get(name)!
   }
-  const ranges = rangesSchema.safeParse(jsonIn((await read(RANGES)).toString())).data
+  const ranges = rangesSchema.safeParse(tryParseJson((await read(RANGES)).toString())).data
   if (ranges?.reduce((sum, [, , length]) => sum + length, 0) !== bundle.length) throw unreadable()
   const parts: Uint8Array[] = []
   for (const [name, offset, length] of ranges) parts.push((await read(name)).subarray(offset, offset + length))

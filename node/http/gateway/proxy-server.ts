@@ -5,8 +5,8 @@ import type { CallError } from '../../../src/errors.ts'
 import { isOwnHost } from '../../config/http-address.ts'
 import type { ForeignProtocol, RequestHead } from '../../http1/framing.ts'
 import type { Problem } from '../../http1/problem.ts'
-import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
-import { originProblem } from '../request-origin.ts'
+import { SlotPool } from '../../network/slot-pool.ts'
+import { admitSocket, originProblem } from '../request-origin.ts'
 import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
 import { CalledService, type ProxyServerInit } from './proxy.ts'
 
@@ -119,18 +119,9 @@ export class ProxyServer implements ProxyListener {
   }
 
   #accept(client: Socket): void {
-    const acceptedAt = performance.now()
     const connection = new ProxyConnection(client, this)
-    const slot: SlotHolder = {
-      holder: client.remoteAddress ?? '',
-      value: () => (connection.isBusy ? Number.POSITIVE_INFINITY : acceptedAt),
-      evict: () => client.destroy()
-    }
     this.#connections.add(connection)
-    client.once('close', () => {
-      this.#connections.delete(connection)
-      this.#slots.release(slot)
-    })
-    if (!this.#slots.acquire(slot)) client.destroy()
+    client.once('close', () => this.#connections.delete(connection))
+    admitSocket(this.#slots, client, () => connection.isBusy)
   }
 }

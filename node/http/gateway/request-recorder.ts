@@ -6,13 +6,14 @@ import { createHmac, randomBytes } from 'node:crypto'
 import { chmodSync, createWriteStream, openSync, statSync, type WriteStream } from 'node:fs'
 import { brotliDecompressSync, gunzipSync, inflateSync, zstdDecompressSync } from 'node:zlib'
 import type { Logger } from 'pino'
+import { setNewest } from '../../../src/bounded-map.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { pairsIn, type RequestHead } from '../../http1/framing.ts'
 import { endToEndHeaders, type Headers } from '../../http1/message.ts'
 import {
   type CredentialSource,
   cookiesIn,
-  jsonIn,
   placeholderOf,
   type RecordedRequest,
   writtenBody
@@ -142,7 +143,7 @@ export class RequestRecorder {
     for (const [cookie, value] of cookiesIn(set)) this.#give(value, { answer, cookie })
     const header = (wanted: RegExp): string => headers.find(([name]) => wanted.test(name))?.[1] ?? ''
     if (body === undefined || !/\bjson\b/i.test(header(/^content-type$/i))) return
-    this.#noteStrings(jsonIn(decompress(body, header(/^content-encoding$/i))), answer, [])
+    this.#noteStrings(tryParseJson(decompress(body, header(/^content-encoding$/i)).toString()), answer, [])
   }
 
   #noteStrings(value: unknown, answer: string, path: (string | number)[]): void {
@@ -157,10 +158,8 @@ export class RequestRecorder {
   }
 
   #give(value: string, source: CredentialSource): void {
-    // Reinsert the value, so that the newest response wins and is evicted last.
-    this.#given.delete(value)
-    this.#given.set(value, source)
-    if (this.#given.size > MAX_GIVEN) this.#given.delete(this.#given.keys().next().value!)
+    // The newest response wins, and is evicted last.
+    setNewest(this.#given, value, source, MAX_GIVEN)
   }
 }
 

@@ -7,13 +7,15 @@ const MAX_ROWS = 12
 const kindOf = (outcome: string): 'ok' | 'refused' | 'failed' =>
   outcome === 'ok' ? 'ok' : outcome === 'Disallowed' || outcome === 'Retired' ? 'refused' : 'failed'
 
+const total = (some: readonly { count: number }[]): number => some.reduce((sum, one) => sum + one.count, 0)
+
 export function Calls({ calls, answered }: Pick<Status, 'calls' | 'answered'>) {
   const made = [...Map.groupBy(calls, (one) => `${one.class}@${one.version}`)]
-    .map(([name, some]) => ({ name, some, count: some.reduce((sum, one) => sum + one.count, 0) }))
+    .map(([name, some]) => ({ name, some, count: total(some) }))
     .sort((a, b) => b.count - a.count)
     .slice(0, MAX_ROWS)
   const across = [...Map.groupBy(answered, (one) => `${one.object}/${one.version}/${one.running}`)]
-    .map(([key, some]) => ({ key, ...some[0]!, count: some.reduce((sum, one) => sum + one.count, 0) }))
+    .map(([key, some]) => ({ key, ...some[0]!, count: total(some) }))
     .sort((a, b) => a.object.localeCompare(b.object) || a.version - b.version || a.running - b.running)
     .slice(0, MAX_ROWS)
   return (
@@ -79,7 +81,7 @@ export function Calls({ calls, answered }: Pick<Status, 'calls' | 'answered'>) {
 function Outcomes({ calls }: { calls: Status['calls'] }) {
   const outcomes = [...Map.groupBy(calls, (one) => one.outcome)].map(([outcome, some]) => ({
     outcome,
-    count: some.reduce((sum, one) => sum + one.count, 0)
+    count: total(some)
   }))
   outcomes.sort((a, b) => Number(b.outcome === 'ok') - Number(a.outcome === 'ok') || b.count - a.count)
   return (

@@ -20,14 +20,12 @@ export function Inject() {
       event.preventDefault()
       accept(event.dataTransfer?.files[0])
     }
-    addEventListener('dragover', over)
-    addEventListener('dragleave', over)
-    addEventListener('drop', drop)
-    return () => {
-      removeEventListener('dragover', over)
-      removeEventListener('dragleave', over)
-      removeEventListener('drop', drop)
-    }
+    const listening = new AbortController()
+    const { signal } = listening
+    addEventListener('dragover', over, { signal })
+    addEventListener('dragleave', over, { signal })
+    addEventListener('drop', drop, { signal })
+    return () => listening.abort()
   }, [])
   return (
     <div class="inject">

@@ -10,12 +10,15 @@ export interface Spot {
   y: number
 }
 
-export interface Field {
-  name: string
+interface Room {
   left: number
   top: number
   width: number
   height: number
+}
+
+export interface Field extends Room {
+  name: string
 }
 
 export interface Places {
@@ -81,13 +84,6 @@ export function placesOf(members: readonly Member[], width: number, height: numb
     nameWidth: hasNames ? cell - 6 : 0,
     hasTitles
   }
-}
-
-interface Room {
-  left: number
-  top: number
-  width: number
-  height: number
 }
 
 /** The largest cell size at which `count` cells fit. */

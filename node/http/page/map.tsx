@@ -1,7 +1,7 @@
 /** A map of the peers by group, coloured by version, with lines to this peer's neighbours. The peer table shows the same data as text. */
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
-import { shortPeer } from '../../../src/format.ts'
+import { formatCount, shortPeer } from '../../../src/format.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
 import { type Places, placesOf, type Spot } from './map-layout.ts'
@@ -38,7 +38,7 @@ export function FleetMap({ rows, neighbours, all }: MapProps) {
   const groups = new Set(living.map((row) => row.peer.group)).size
   const known = living.length
   const lost = living.filter((one) => one.peer.missed).length
-  const summary = `${all > known ? `${known.toLocaleString('en')} of about ${peers(all)}` : peers(known)} in ${groups} group${groups === 1 ? '' : 's'}`
+  const summary = `${all > known ? `${known.toLocaleString('en')} of about ${peers(all)}` : peers(known)} in ${formatCount(groups, 'group')}`
   const row = now.get(pointed?.key ?? '')
   return (
     <Card

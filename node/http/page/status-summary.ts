@@ -1,4 +1,5 @@
 /** Derives the dashboard's peer rows from the status: what each object on each peer is doing, why it is waiting, and what to do. */
+import { formatCount } from '../../../src/format.ts'
 import { caseOf } from '../../operator/fleet-health.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { faultyNext, remediesOf } from '../../operator/remedies.ts'
@@ -17,8 +18,6 @@ export interface Row {
   phase: string
   standing: Standing
   why: string
-  /** A problem that an operator must fix, or an empty string if there is none. */
-  trouble: string
   sinceMs: number | null
   mends: string[]
 }
@@ -40,7 +39,7 @@ const NO_OBJECT: PeerStatus['objects'][string] = {
 }
 
 export const shortHash = (hash: string): string => hash.slice(0, 8)
-export const peers = (count: number): string => `${count.toLocaleString('en')} peer${count === 1 ? '' : 's'}`
+export const peers = (count: number): string => formatCount(count, 'peer')
 
 export function rowsOf(status: Status): Row[] {
   // Failures of aborted versions no longer matter.
@@ -57,7 +56,6 @@ export function rowsOf(status: Status): Row[] {
         const own = caseOf(peer, object, record)?.reason ?? (failure || (peer.faults?.[0]?.text ?? ''))
         const share = peer.self && phase === 'transforming' ? (status.objects[object]?.progress ?? 0) : 0
         const done = share === 0 ? '' : `${Math.floor(100 * share)} % done`
-        const trouble = peer.missed ? 'cannot be reached' : own
         return {
           key: `${peer.peer}/${object}`,
           peer,
@@ -66,9 +64,8 @@ export function rowsOf(status: Status): Row[] {
           target,
           served: [lowest, highest],
           phase,
-          standing: isGone(peer) ? 'left' : standingOf(phase, trouble !== ''),
+          standing: isGone(peer) ? 'left' : standingOf(phase, peer.missed || own !== ''),
           why: isGone(peer) ? '' : peer.missed ? unreachedText(peer) : done || own || reason,
-          trouble: isGone(peer) ? '' : trouble,
           sinceMs: since === undefined ? null : since * 1000,
           mends: isGone(peer)
             ? []

@@ -9,7 +9,7 @@ import { existsSync, fstatSync, readFileSync, type Stats, writeFileSync } from '
 import { join, resolve } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
-import { jsonIn } from '../../bundles/rollback.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
 import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
 import { BLOCK_BYTES, dataIn, isZero, partsOf, readPart } from '../../files/file-contents.ts'
 import { openReadable, walk, withPlace } from '../../files/held-directory.ts'
@@ -76,7 +76,7 @@ export function readAbout(backup: string): About {
   } catch (error) {
     return unreadable(join(backup, ABOUT), 'specify a directory that "upstart backup" created')(error)
   }
-  const parsed = aboutSchema.safeParse(jsonIn(text))
+  const parsed = aboutSchema.safeParse(tryParseJson(text))
   if (!parsed.success)
     throw new Refusal('Malformed', `${join(backup, ABOUT)}: the file is damaged or was written by another program`, {
       fix: 'copy the backup again'

@@ -6,7 +6,7 @@ import { chmodSync, lstatSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { unlessMissing } from '../../../src/error-codes.ts'
-import { jsonIn } from '../../bundles/rollback.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
 import { CopiedFiles, type SavedStamps } from '../../files/copied-files.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { emptyDirectory, removeFile, removeTree } from '../../files/removed-trees.ts'
@@ -99,7 +99,7 @@ export class ExportDraft {
     const status = lstatSync(this.path, { throwIfNoEntry: false })
     const isOwn = status?.isDirectory() === true && status.uid === process.geteuid?.() && (status.mode & 0o022) === 0
     if (!isOwn) return undefined
-    const progress = jsonIn(unlessMissing(() => readFileSync(join(this.path, PROGRESS), 'utf8'), '')) as
+    const progress = tryParseJson(unlessMissing(() => readFileSync(join(this.path, PROGRESS), 'utf8'), '')) as
       | Progress
       | undefined
     return progress?.peer === peer ? progress : undefined
