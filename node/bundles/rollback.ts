@@ -4,10 +4,10 @@
  */
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
-import { withGuard } from '../../src/schedule/rollback-schedule.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
 import { findServer } from '../../src/upgrade/server.ts'
+import { withMissingGuards } from './earlier-releases.ts'
 
 export const ROLLBACK_MANIFEST = 'undo/manifest.json'
 export const ROLLBACK_BUNDLE = 'undo/bundle.tar'
@@ -32,18 +32,12 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
     })
   const { data } = known
   const replaces = (data.replaces ?? []).map((one) => (one === THIS_UPGRADE ? hash : one))
-  return guarded({ ...data, parent: hash, replaces })
+  return withMissingGuards({ ...data, parent: hash, replaces })
 }
-
-/** Adds the guard to each schedule, because earlier releases packed rollbacks without it. */
-const guarded = (rollback: Manifest): Manifest => ({
-  ...rollback,
-  classes: rollback.classes.map((one) => ({ ...one, schedule: withGuard(one.schedule) }))
-})
 
 /** Whether an upgrade is the given completed rollback. A missing guard is ignored, since an earlier release may have signed the upgrade. */
 export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =>
-  canonicalHash(rollback) === canonicalHash(guarded(upgrade))
+  canonicalHash(rollback) === canonicalHash(withMissingGuards(upgrade))
 
 /**
  * Whether a version only fixes the code of the version that it replaced, and therefore inherits that version's rollback. Its

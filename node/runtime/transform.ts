@@ -24,6 +24,7 @@ import type { TransformPlan } from '../host-protocol/host.ts'
 import { lacksSpace, namingFullDisk } from '../os/system-errors.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
 import { ChangeSpool } from './change-spool.ts'
+import { staleSymlinkTargets } from './earlier-releases.ts'
 import { importDefault } from './object-runtime.ts'
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
 import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
@@ -373,17 +374,9 @@ export class Transform {
   }
 }
 
-/**
- * Returns the redirections for absolute symlinks that point into the state. If an earlier release copied the state, the
- * symlinks may still point into the directory of an earlier attempt.
- */
-function symlinkMoves(oldDirectory: string, to: string): Move[] {
-  const [object, attempt] = [dirname(oldDirectory), Number(basename(oldDirectory))]
-  const earlier = Number.isInteger(attempt)
-    ? Array.from({ length: attempt }, (_, one) => join(object, String(one)))
-    : []
-  return [oldDirectory, realpathSync(oldDirectory), ...earlier].map((from) => ({ from, to }))
-}
+/** Returns the redirections for absolute symlinks that point into the state. */
+const symlinkMoves = (oldDirectory: string, to: string): Move[] =>
+  [oldDirectory, realpathSync(oldDirectory), ...staleSymlinkTargets(oldDirectory)].map((from) => ({ from, to }))
 
 /** Returns the source location and stack trace of an error, for this peer's log. */
 async function describeError(error: unknown, module: string): Promise<Record<string, Value>> {
