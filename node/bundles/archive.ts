@@ -48,15 +48,15 @@ class Names {
       throw new Refusal(
         'UnsafePath',
         `bundle: the name ${JSON.stringify(name.slice(0, 100))} is not a plain relative path`,
-        { fix: 'pack it again' }
+        { fix: 'pack the upgrade again' }
       )
     }
-    if (this.#files.size >= MAX_FILES) throw new Refusal('Oversize', `bundle: more than ${MAX_FILES} files`)
+    if (this.#files.size >= MAX_FILES) throw new Refusal('Oversize', `bundle: it contains more than ${MAX_FILES} files`)
     const folded = name.toLowerCase()
     const above = parents(folded)
     if (this.#files.has(folded) || this.#directories.has(folded) || above.some((one) => this.#files.has(one))) {
-      throw new Refusal('UnsafePath', `bundle: the name ${name} collides with another one on some file systems`, {
-        fix: 'rename one of them'
+      throw new Refusal('UnsafePath', `bundle: the name ${name} collides with another name on some file systems`, {
+        fix: 'rename one of the two files'
       })
     }
     this.#files.add(folded)
@@ -107,16 +107,24 @@ async function* measured(source: Chunks, table: BundleTable): AsyncGenerator<Uin
   for await (const chunk of source) {
     length += chunk.length
     if (length > table.length)
-      throw new Refusal('WrongBundle', `bundle: longer than the ${table.length} bytes that its entry specifies`, {
-        fix: 'fetch it again'
-      })
+      throw new Refusal(
+        'WrongBundle',
+        `bundle: it is longer than the ${table.length} bytes that the signed upgrade specifies`,
+        {
+          fix: 'fetch the bundle again'
+        }
+      )
     digest.update(chunk)
     yield chunk
   }
   if (length !== table.length || digest.digest('hex') !== table.sha256) {
-    throw new Refusal('WrongBundle', `bundle: its ${length} bytes do not match the length and hash in its entry`, {
-      fix: 'fetch it again'
-    })
+    throw new Refusal(
+      'WrongBundle',
+      `bundle: its ${length} bytes do not match the length and hash in the signed upgrade`,
+      {
+        fix: 'fetch the bundle again'
+      }
+    )
   }
 }
 
@@ -147,7 +155,7 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
     }
     names.add(name)
     if (size > table.length) {
-      throw new Refusal('Malformed', `bundle: ${name} claims more bytes than the bundle has`)
+      throw new Refusal('Malformed', `bundle: ${name} has a declared size that exceeds the size of the bundle`)
     }
     for (const one of parents(name)) directories.add(join(directory, one))
     const sha256 = await writeEntry(entry as AsyncIterable<Uint8Array>, join(directory, name))
@@ -170,7 +178,7 @@ async function extractInto(source: Chunks, directory: string, table: BundleTable
   const known = errors.find((error) => error instanceof Refusal || isSystemError(error))
   if (known !== undefined) throw known
   const text = `bundle: not a readable archive (${errors[0]!.message})`
-  throw new Refusal('Malformed', text, { fix: 'fetch or pack it again', cause: errors[0] })
+  throw new Refusal('Malformed', text, { fix: 'fetch or pack the bundle again', cause: errors[0] })
 }
 
 /**

@@ -199,7 +199,7 @@ export class Bundles {
   async read(bundle: string, index: number): Promise<Uint8Array> {
     const piece = this.#pieces.of(bundle).get(index)
     if (piece === undefined)
-      throw new Refusal('WrongBundle', `piece ${index} of bundle ${bundle} is missing`, { fix: 'fetch it' })
+      throw new Refusal('WrongBundle', `piece ${index} of bundle ${bundle} is missing`, { fix: 'fetch the piece' })
     const from = this.#source(bundle, piece)
     const bytes = await this.#pool.run({ kind: 'read', from, sha256: hashOf(piece) })
     if (bytes !== null) return asUnshared(bytes)
@@ -235,14 +235,14 @@ export class Bundles {
   path(bundle: string): Promise<string> {
     return cached(this.#ready, bundle, async () => {
       if (!this.#unpacked.has(bundle))
-        throw new Refusal('WrongBundle', `bundle ${bundle} is not unpacked`, { fix: 'fetch and unpack it' })
+        throw new Refusal('WrongBundle', `bundle ${bundle} is not unpacked`, { fix: 'fetch and unpack the bundle' })
       const difference = await this.#inspect(bundle)
       if (difference === null) return this.#location(bundle)
       try {
         const { table } = await this.#pool.run({ kind: 'record', root: this.#directory, bundle })
         return await this.#unpack(table)
       } catch (cause) {
-        const text = `${difference}, and it cannot be repaired from the stored pieces (${(cause as Error).message})`
+        const text = `${difference}, and the bundle cannot be repaired from the stored pieces (${(cause as Error).message})`
         throw new Refusal('WrongBundle', text, { fix: 'fetch the bundle again', cause })
       }
     })
@@ -325,7 +325,7 @@ export class Bundles {
     const held = table.pieces.map((sha256, index) => {
       const piece = this.#pieces.of(bundle).get(index)
       if (piece?.name === `${index}-${sha256}`) return piece
-      throw new Refusal('WrongBundle', `bundle ${bundle} lacks piece ${index}`, { fix: 'fetch it' })
+      throw new Refusal('WrongBundle', `bundle ${bundle} lacks piece ${index}`, { fix: 'fetch the piece' })
     })
     const pieces = held.map((piece) => this.#source(bundle, piece))
     // Once any piece is read from the unpacked files, the layout is required regardless of the size limit.
@@ -341,7 +341,7 @@ export class Bundles {
       if (!(error instanceof Refusal) || error.code === 'NoSpace' || !(await this.#discardDamaged(bundle, held)))
         throw error
       throw new Refusal('WrongBundle', `pieces of bundle ${bundle} are damaged`, {
-        fix: 'fetch them again',
+        fix: 'fetch those pieces again',
         cause: error
       })
     }
@@ -413,7 +413,7 @@ export class Bundles {
     const { bavail, bsize } = await statfs(this.#directory)
     const freeBytes = bavail * bsize
     if (freeBytes - this.#writing < reserveBytes) {
-      const text = `${this.#directory}: ${freeBytes} bytes are free, ${this.#writing + reserveBytes} are needed`
+      const text = `${this.#directory}: only ${freeBytes} bytes are free, but ${this.#writing + reserveBytes} are needed`
       throw new Refusal('NoSpace', text, { fix: 'free some disk space' })
     }
     if (freeBytes - this.#writing > reserveBytes + 16 * UNCHECKED_BYTES) this.#uncheckedBytes = UNCHECKED_BYTES

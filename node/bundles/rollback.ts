@@ -28,7 +28,7 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
   const known = manifestSchema.safeParse(tryParseJson(text))
   if (!known.success || known.data.parent !== THIS_UPGRADE || known.data.version !== content.version + 1)
     throw new Refusal('Malformed', `version ${content.version}: the rollback in its bundle cannot be read`, {
-      fix: 'write the next version by hand'
+      fix: 'to roll back, write a new version that restores the previous code'
     })
   const { data } = known
   const replaces = (data.replaces ?? []).map((one) => (one === THIS_UPGRADE ? hash : one))

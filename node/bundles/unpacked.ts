@@ -58,7 +58,9 @@ function readArchive(table: BundleTable, pieces: readonly PieceSource[], offset:
     if (begin >= end) continue
     const part = readPiece(from, begin - piece.offset, end - begin)
     if (part === null)
-      throw new Refusal('WrongBundle', `piece ${index} of bundle ${table.sha256} is missing`, { fix: 'fetch it' })
+      throw new Refusal('WrongBundle', `piece ${index} of bundle ${table.sha256} is missing`, {
+        fix: 'fetch the piece'
+      })
     parts.push(part)
   }
   return Buffer.concat(parts)

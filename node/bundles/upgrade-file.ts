@@ -59,7 +59,7 @@ async function* chunks(handle: Source, offset: number, length: number): AsyncGen
     const buffer = new Uint8Array(Math.min(CHUNK_BYTES, length - at))
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, offset + at)
     if (bytesRead === 0)
-      throw new Refusal('Malformed', 'upgrade file: unexpected end of file', { fix: 'pack or copy it again' })
+      throw new Refusal('Malformed', 'upgrade file: unexpected end of file', { fix: 'pack or copy the file again' })
     yield buffer.subarray(0, bytesRead)
     at += bytesRead
   }
@@ -87,12 +87,13 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
       // Leaving the loop destroys the stream, which makes `feeding` fail. That error is ignored.
       return { entry, bundleLength: size }
     }
-    if (size > MAX_ENTRY_BYTES) throw new Refusal('Oversize', `entry: ${size} bytes, the limit is ${MAX_ENTRY_BYTES}`)
+    if (size > MAX_ENTRY_BYTES)
+      throw new Refusal('Oversize', `entry: it has ${size} bytes, but the limit is ${MAX_ENTRY_BYTES}`)
     entry = await readAll(part as AsyncIterable<Uint8Array>)
   }
   const cause = await feeding
-  throw new Refusal('Malformed', 'upgrade file: it does not hold entry.json and then bundle.tar', {
-    fix: 'make it with "upstart pack"',
+  throw new Refusal('Malformed', 'upgrade file: it must contain entry.json followed by bundle.tar', {
+    fix: 'create the file with "upstart pack"',
     cause
   })
 }
@@ -102,13 +103,13 @@ async function readable(handle: Source, path: string): Promise<Layout> {
     return await layout(handle, (await handle.stat()).size)
   } catch (error) {
     if (error instanceof Refusal) throw error
-    if (isSystemError(error)) return unreadable(path, 'give the file that "upstart pack" wrote')(error)
+    if (isSystemError(error)) return unreadable(path, 'specify a file created by "upstart pack"')(error)
     const begin = Buffer.alloc(200)
     const { bytesRead } = await handle.read(begin, 0, begin.length, 0)
     const found = begin.includes('entry.json') ? undefined : mistakenFor(begin.subarray(0, bytesRead))
     const { problem, fix } = found ?? {
       problem: `not an upgrade file, or a damaged one (${(error as Error).message})`,
-      fix: 'pack or copy it again'
+      fix: 'pack or copy the file again'
     }
     throw new Refusal('Malformed', `${path}: ${problem}`, { fix, cause: error })
   }
@@ -121,19 +122,19 @@ async function readable(handle: Source, path: string): Promise<Layout> {
  */
 export async function openUpgradeFile(file: string | Uint8Array): Promise<UpgradeFile> {
   const path = typeof file === 'string' ? file : 'upgrade file'
-  const failed = unreadable(path, 'give the file that "upstart pack" wrote')
+  const failed = unreadable(path, 'specify a file created by "upstart pack"')
   const handle = typeof file === 'string' ? await open(file, 'r').catch(failed) : inMemory(file)
   try {
     const { entry, bundleLength } = await readable(handle, path)
     const envelope = ofFile(path, () => parseEntry(entry))
     const table = envelope.content.bundle
     if (bundleLength > MAX_BUNDLE_BYTES)
-      throw new Refusal('Oversize', `bundle: ${bundleLength} bytes, the limit is ${MAX_BUNDLE_BYTES}`)
+      throw new Refusal('Oversize', `bundle: it has ${bundleLength} bytes, but the limit is ${MAX_BUNDLE_BYTES}`)
     if (bundleLength !== table.length) {
       throw new Refusal(
         'WrongBundle',
         `${path}: the bundle has ${bundleLength} bytes, but the entry specifies ${table.length}`,
-        { fix: 'pack it again' }
+        { fix: 'pack the upgrade again' }
       )
     }
     const offset = BLOCK + padded(entry.length) + BLOCK
@@ -141,8 +142,8 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
     if (size < offset + bundleLength)
       throw new Refusal(
         'Malformed',
-        `${path}: truncated, ${offset + bundleLength - size} bytes of the bundle are missing`,
-        { fix: 'copy it again' }
+        `${path}: the file is truncated, and ${offset + bundleLength - size} bytes of the bundle are missing`,
+        { fix: 'copy the file again' }
       )
     return {
       path,
@@ -164,7 +165,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
           found.pieces.some((one, at) => one !== table.pieces[at])
         ) {
           throw new Refusal('WrongBundle', `${path}: the bundle is damaged, or does not match the entry`, {
-            fix: 'pack or copy it again'
+            fix: 'pack or copy the file again'
           })
         }
       },

@@ -25,7 +25,7 @@ import {
 type Store = Extract<Work, { kind: 'store' }>
 
 const port = parentPort
-if (port === null) throw new Error('this module is the entry of a worker thread')
+if (port === null) throw new Error('this module must be run as a worker thread')
 
 /**
  * Imported lazily, because this module loads the upgrade schemas. That takes several times as long as starting a thread that

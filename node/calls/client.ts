@@ -57,7 +57,8 @@ export class CallClient {
   readonly #waiting = new Set<PendingCall>()
   readonly #deadlines = new Deadlines<PendingCall>(
     () => [...this.#sent.all(), ...this.#waiting],
-    (pending) => this.#abandon(pending, 'DeadlineExceeded', `no answer within ${exactDuration(pending.call.timeoutMs)}`)
+    (pending) =>
+      this.#abandon(pending, 'DeadlineExceeded', `no response within ${exactDuration(pending.call.timeoutMs)}`)
   )
   readonly #headSeen: HeadSeen
   #waitingBytes = 0
@@ -147,14 +148,14 @@ export class CallClient {
 
   #admit(pending: PendingCall): void {
     if (!this.#wire.open) {
-      this.#fault(pending, 'Unavailable', 'the connection ended before it was sent')
+      this.#fault(pending, 'Unavailable', 'the connection closed before the call was sent')
     } else if (this.#waiting.size === 0 && this.#usedCredit + pending.cost <= WINDOW_BYTES) {
       this.#send(pending)
     } else if (this.#waitingBytes + pending.cost <= MAX_WAITING_BYTES) {
       this.#waiting.add(pending)
       this.#waitingBytes += pending.cost
     } else {
-      const why = `${this.#waiting.size} calls are already waiting for this peer`
+      const why = `${this.#waiting.size} calls are already waiting to be sent to that peer`
       this.#fault(pending, 'Unavailable', why, { retryAfterMs: WAITING_RETRY_MS })
     }
   }
@@ -221,9 +222,9 @@ export class CallClient {
     this.#waiting.clear()
     for (const pending of calls) {
       const [name, when] = pending.sent
-        ? (['OutcomeUnknown', 'the answer'] as const)
-        : (['Unavailable', 'it was sent'] as const)
-      this.#fault(pending, name, `the connection ended before ${when}: ${reason}`)
+        ? (['OutcomeUnknown', 'the response arrived'] as const)
+        : (['Unavailable', 'the call was sent'] as const)
+      this.#fault(pending, name, `the connection closed before ${when}: ${reason}`)
     }
   }
 }

@@ -74,7 +74,8 @@ export class Calls {
     const startedAt = performance.now()
     const client = await this.#connected(peer, addresses, call)
     const timeoutMs = Math.floor(call.timeoutMs - (performance.now() - startedAt))
-    if (timeoutMs < 1) throw new CallError('Unavailable', `peer ${peer} was reached too late; the call was not sent`)
+    if (timeoutMs < 1)
+      throw new CallError('Unavailable', `the call timed out while connecting to peer ${peer}; the call was not sent`)
     return await client.call({ ...call, timeoutMs })
   }
 
@@ -128,7 +129,9 @@ export class Calls {
     const cancel = (): void =>
       reject(notExecuted('Cancelled', `call to ${peer}: cancelled by its caller; not executed`))
     const expire = (): void =>
-      reject(new CallError('Unavailable', `peer ${peer} did not answer within ${exactDuration(Math.round(timeoutMs))}`))
+      reject(
+        new CallError('Unavailable', `peer ${peer} did not respond within ${exactDuration(Math.round(timeoutMs))}`)
+      )
     const timer = setTimeout(expire, timeoutMs)
     if (signal?.aborted) cancel()
     signal?.addEventListener('abort', cancel, { once: true })

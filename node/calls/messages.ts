@@ -38,7 +38,7 @@ const fromCallee = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('error'),
     id,
-    name: z.string().refine((name) => CALL_ERROR_NAMES.has(name), 'a name of a call error'),
+    name: z.string().refine((name) => CALL_ERROR_NAMES.has(name), 'expected the name of a call error'),
     text: z.string().max(MAX_TEXT),
     retryAfterMs: z.int().min(0).max(MAX_TIMEOUT_MS).optional(),
     serves: z.tuple([z.int().min(0), z.int().min(0)]).optional()
@@ -60,11 +60,11 @@ const ALL_FIELDS = 11
 
 /** @throws Refusal Malformed */
 export const readFromCaller = (payload: Uint8Array): FromCaller =>
-  isArray(payload) ? readCall(payload) : validated(fromCaller, decode(payload), 'message of a call')
+  isArray(payload) ? readCall(payload) : validated(fromCaller, decode(payload), 'call message')
 
 /** @throws Refusal Malformed */
 export const readFromCallee = (payload: Uint8Array): FromCallee =>
-  isArray(payload) ? readReply(payload) : validated(fromCallee, decode(payload), 'message of a call')
+  isArray(payload) ? readReply(payload) : validated(fromCallee, decode(payload), 'call message')
 
 function readCall(payload: Uint8Array): CallFrame {
   const { value, end } = decodeFirst(payload)

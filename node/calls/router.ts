@@ -281,7 +281,7 @@ export class Router {
     if (found.length === 1) return found
     if (found.length === 0) {
       const what = typeof to === 'string' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`
-      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no ${what} is known that hosts it`)
+      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this class`)
     }
     const ranked = found.map((candidate, index) => {
       const { peer, serving } = candidate
@@ -305,8 +305,8 @@ export class Router {
     if (known?.disputed === false) return { peer: memberOf(key, known.members) }
     const reason =
       known === undefined
-        ? `is not known here; if "upstart history" does not list it, publish it with: upstart roster --group ${group} --number ${roster}`
-        : 'is disputed, since two statements name different members; use another roster'
+        ? `is not known here; if "upstart history" does not list the roster, publish it with "upstart roster --group ${group} --number ${roster}"`
+        : 'is disputed, because two signed commands list different members for it; use another roster'
     attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: roster ${roster} of group ${group} ${reason}`)
     return undefined
   }
@@ -394,7 +394,7 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
   const options = { cause: refusal, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) }
   const pinned =
     hasMember && isPinned(to)
-      ? `; roster ${to.roster} of group ${to.group} sends this key to no other member: start that member, or move its data and use a newer roster`
+      ? `; roster ${to.roster} of group ${to.group} assigns this key only to that member, so start the member, or move its data and use a newer roster`
       : ''
   return new CallError('Unavailable', `${message} (tried for ${exactDuration(timeoutMs)})${pinned}`, options)
 }
@@ -426,7 +426,7 @@ function compare(one: number[], other: number[]): number {
 /** Calls an object on this peer directly. Deadlines, cancellation and errors work as they do for a remote call. */
 async function callLocally(local: NonNullable<RouterInit['local']>, self: string, call: Call): Promise<Encoded> {
   const { timeoutMs, signal } = call
-  const what = `${nameOf(call)} here`
+  const what = `${nameOf(call)} on this peer`
   const controller = new AbortController()
   const { promise: ended, reject } = Promise.withResolvers<never>()
   const end = (error: CallError): void => {
@@ -434,7 +434,7 @@ async function callLocally(local: NonNullable<RouterInit['local']>, self: string
     reject(error)
   }
   const expire = (): void =>
-    end(new CallError('DeadlineExceeded', `${what}: no answer within ${exactDuration(timeoutMs)}`))
+    end(new CallError('DeadlineExceeded', `${what}: no response within ${exactDuration(timeoutMs)}`))
   const cancel = (): void => end(new CallError('Cancelled', `${what}: cancelled by its caller`))
   const timer = setTimeout(expire, timeoutMs)
   signal?.addEventListener('abort', cancel, { once: true })

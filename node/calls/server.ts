@@ -201,7 +201,8 @@ export class CallServer {
     const refusal = this.#init.admit(this.#wire.peer, this.#ticket)
     if (refusal !== undefined) return this.#refuse(id, refusal)
     if (this.#calls.get(id) !== undefined) throw new Refusal('Malformed', `call ${id} is already in flight`)
-    if (this.#usedCredit + cost > WINDOW_BYTES) throw new Refusal('Oversize', 'more was sent than the window allows')
+    if (this.#usedCredit + cost > WINDOW_BYTES)
+      throw new Refusal('Oversize', 'the caller sent more data than the flow control window allows')
     const signal = new ReceivedCallSignal()
     // Reuse the frame object as the call, to avoid a copy.
     const call = frame as unknown as Received
@@ -256,7 +257,7 @@ export class CallServer {
   }
 
   #expire(running: RunningCall): void {
-    const text = `no result within ${exactDuration(running.call.timeoutMs)}; it is still running`
+    const text = `no result within ${exactDuration(running.call.timeoutMs)}; the call is still running`
     this.#stop(running, new CallError('DeadlineExceeded', text))
   }
 
@@ -293,7 +294,7 @@ export class CallServer {
     this.#deadlines.stop()
     for (const running of this.#calls.all()) {
       this.#forget(running)
-      running.signal.abort(new CallError('Cancelled', `the connection of its caller ended: ${reason}`))
+      running.signal.abort(new CallError('Cancelled', `the caller's connection was closed: ${reason}`))
     }
   }
 }

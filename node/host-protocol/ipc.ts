@@ -280,7 +280,7 @@ export class IpcChannel {
       return
     }
     const handler = Object.hasOwn(this.#init.handlers, kind) ? this.#init.handlers[kind] : undefined
-    if (handler === undefined) throw new Refusal('Malformed', `a message of unknown kind ${kind.slice(0, 40)}`)
+    if (handler === undefined) throw new Refusal('Malformed', `received a message of unknown kind ${kind.slice(0, 40)}`)
     this.#answer(id, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
   }
 

@@ -108,7 +108,7 @@ export class HostedProcess {
       hosted.#forget = await init.records.add(hosted.pid)
     } catch (error) {
       // Kill the process, because a later daemon could not find it without a record.
-      await hosted.kill('it could not be recorded')
+      await hosted.kill('its PID could not be recorded on disk')
       throw error
     }
     return hosted
@@ -286,7 +286,7 @@ export class HostedProcess {
       watch(resident.isIdle && bytes < maxBytes / 2 ? RESTING_WATCH_MS : WATCH_MS)
       if (bytes <= maxBytes) return
       if (this.#reason === null) this.crash = 'out-of-memory'
-      this.#end(`${PHRASES.outOfMemory(Math.round(bytes / MIB))}; ${Math.round(maxBytes / MIB)} are allowed`)
+      this.#end(`${PHRASES.outOfMemory(Math.round(bytes / MIB))}; the limit is ${Math.round(maxBytes / MIB)} MiB`)
     }
     const blind = (error: unknown): void => {
       if (!isBlind)

@@ -120,7 +120,9 @@ async function endOne(record: FoundRecord): Promise<number> {
   killGroup(pid)
   for (let waitedMs = 0; await isStillRunning(record); waitedMs += POLL_MS) {
     if (waitedMs >= GONE_TIMEOUT_MS) {
-      throw new Error(`process ${pid} from an earlier run of the peer does not exit; kill it, then start the peer`)
+      throw new Error(
+        `process ${pid} from an earlier run of the peer has not exited; kill that process, then start the peer`
+      )
     }
     await delay(POLL_MS)
   }
@@ -234,7 +236,7 @@ export async function endSurvivors(directory: string, stateDirectory?: string): 
   const left = (await readdir(directory)).filter((name) => name.startsWith(WORK_PREFIX))
   const denied = (pid: number): never => {
     throw new Error(
-      `process ${pid} from an earlier run of the peer belongs to another user; kill it, then start the peer`
+      `process ${pid} from an earlier run of the peer belongs to another user; kill that process, then start the peer`
     )
   }
   // Releases that did not mark their processes may have left some processes running, even after a clean shutdown. Find those

@@ -56,12 +56,9 @@ async function connect(child: ChildProcess): Promise<void> {
     detached: true
   })
   await once(slirp, 'spawn').catch((cause: Error) => {
-    throw new Error(
-      `code with --allow outside-network needs slirp4netns, which cannot be started: ${obstacle(cause)}`,
-      {
-        cause
-      }
-    )
+    throw new Error(`--allow outside-network requires slirp4netns, which could not be started: ${obstacle(cause)}`, {
+      cause
+    })
   })
   const said = text(slirp.stderr!)
   const [lives, connected] = [slirp.stdio[3]!, slirp.stdio[4]!]

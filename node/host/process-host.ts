@@ -208,7 +208,7 @@ export class ProcessHost implements ServerHost {
             ended.catch((error: Error) => said('the migration process could not be killed', { reason: error.message }))
         }
       },
-      kill: () => hosted.kill('the daemon ended it')
+      kill: () => hosted.kill('the peer terminated it')
     }
   }
 
@@ -262,7 +262,7 @@ export class ProcessHost implements ServerHost {
         const { run, method, args, callId, held, timeoutMs } = visit
         return conversation.call('visit', visit, [run, method, callId, held, timeoutMs, args])
       },
-      kill: () => hosted.kill('the daemon ended it')
+      kill: () => hosted.kill('the peer terminated it')
     }
   }
 
@@ -557,18 +557,18 @@ class ChildObject implements ObjectProcess {
         this.#stopping = false
       })
       await ended?.()
-      await this.#hosted.halt('the daemon stopped it')
+      await this.#hosted.halt('the peer stopped it')
       return stopped as { cut: number }
     } catch (error) {
       // Kill the process, and count its running calls as aborted.
       this.#outward.log('stop failed', { reason: (error as Error).message })
       const cut = this.#hosted.conversation.calls
-      await this.#hosted.kill('the daemon stopped it')
+      await this.#hosted.kill('the peer stopped it')
       return { cut }
     }
   }
 
-  kill(reason = 'the daemon ended it'): Promise<void> {
+  kill(reason = 'the peer terminated it'): Promise<void> {
     this.#serving = false
     this.#refuseWaiting()
     return this.#hosted.kill(reason)

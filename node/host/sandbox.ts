@@ -95,8 +95,8 @@ export function trySandbox(): Promise<Sandbox> {
   if (file === null) {
     const isLinux = process.platform === 'linux'
     const fix = isLinux
-      ? 'install it (apt-get install bubblewrap, dnf install bubblewrap, apk add bubblewrap)'
-      : 'it is available for Linux only'
+      ? 'install bubblewrap (apt-get install bubblewrap, dnf install bubblewrap, apk add bubblewrap)'
+      : 'bubblewrap is only available on Linux'
     return Promise.resolve({ bwrap: null, isInstalled: false, reason: 'bubblewrap (bwrap) is not on the PATH', fix })
   }
   // After an error it is still unknown whether bubblewrap works, so the next call tries again.
@@ -148,11 +148,11 @@ const OF_UNIT = /mount proc|not implemented/i
 
 function suggestFix(why: string): string {
   if (OF_UNIT.test(why) && process.env['INVOCATION_ID'] !== undefined)
-    return 'install the systemd unit of this release (docs/deploying.md): the settings of older units block bubblewrap'
+    return 'install the systemd unit of this release (see docs/deploying.md), because the settings in older units block bubblewrap'
   const isRestricted = existsSync(APPARMOR) && readFileSync(APPARMOR, 'latin1').trim() === '1'
   return isRestricted
-    ? 'give it an AppArmor profile that allows user namespaces (see "AppArmor" in docs/deploying.md)'
-    : 'allow this user to create user namespaces; in a container, which already isolates the whole peer, use --sandbox none'
+    ? 'give bubblewrap an AppArmor profile that allows user namespaces (see "AppArmor" in docs/deploying.md)'
+    : 'allow the account that the peer runs as to create user namespaces, or use --sandbox none if a container already isolates the peer'
 }
 
 /** @param bwrap the path of bubblewrap, or null to run without a sandbox @param nodeFlags additional flags for Node */
@@ -170,7 +170,7 @@ export function commandLine(
   if (network !== 'outside') return { command: bwrap, args: [...flags, '--chdir', workDirectory, '--', ...node] }
   if (!addsCapabilities)
     throw new Error(
-      `--allow outside-network needs nested sandboxes, which ${bwrap} refuses; install a bubblewrap that is not setuid, or use --allow network`
+      `--allow outside-network needs nested sandboxes, but ${bwrap} does not support them; install a bubblewrap that is not setuid, or use --allow network`
     )
   const names = nameServerFlags(workDirectory)
   return { command: bwrap, args: [...OUTER_FLAGS, bwrap, ...flags, ...names, '--chdir', workDirectory, '--', ...node] }

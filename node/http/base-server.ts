@@ -18,7 +18,7 @@ export interface ApplicationInit {
 
 /** Replaces Fastify's schema compiler, which is slow to load and which these servers do not use. */
 const NO_SCHEMAS = () => () => {
-  throw new Error('there are no schemas here')
+  throw new Error('this server does not support schemas')
 }
 
 export function createApplication({ place, flag, log, headersMs, requestMs }: ApplicationInit): FastifyInstance {
@@ -65,7 +65,7 @@ export function route(
     url,
     onRequest: async (request, reply) => {
       reply.header('allow', method === 'GET' ? 'GET, HEAD' : method)
-      const detail = `send ${method} to ${request.url.split('?')[0]!.slice(0, 100)}`
+      const detail = `${request.url.split('?')[0]!.slice(0, 100)} accepts only ${method} requests`
       throw new HttpError({ status: 405, title: 'Usage', detail })
     },
     handler: async () => undefined

@@ -107,8 +107,10 @@ async function listenAt(server: Server, place: Place, flag: string): Promise<voi
       server.off('listening', resolve)
       const isTaken = cause.code === 'EADDRINUSE'
       const correct =
-        cause.code === 'EADDRNOTAVAIL' ? 'assign that address to the host, or correct it' : 'correct the address'
-      const fix = isTaken ? 'stop that program, or give another port (0 picks a free port)' : correct
+        cause.code === 'EADDRNOTAVAIL'
+          ? 'assign the address to this host, or specify another address'
+          : 'correct the address'
+      const fix = isTaken ? 'stop that program, or choose another port (0 picks a free port)' : correct
       const text = `--${flag} ${name}: ${obstacle(cause)}`
       reject(new Refusal(isTaken ? 'AddressInUse' : 'Usage', text, { fix, cause }))
     })

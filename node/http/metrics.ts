@@ -68,25 +68,25 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_object_version',
-    help: 'Version that an object of this peer runs, or 0 if none is installed',
+    help: 'Version that an object on this peer runs, or 0 if none is installed',
     labels: ['object'],
     read: ofObjects(({ version }, object) => [[{ object }, version]])
   },
   {
     name: 'upstart_object_serving',
-    help: 'Whether an object of this peer is serving calls',
+    help: 'Whether an object on this peer is serving calls',
     labels: ['object'],
     read: ofObjects(({ serving }, object) => [[{ object }, Number(serving)]])
   },
   {
     name: 'upstart_object_phase',
-    help: '1 for the current phase of an object of this peer, with the version that it upgrades to',
+    help: 'Always 1; the labels give the current phase of an object on this peer and the version that the object is upgrading to',
     labels: ['object', 'phase', 'target'],
     read: ofObjects(({ phase, target }, object) => [[{ object, phase, target }, 1]])
   },
   {
     name: 'upstart_object_unavailable_seconds_total',
-    help: 'Downtime of an object of this peer that upgrades caused',
+    help: 'Total time for which upgrades have made an object on this peer unavailable',
     labels: ['object'],
     read: ofObjects(({ unavailableMs }, object) => [
       [{ object }, unavailableMs.reduce((sum, ms) => sum + ms, 0) / 1000]
@@ -113,25 +113,25 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_fleet_unwell',
-    help: 'Known peers whose object has a fault at the version that it runs, by the worst symptom',
+    help: 'Known peers on which the running version of an object is unhealthy, by worst symptom',
     labels: ['object', 'version', 'symptom'],
     read: ofVersions(({ unwell }) => Object.entries(unwell).map(([symptom, count]) => [{ symptom }, count]))
   },
   {
     name: 'upstart_fleet_restarts',
-    help: 'Crashes and other unplanned process exits of a version within a day, on all known peers, rounded down',
+    help: 'Crashes and other unplanned process exits of a version in the last day, summed over all known peers and rounded down',
     labels: ['object', 'version'],
     read: ofVersions(({ restarts }) => [[{}, restarts]])
   },
   {
     name: 'upstart_fleet_failing_calls_ratio',
-    help: 'Share of the calls of a version that fail because of its code, averaged over the known peers that run it, rounded down',
+    help: 'Fraction of calls to a version that fail because of its code, averaged over the known peers that run the version and rounded down',
     labels: ['object', 'version'],
     read: ofVersions(({ failing }) => [[{}, failing]])
   },
   {
     name: 'upstart_concerns',
-    help: 'Conditions that need an operator, by kind: a failure (grade bad), an impending failure (poor), a pending decision (asks)',
+    help: 'Conditions that need an operator, by kind and grade: bad is a failure, poor is an impending failure, and asks is a pending decision',
     labels: ['kind', 'grade'],
     read: ({ concerns = [] }) =>
       [...Map.groupBy(concerns, ({ kind, grade }) => `${kind} ${grade}`).values()].map((some) => {
@@ -160,7 +160,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_served_calls_total',
-    help: 'Calls, HTTP requests and connections to `ports` that the objects of this peer served, by called version and running version',
+    help: 'Calls, HTTP requests and connections to `ports` that the objects on this peer served, by called version and running version',
     labels: SERVED_LABELS,
     read: ofServed(({ calls }, labels) => [[labels, calls]])
   },
@@ -172,7 +172,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_served_duration_seconds',
-    help: 'Duration of served calls; for an HTTP request, the time from its last byte to the head of the response',
+    help: 'Duration of served calls; for an HTTP request, the time from the last byte of the request to the response headers',
     labels: SERVED_LABELS,
     isHistogram: true,
     read: ofServed(histogramOf)
@@ -215,7 +215,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_alarms',
-    help: 'Alarms of this peer since its start',
+    help: 'Alarms that this peer has raised since it started',
     labels: ['name'],
     read: ({ alarms }) => [...Map.groupBy(alarms, ({ name }) => name)].map(([name, some]) => [{ name }, some.length])
   },
@@ -228,19 +228,19 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_pauses',
-    help: 'Pauses and holds in force',
+    help: 'Active pauses and holds',
     labels: [],
     read: ({ pauses }) => [[{}, pauses.length]]
   },
   {
     name: 'upstart_root_expiry_timestamp_seconds',
-    help: 'Expiry of the root of the fleet',
+    help: 'Time at which the trust root of the fleet expires',
     labels: [],
     read: ({ root }) => [[{}, seconds(root.expires)]]
   },
   {
     name: 'upstart_ticket_expiry_timestamp_seconds',
-    help: 'Expiry of the ticket of this peer in a private fleet',
+    help: 'Time at which the ticket of this peer expires, in a private fleet',
     labels: [],
     read: ({ ticket }) => (ticket === null ? [] : [[{}, seconds(ticket.expires)]])
   }

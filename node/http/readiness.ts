@@ -21,7 +21,7 @@ export interface ObservedPeer {
 
 /** Returns the reason why load balancers should not send calls to the peer, or undefined if it is ready. */
 export function unreadiness({ core, outside }: Pick<ObservedPeer, 'core' | 'outside'>): string | undefined {
-  if (core.isAway) return `this peer takes no part in its fleet: ${core.leaving}`
+  if (core.isAway) return `this peer is not participating in its fleet: ${core.leaving}`
   const obstacle = outside()
   if (obstacle !== undefined) return `this peer ${obstacle}`
   const down = [...core.objects].flatMap(([name, object]) => {

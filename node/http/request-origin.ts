@@ -22,7 +22,7 @@ export function originProblem(
     .toLowerCase()
   if (isIP(name) === 0 && name !== 'localhost' && name !== place.host.toLowerCase()) {
     const given = flag === 'proxy' ? 'proxy-name' : flag
-    const detail = `this listener does not accept the host name "${name.slice(0, 100)}"; use its address, or give the name with --${given}`
+    const detail = `this listener does not accept the host name "${name.slice(0, 100)}"; use the IP address instead, or allow the name with --${given}`
     return { status: 421, title: 'Usage', detail }
   }
   // For `--proxy` listeners, the service itself decides which origins may use it (SPEC Y8).

@@ -112,7 +112,8 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
       files = undefined
     })
     const file = (await files).get(request.url.split('?')[0]!)
-    if (file === undefined) throw new HttpError({ status: 404, title: 'Usage', detail: 'no such page; open /' })
+    if (file === undefined)
+      throw new HttpError({ status: 404, title: 'Usage', detail: 'there is no such page; the dashboard is at /' })
     reply.type(file.type)
     return file.bytes
   })

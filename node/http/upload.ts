@@ -30,16 +30,16 @@ export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
       throw new HttpError({
         status: 411,
         title: 'Malformed',
-        detail: 'the request has no content-length; send a file with its length'
+        detail: 'the request has no Content-Length header; send the file with that header'
       })
     if (length > MAX_BYTES)
       throw new HttpError({
         status: 413,
         title: 'Oversize',
-        detail: `the file has ${length} bytes, the limit is ${MAX_BYTES}`
+        detail: `the file has ${length} bytes, but the limit is ${MAX_BYTES}`
       })
     if (isBusy) {
-      const detail = 'another file is being injected; try again when it is done'
+      const detail = 'another file is being injected; try again when that upload has finished'
       throw new HttpError({ status: 503, title: 'Unavailable', detail, retryAfterMs: 2_000 })
     }
     isBusy = true

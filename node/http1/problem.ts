@@ -97,7 +97,7 @@ export function refusedProblem(error: unknown): Problem | undefined {
 export const INTERNAL_ERROR: Problem = {
   status: 500,
   title: 'Fault',
-  detail: 'the peer could not answer because of an internal error; see its log'
+  detail: 'the peer could not respond because of an internal error; see its log'
 }
 
 export function problemOf(error: unknown): Problem {
@@ -123,9 +123,13 @@ const NORMALIZED_METHOD = /^(?:connect|delete|get|head|options|post|put|trace|tr
 /** Returns a problem if the request cannot be passed to a simulation object or to another peer. */
 export function untranslatable(method: string, hasBody: boolean, upgrade: string | undefined): Problem | undefined {
   if (method !== method.toUpperCase() && NORMALIZED_METHOD.test(method))
-    return { status: 501, title: 'Usage', detail: `the method ${method} is not known; use ${method.toUpperCase()}` }
+    return {
+      status: 501,
+      title: 'Usage',
+      detail: `the method ${method} is not recognized; use ${method.toUpperCase()}`
+    }
   if (hasBody && (method === 'GET' || method === 'HEAD')) {
-    const detail = `${method} with a body cannot be translated between versions`
+    const detail = `a ${method} request with a body cannot be translated between versions`
     return { status: 501, title: 'Usage', detail }
   }
   // Servers may ignore other protocol upgrades, but a WebSocket client cannot handle an ordinary response.

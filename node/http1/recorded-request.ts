@@ -64,7 +64,7 @@ export function parseRequests(text: string, path: string): RecordedRequest[] {
   return lines.map((line, at) => {
     const malformed = (why: string): Refusal =>
       new Refusal('Malformed', `${path}, line ${at + 1}: ${why}`, {
-        fix: 'give a file that "upstart-peer --record-requests" wrote'
+        fix: 'specify a file created by "upstart-peer --record-requests"'
       })
     const value = tryParseJson(line)
     if (value === undefined) throw malformed('it is not valid JSON')

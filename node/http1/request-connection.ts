@@ -178,7 +178,7 @@ export class RequestConnection {
         this.#isAnswered = true
         return this.#send(request.method, response)
       })
-      if (!this.#isAnswered) throw new Error('the request was not answered')
+      if (!this.#isAnswered) throw new Error('the handler did not send a response')
     } catch (error) {
       if (this.#isAnswered) return void this.#socket.destroy()
       this.#refuse(request.method, error)

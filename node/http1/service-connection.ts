@@ -164,7 +164,7 @@ export class ServiceConnection {
     if (found === undefined) return
     const rest = bytes.subarray(found.end)
     const { status, reason, text, hasBody, length, body: reader, keepsAlive } = found.response
-    if (status === 101) throw new Error('it changed the protocol without being asked')
+    if (status === 101) throw new Error('the service switched protocols, but no upgrade was requested')
     if (status < 200) return rest.length > 0 ? this.#receive(rest) : undefined
     this.#keepsAlive = keepsAlive
     this.#owner.answers?.()
@@ -216,11 +216,13 @@ const formatHeaders = (headers: Headers): string => headers.map(([name, value]) 
 
 /** Formats the request line and headers. @throws Error if they contain invalid characters, such as line breaks. */
 function formatHead(method: string, target: string, headers: Headers): string {
-  if (!METHOD.test(method) || !TARGET.test(target)) throw new Error('its method or target contains invalid characters')
+  if (!METHOD.test(method) || !TARGET.test(target))
+    throw new Error('the method or target of the request contains invalid characters')
   let text = `${method} ${target} HTTP/1.1\r\n`
   let hasHost = false
   for (const [name, value] of endToEndHeaders(headers)) {
-    if (!METHOD.test(name) || !VALUE.test(value)) throw new Error(`its header ${name} contains invalid characters`)
+    if (!METHOD.test(name) || !VALUE.test(value))
+      throw new Error(`the request header ${name} contains invalid characters`)
     text += `${name}: ${value}\r\n`
     hasHost ||= name.length === 4 && name.toLowerCase() === 'host'
   }

@@ -310,7 +310,8 @@ export class HttpTunnels {
   }
 
   #begin(id: string, { isSent, isInner }: Pick<Exchange, 'isSent' | 'isInner'>): Exchange {
-    if (this.#open.size >= MAX_EXCHANGES) throw new Error(`${MAX_EXCHANGES} long requests are running; try again later`)
+    if (this.#open.size >= MAX_EXCHANGES)
+      throw new Error(`${MAX_EXCHANGES} long-running requests are already in progress; try again later`)
     const exchange: Exchange = {
       body: new WrittenBody(),
       answer: null,
@@ -365,7 +366,7 @@ export class HttpTunnels {
 
 /** The error for a request that was lost in a restart. The request may already have had effects. */
 const lost = (): Error =>
-  new CallError('OutcomeUnknown', 'the object was restarted and no longer knows this request; retry it')
+  new CallError('OutcomeUnknown', 'the request was lost because the object was restarted; retry the request')
 
 /** Writes a piece of the request body, and resolves with whether the service is still reading it. */
 async function write(exchange: Exchange, piece: BodyChunk): Promise<boolean> {

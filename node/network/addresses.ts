@@ -83,7 +83,7 @@ export function parseAddress(peer: string, address: string): Multiaddr {
   try {
     parsed = multiaddr(address)
   } catch (error) {
-    throw unreachable(peer, `"${address}" is not an address (/ip4/1.2.3.4/tcp/4001/p2p/…)`, error)
+    throw unreachable(peer, `"${address}" is not an address of the form /ip4/1.2.3.4/tcp/4001/p2p/…`, error)
   }
   const named = peerIn(parsed)
   if (named === undefined) return parsed.encapsulate(`/p2p/${peerIdFromString(peer).toString()}`)
@@ -101,14 +101,14 @@ export function peerOfAddress(address: string): string {
     const kind = isIP(host ?? '') === 4 ? 'ip4' : 'dns4'
     const fix =
       host === undefined
-        ? 'write it like /ip4/1.2.3.4/tcp/4001/p2p/PEER, as "upstart-peer" prints it'
-        : `write /${kind}/${host}/tcp/${port}/p2p/PEER, with the peer's id, as "upstart-peer" prints it`
+        ? 'use the form /ip4/1.2.3.4/tcp/4001/p2p/PEER, which "upstart-peer" prints when it starts'
+        : `use /${kind}/${host}/tcp/${port}/p2p/PEER, where PEER is the id that "upstart-peer" prints when it starts`
     throw new Refusal('Usage', `"${address}" is not an address`, { fix, cause: error })
   }
   if (named === undefined)
     throw new Refusal(
       'Usage',
-      `"${address}" has no peer id: append /p2p/ and the id, which the peer prints when it starts (or run "upstart-peer --peer-id")`
+      `"${address}" has no peer id; append /p2p/ followed by the id that "upstart-peer --peer-id" prints on that host`
     )
   return named
 }

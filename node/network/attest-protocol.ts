@@ -50,7 +50,7 @@ export type AttestAnswer = (request: AttestRequest, from: string) => Promise<Uin
 
 export async function serveAttest(wires: Pick<Wires, 'serve'>, answer: AttestAnswer): Promise<void> {
   const handler = shortWireHandler(LIMITS, async (payload, from) => {
-    const attestation = await answer(validated(requestSchema, decode(payload), 'request to attest'), from)
+    const attestation = await answer(validated(requestSchema, decode(payload), 'attestation request'), from)
     return frameOf(attestation === undefined ? {} : { attestation }, MAX_FRAME_BYTES)
   })
   await wires.serve(ATTEST, handler)
@@ -67,7 +67,7 @@ export class AttestWire extends RequestWire<z.infer<typeof replySchema>> {
    */
   async ask(request: AttestRequest): Promise<Uint8Array> {
     const { attestation } = await this.request(request)
-    if (attestation === undefined) throw this.unanswered('it is not connected to that peer')
+    if (attestation === undefined) throw this.unanswered('it is not connected to the target peer')
     return attestation
   }
 }

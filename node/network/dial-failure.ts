@@ -89,8 +89,8 @@ export function mostTelling(failed: readonly FailedAddress[]): FailedAddress {
 export function dialFailureText(error: unknown, addresses: readonly string[]): string {
   const failed = failedAddresses(error, addresses)
   const fix = failed.every(({ cause }) => cause === 'other-peer')
-    ? 'correct the address, which ends in /p2p/⟨peer⟩'
-    : 'start that peer, or give the address of another peer; a peer takes a few seconds to start'
+    ? 'correct the peer id after /p2p/ in the address'
+    : 'start that peer and wait a few seconds, or specify the address of another peer'
   return `${failed.map(({ text }) => text).join(', ')}; ${fix}`
 }
 
@@ -103,15 +103,15 @@ function failedAddress(address: string, error: unknown): FailedAddress {
 function describeCause(cause: DialCause, where: string, answering: string | null, error: unknown): string {
   switch (cause) {
     case 'other-peer':
-      return `another peer, ${answering}, answers at ${where}`
+      return `another peer, ${answering}, responds at ${where}`
     case 'other-fleet':
       return `the peer at ${where} belongs to another fleet`
     case 'no-peer':
       return `${where} accepts connections but does not respond as a peer`
     case 'silent':
-      return `no answer from ${where}: packets are being dropped, or the host is down`
+      return `no response from ${where}: packets are being dropped, or the host is down`
     case 'refused':
-      return `${where} refuses connections: nothing listens there`
+      return `${where} refuses connections: nothing is listening there`
     case 'no-route':
       // A firewall that rejects packets causes the same error.
       return `${where} is unreachable: a firewall rejects connections, or there is no route to the host`

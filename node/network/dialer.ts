@@ -231,7 +231,7 @@ class PeerDial {
 
   #answered(address: Multiaddr): void {
     this.#end(address)
-    for (const attempt of this.#attempts) attempt.abort(new Error('another address answered first'))
+    for (const attempt of this.#attempts) attempt.abort(new Error('another address responded first'))
     this.#outcome.resolve()
   }
 
@@ -247,7 +247,7 @@ class PeerDial {
   }
 }
 
-const noAnswer = (): Error => Object.assign(new Error('no answer'), { name: 'TimeoutError' })
+const noAnswer = (): Error => Object.assign(new Error('no response'), { name: 'TimeoutError' })
 /** The error for a host that accepts the connection but does not complete the handshake. */
 const noHandshake = (): Error =>
   Object.assign(new Error('the connection was accepted, but the handshake timed out'), {

@@ -218,14 +218,14 @@ export class Network implements Wires {
 
   /** Resolves when there is a session. Throws Refusal `Unreachable` or `WrongFleet`. */
   async connect(peer: string, addresses: string[]): Promise<void> {
-    if (peer === this.peer) throw unreachable(peer, 'it is this peer itself')
+    if (peer === this.peer) throw unreachable(peer, 'a peer cannot connect to itself')
     this.#checkNotWithdrawn(peer)
     if (this.#sessions.get(peer)?.member === true) return
     await this.#transport.dial(peer, addresses)
     // The connection may have been used only for calls so far.
     const session = this.#sessions.get(peer)
     if (session?.member === true) return
-    const ended = () => unreachable(peer, 'the connection ended before a session began')
+    const ended = () => unreachable(peer, 'the connection closed before a session was established')
     if (session === undefined) throw ended()
     // Start the session timeout only now, because the dial has its own, longer timeout.
     session.outcome ??= Promise.withResolvers()
@@ -402,7 +402,7 @@ export class Network implements Wires {
   #accept(wire: Wire): void {
     const session = this.#sessions.get(wire.peer)
     if (session === undefined || this.#closed) {
-      wire.abort('no session')
+      wire.abort('there is no session with this peer')
       return
     }
     this.#becameMember(session)

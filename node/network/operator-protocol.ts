@@ -196,7 +196,10 @@ class RequestTimer implements SlotHolder {
   start(): void {
     this.#isAnswering = false
     this.onData()
-    this.#timer = setTimeout(() => this.#wire.abort(`no request within ${exactDuration(this.#ms)}`), this.#ms).unref()
+    this.#timer = setTimeout(
+      () => this.#wire.abort(`no request was received within ${exactDuration(this.#ms)}`),
+      this.#ms
+    ).unref()
   }
 
   /** Suspends the timeout while the peer handles a request. */
@@ -351,7 +354,7 @@ export class Control extends RequestWire<Reply> {
 
 function expected<A extends Reply['answer']>(reply: Reply, answer: A): Extract<Reply, { answer: A }> {
   if (reply.answer === answer) return reply as Extract<Reply, { answer: A }>
-  throw new Refusal('Malformed', `the peer answered "${reply.answer}" where "${answer}" was expected`, {
+  throw new Refusal('Malformed', `the peer responded with "${reply.answer}" instead of "${answer}"`, {
     fix: OTHER_RELEASE
   })
 }

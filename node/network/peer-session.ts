@@ -74,7 +74,7 @@ export class Outbound {
     this.#window = new SendWindow()
     this.#pieces[0]?.restart()
     wire.listen({
-      data: () => wire.abort('data on the sending wire of a session'),
+      data: () => wire.abort('received unexpected data on the outbound wire of a session'),
       drained: () => {
         this.#isWritable = true
         this.#pump()
@@ -136,7 +136,7 @@ export class Outbound {
 
   #hasRoom(length: number): boolean {
     if (this.#queuedBytes + length <= MAX_QUEUED_BYTES) return true
-    this.#overflow(`it reads too slowly: ${this.#queuedBytes} bytes are queued for it`)
+    this.#overflow(`the peer is reading too slowly, and ${this.#queuedBytes} bytes are waiting to be sent to it`)
     return false
   }
 

@@ -85,7 +85,7 @@ export class IncomingPiece {
     const isFirst = part.piece !== undefined
     const isNext = isFirst ? this.#left === 0 : this.#left === part.left + part.bytes.byteLength
     if (!isNext || part.bytes.byteLength + part.left > MAX_PIECE_BYTES)
-      throw new Refusal('Malformed', 'malformed message: a part does not continue its piece')
+      throw new Refusal('Malformed', 'malformed message: a part of a piece does not follow the previous part')
     if (isFirst) this.#piece = part.piece
     this.#left = part.left
     this.#parts.push(part.bytes)

@@ -51,14 +51,14 @@ export class RequestWire<Reply> {
   }
 
   protected unanswered(reason: string): Refusal {
-    return new Refusal('Unreachable', `peer ${this.#wire.peer} did not answer: ${reason}`, { fix: this.#protocol.fix })
+    return new Refusal('Unreachable', `peer ${this.#wire.peer} did not respond: ${reason}`, { fix: this.#protocol.fix })
   }
 
   #restartTimer(): void {
     const { answerMs } = this.#protocol
     clearTimeout(this.#timer)
     if (this.#pending.length > 0)
-      this.#timer = setTimeout(() => this.#abort(`no answer within ${exactDuration(answerMs)}`), answerMs)
+      this.#timer = setTimeout(() => this.#abort(`no response within ${exactDuration(answerMs)}`), answerMs)
   }
 
   #read(chunk: Uint8Array): void {

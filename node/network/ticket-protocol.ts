@@ -1,7 +1,7 @@
 /**
- * The ticket protocol (SPEC A20), which operators use to list the tickets that a peer knows and to deliver new tickets. It is
+ * The ticket protocol (SPEC A20). Operators use it to list the tickets that a peer knows and to deliver new tickets. It is
  * separate from the control protocol, because earlier releases refuse control requests that they do not know. A wire carries
- * one request and one reply.
+ * one request and one response.
  */
 import { z } from 'zod'
 import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
@@ -16,7 +16,7 @@ const PROTOCOL = 'tickets'
 const MAX_REQUEST_BYTES = 3 * MAX_TICKET_BYTES
 const MAX_REPLY_BYTES = 8 * 1024 * 1024
 const MAX_TEXT = 2_000
-/** A wire is closed after this time. The time is long enough for a peer to dial another peer before it replies. */
+/** The lifetime of a wire, in milliseconds. It is long enough for a peer to forward a ticket to another member before it responds. */
 const WIRE_MS = 45_000
 const LIMITS = { maxWires: 16, wireMs: WIRE_MS, maxRequests: 1, maxRequestBytes: MAX_REQUEST_BYTES }
 /** The response is validated later, because its schema depends on the request. */
@@ -30,17 +30,18 @@ const CLIENT = {
 const ticket = z.string().max(MAX_TICKET_BYTES)
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
-/** `credential` is the sender's own ticket. Unknown fields are ignored, so that later releases can add some. */
+/** `credential` is the sender's own ticket. Unknown fields are ignored, so that later releases can add fields. */
 const requestSchema = z.discriminatedUnion('op', [
   z.object({ op: z.literal('list'), credential: ticket }),
   z.object({ op: z.literal('deliver'), credential: ticket, ticket, forward: z.boolean() })
 ])
 const listSchema = z.object({
-  /** The tickets of the members in the peer's view. The receiver has to verify them. */
+  /** The tickets of the members that the peer knows. The client must verify these tickets itself. */
   tickets: z.array(ticket),
+  /** The revocations. Each revokes the tickets of `peer` whose numbers are at most `upTo`. */
   revoked: z.array(z.object({ peer: peerIdSchema, upTo: count }))
 })
-/** The ticket that the holder uses after the delivery. */
+/** Identifies the ticket that is in use after a delivery. If its owner already had a newer ticket, the newer ticket is reported. */
 const receiptSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 const refusalSchema = z.object({ refused: z.string().max(40), text: z.string().max(MAX_TEXT) })
 
@@ -48,12 +49,12 @@ export type TicketList = z.infer<typeof listSchema>
 export type TicketReceipt = z.infer<typeof receiptSchema>
 
 export interface TicketHandlers {
-  /** @throws Refusal NotAdmitted */
+  /** Checks that the ticket in `credential` admits the sender to the fleet. @throws Refusal NotAdmitted */
   admit(peer: string, credential: string): void
   list(): TicketList
   /**
-   * Resolves when the ticket's holder has stored it durably.
-   * @param forward whether a ticket that belongs to another member may be forwarded
+   * Delivers a ticket, and resolves once the member that it was issued to has stored it durably.
+   * @param forward Whether this peer may forward a ticket that was issued to another member.
    */
   deliver(ticket: string, forward: boolean): Promise<TicketReceipt>
   /** Called with errors other than Refusal. */
@@ -70,7 +71,8 @@ export async function serveTickets(wires: Wires, handlers: TicketHandlers): Prom
 async function respond(received: unknown, from: string, handlers: TicketHandlers): Promise<unknown> {
   const request = requestSchema.safeParse(received).data
   try {
-    if (request === undefined) throw new Refusal('Malformed', 'the request is unknown to this release of upstart-peer')
+    if (request === undefined)
+      throw new Refusal('Malformed', 'the release of upstart-peer on this peer does not support the ticket request')
     handlers.admit(from, request.credential)
     return request.op === 'list' ? handlers.list() : await handlers.deliver(request.ticket, request.forward)
   } catch (error) {
@@ -81,7 +83,7 @@ async function respond(received: unknown, from: string, handlers: TicketHandlers
   }
 }
 
-/** The sending side. Its methods throw Refusal, which is `WrongFleet` if the peer's release does not have this protocol. */
+/** The client of the ticket protocol. Its methods throw a Refusal on failure. The Refusal is `WrongFleet` if the peer runs an earlier release. */
 export class TicketSender {
   readonly #wires: Wires
   readonly #credential: string
@@ -112,8 +114,8 @@ export class TicketSender {
       if (refusal !== undefined) throw decodeError({ family: 'refusal', name: refusal.refused, message: refusal.text })
       const parsed = schema.safeParse(reply)
       if (parsed.success) return parsed.data
-      throw new Refusal('Malformed', `the reply of peer ${peer} cannot be read`, {
-        fix: "use the tool of the peer's release"
+      throw new Refusal('Malformed', `peer ${peer} sent a malformed response to a ticket request`, {
+        fix: 'use the same release of upstart as the peer'
       })
     } finally {
       await wire.close()

@@ -151,12 +151,12 @@ function cannotListen(listen: readonly string[], cause: Error): never {
 }
 
 function listenFix(where: string, message: string): string {
-  if (message.includes('EADDRINUSE')) return 'stop that program, or give another port (0 picks a free port)'
+  if (message.includes('EADDRINUSE')) return 'stop that program, or choose another port (0 picks a free port)'
   if (!message.includes('EADDRNOTAVAIL')) return 'correct the address'
   const port = /\/tcp\/\d+/.exec(where)?.[0] ?? ''
   const own = hostAddresses().map((address) => `--listen ${address}${port}`)
   const inner = own.length > 0 ? own.join(' or ') : '--listen with an address of this host'
-  return `start the peer again once the address is assigned; if it belongs to a router or another host, use ${inner}, and --announce ${where}`
+  return `start the peer again once the address is assigned; if the address belongs to a router or another host, use ${inner} together with --announce ${where}`
 }
 
 export class Libp2pTransport implements Transport {

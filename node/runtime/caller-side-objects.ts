@@ -96,7 +96,7 @@ export class CallerSideObjects {
     const number = ++this.#lastRun
     this.#runs.set(number, run)
     const late = () => {
-      const text = `${method}: no answer within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
+      const text = `${method}: no response within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
       return new CallError('DeadlineExceeded', text)
     }
     try {

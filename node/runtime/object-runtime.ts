@@ -246,7 +246,7 @@ export class ObjectRuntime {
 
   /** The object's store. It is exposed so that a copy can follow its changes. */
   get state(): ObjectState {
-    if (this.#state === null) throw new Error('the object is not started')
+    if (this.#state === null) throw new Error('the object has not been started')
     return this.#state
   }
 
@@ -290,7 +290,7 @@ export class ObjectRuntime {
     // A link that is not being served has no requests.
     const answer = this.#started.call(hostOnlyCall(version, 'cut')).catch(() => [])
     // After a timeout, the aborted requests are reported by counting their calls instead.
-    const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no answer')).catch(() => undefined)
+    const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no response')).catch(() => undefined)
     return Array.isArray(ids) ? ids : undefined
   }
 
@@ -306,7 +306,7 @@ export class ObjectRuntime {
   }
 
   get #started(): Chain {
-    if (this.#chain === null) throw new Error('the object is not started')
+    if (this.#chain === null) throw new Error('the object has not been started')
     return this.#chain
   }
 

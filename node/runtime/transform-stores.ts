@@ -150,7 +150,7 @@ export class TransformStores {
 export const missedCalls = (version: number, reason: string): Refusal =>
   new Refusal(
     'Quarantined',
-    `the adapter for future version ${version} missed calls (${reason}); retry the upgrade and discard that adapter's state`
+    `the adapter for future version ${version} missed calls (${reason}); retry the upgrade with --discard-future to discard that adapter's state`
   )
 
 /**

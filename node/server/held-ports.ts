@@ -268,7 +268,9 @@ function describeHolder(port: number): string {
 
 function describeFailure(error: NodeJS.ErrnoException, address: string, port: number): string {
   const problem = `the peer cannot listen on port ${port} of ${address}`
-  if (error.code === 'EADDRINUSE') return `${problem}, because it is in use${describeHolder(port)}; free that port`
-  if (error.code === 'EACCES') return `${problem}; allow it with: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}`
-  return `${problem}: ${obstacle(error)}; correct its --ports-address`
+  if (error.code === 'EADDRINUSE')
+    return `${problem}, because the port is in use${describeHolder(port)}; free that port`
+  if (error.code === 'EACCES')
+    return `${problem}; to allow that port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}"`
+  return `${problem}: ${obstacle(error)}; correct the peer's --ports-address`
 }

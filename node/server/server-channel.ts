@@ -84,7 +84,7 @@ export class ServerChannel {
       finish: FINISH_MS
     }
     const timeoutMs = limits[name] ?? PROBE_MS
-    const late = () => new Error(`the process that runs the "${name}" hook does not respond`)
+    const late = () => new Error(`the process that runs the "${name}" hook is not responding`)
     const request = this.hosted.conversation.request('run', name, timeoutMs)
     return resultSchema.parse(await within(request, timeoutMs + MARGIN_MS, late))
   }

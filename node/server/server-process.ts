@@ -44,7 +44,7 @@ export class ServerProcess implements ObjectProcess {
     this.#channel = channel
     this.ended = channel.hosted.ended.then(async (reason) => {
       this.#leave()
-      await this.#checking?.hosted.kill('its attempt has ended')
+      await this.#checking?.hosted.kill('the upgrade attempt has ended')
       return reason
     })
   }
@@ -100,13 +100,13 @@ export class ServerProcess implements ObjectProcess {
     const checking = await openInspection(this.#init, 'check', staged)
     this.#checking = checking
     try {
-      if (this.#over.signal.aborted) throw new Error('the attempt was abandoned')
+      if (this.#over.signal.aborted) throw new Error('the upgrade attempt was abandoned')
       const { code, hasRun, text } = await checking.run('check')
       if (code === 0) return staged
       // A check that the host has killed or could not start says nothing about the version.
       throw code === null && !hasRun ? new NotStarted(text) : new Error(text)
     } finally {
-      await checking.hosted.halt('the check is over')
+      await checking.hosted.halt('the check has finished')
     }
   }
 
@@ -117,7 +117,8 @@ export class ServerProcess implements ObjectProcess {
     const { code, hasRun, text } = await this.#channel.run('alive')
     this.#wasAlive ||= code === 0
     if (code === 0) return
-    if (!hasRun) this.#init.log('the server is not restarted, because its "alive" hook cannot run', { reason: text })
+    if (!hasRun)
+      this.#init.log('the server will not be restarted, because its "alive" hook cannot run', { reason: text })
     const isStarting = !this.#wasAlive && performance.now() < this.#launchedAt + startMs
     throw !hasRun || isStarting || this.#over.signal.aborted ? new NotStarted(text) : new Error(text)
   }
@@ -161,17 +162,17 @@ export class ServerProcess implements ObjectProcess {
     this.#leave()
     await this.#init.ports.settle()
     try {
-      const late = () => new Error('its hosted process does not respond')
+      const late = () => new Error('its hosted process is not responding')
       await within(hosted.conversation.request('stop'), this.stopMs + MARGIN_MS, late)
       await stopped?.()
     } catch (error) {
-      this.#init.log('the server is killed, because it could not be stopped', { reason: (error as Error).message })
+      this.#init.log('killing the server, because it could not be stopped', { reason: (error as Error).message })
     }
-    await hosted.halt('the daemon stopped it')
+    await hosted.halt('the peer stopped it')
     return { cut: 0 }
   }
 
-  async kill(reason = 'the daemon ended it'): Promise<void> {
+  async kill(reason = 'the peer terminated it'): Promise<void> {
     this.#leave()
     await this.#channel.hosted.kill(reason)
     await this.ended
@@ -199,6 +200,9 @@ export class ServerProcess implements ObjectProcess {
     return this.simulate()
   }
   #noCalls(): CallError {
-    return new CallError('NoSuchMethod', `${this.#init.className} is a server; connect to its own port`)
+    return new CallError(
+      'NoSuchMethod',
+      `${this.#init.className} is a server; connect to its port directly instead of calling it`
+    )
   }
 }

@@ -57,7 +57,7 @@ export function addCalls(
     return answer.body
   })
   app.setNotFoundHandler(() => {
-    const detail = `this listener serves POST /call/${className}/METHOD at version ${version}, and GET /openapi.json`
+    const detail = `this listener serves only POST /call/${className}/METHOD (for version ${version}) and GET /openapi.json`
     throw new HttpError({ status: 404, title: 'NoSuchMethod', detail })
   })
 }

@@ -198,7 +198,7 @@ export class ProxyConnection implements PassedRequest {
 
   #onIdle(): void {
     if (this.#unread.length === 0) return void this.#client.destroy()
-    const detail = `the head of the request did not arrive within ${HEAD_MS / 1000} s`
+    const detail = `the request headers did not arrive within ${HEAD_MS / 1000} s`
     this.#refuse({ status: 408, title: 'Malformed', detail })
   }
 
@@ -596,7 +596,7 @@ export class ProxyConnection implements PassedRequest {
 
   #beginTunnel(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
     if (exchange.head.upgrade === undefined)
-      throw new FramingError('it switches protocols although the client did not ask for that')
+      throw new FramingError('it switches protocols, but the client did not request an upgrade')
     exchange.phase = 'tunnel'
     exchange.response = response
     watchResponse(exchange, response)
@@ -712,7 +712,7 @@ function watchResponse({ watch }: Exchange, response: ResponseHead): void {
 const malformed = ({ status, message }: FramingError): Problem => ({
   status,
   title: 'Malformed',
-  detail: `the request is refused: ${message}`
+  detail: `the request was rejected: ${message}`
 })
 
 const unknownOutcome = (text: string): CallError => new CallError('OutcomeUnknown', text)

@@ -1,6 +1,6 @@
 /**
  * Records the requests to `--proxy` listeners, together with their response status (SPEC Y24). The file has a size limit. Only
- * the peer's user can read it, because it contains request bodies and URLs exactly as they were sent.
+ * the account that the peer runs as can read it, because it contains request bodies and URLs exactly as they were sent.
  */
 import { createHmac, randomBytes } from 'node:crypto'
 import { chmodSync, createWriteStream, openSync, statSync, type WriteStream } from 'node:fs'
@@ -61,9 +61,10 @@ export class RequestRecorder {
     chmodSync(path, 0o600)
     this.#bytes = statSync(path).size
     this.#file = createWriteStream(path, { fd: descriptor })
-    this.#file.on('error', (error) => this.#end(`it cannot be written: ${error.message}`))
-    const about = 'as secret as the state because it contains request bodies; delete it when you no longer need it'
-    log.warn({ file: path }, `client requests are recorded in this file, which is ${about}`)
+    this.#file.on('error', (error) => this.#end(`the file cannot be written: ${error.message}`))
+    const advice =
+      'it contains request bodies, so keep it as secret as the state and delete it when you no longer need it'
+    log.warn({ file: path }, `client requests are recorded in this file; ${advice}`)
   }
 
   close(): Promise<void> {

@@ -34,7 +34,7 @@ export function Headline({ status }: { status: Status }) {
       {newest !== undefined && (
         <p class="quiet">
           Version {newest.version}: {newest.description.split('\n')[0]}
-          {lacksRollback(status) && ' · it has no rollback'}
+          {lacksRollback(status) && ' · this version has no rollback'}
           {tally.by === 'census' && ` · counts are estimates for the whole fleet, ± 5 %`}
           {tally.by === 'sample' && ` · counts cover only the ${peers(tally.known)} known here`}
         </p>

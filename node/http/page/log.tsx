@@ -47,7 +47,7 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>) {
     case 'statement':
       return `${describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
     case 'root':
-      return `Root ${item.version} is in force`
+      return `Root ${item.version} is now active`
     case 'upgrade': {
       const phases = Object.entries(item.phases).filter(([phase]) => phase !== 'waiting' && phase !== 'fetching')
       const ms = phases.reduce((sum, [, one]) => sum + one, 0)

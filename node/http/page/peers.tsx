@@ -13,7 +13,7 @@ export function Peers({ rows, now, several }: { rows: readonly Row[]; now: numbe
   const found = query === '' ? rows : rows.filter((row) => textOf(row).includes(query.toLowerCase()))
   const shown = found.slice(0, most)
   return (
-    <Card id="peers" title="Peers, and why they wait">
+    <Card id="peers" title="Peers and why they are waiting">
       <label class="seek">
         <span>Search by peer, group or reason</span>
         <input type="search" value={query} onInput={(event) => setQuery(event.currentTarget.value)} />

@@ -15,7 +15,7 @@ const PROBLEM_ROWS: readonly [title: string, count: (one: VersionHealth) => numb
   ['Unhealthy peers', ({ run, well }) => run - well],
   ['Unreachable peers', ({ unreachable = 0 }) => unreachable],
   ['Rolled back', ({ failed }) => failed],
-  ['Restarts in a day', ({ restarts }) => restarts]
+  ['Restarts in the last day', ({ restarts }) => restarts]
 ]
 
 export function Versions({ status, object }: { status: Status; object: string }) {

@@ -49,7 +49,11 @@ export function runHook({ name, command, cwd, env, timeoutMs, said }: HookInit):
       resolve({ code, hasRun, text: tail.after(`the "${name}" hook ${how}`) })
     }
     child.once('error', (error) =>
-      end(null, false, `could not be started${isAtLimit(error) ? ' at a limit of the host' : ''}: ${error.message}`)
+      end(
+        null,
+        false,
+        `could not be started${isAtLimit(error) ? ' because the host has reached a resource limit' : ''}: ${error.message}`
+      )
     )
     if (child.pid === undefined) return
     for (const stream of [child.stdout, child.stderr]) tail.read(stream, said)

@@ -127,13 +127,13 @@ export class ServerRuntime {
       const [name] = commandWords(recipe[field] ?? '')
       if (name!.includes('/') && kept.includes(join(name!)))
         throw new Error(
-          `"${field}" runs ${name}, but the server's directory already has a different file of that name; a migration must copy only the data`
+          `"${field}" runs ${name}, but the server's directory already has a different file with that name; change the migration so that it copies only the data`
         )
       const data = removed.includes(join(name!)) ? [] : [this.#directory]
       const places = name!.includes('/') ? [...(unpacked === null ? [] : [unpacked]), ...data] : path.split(delimiter)
       if (places.some((place) => isExecutable(resolve(place, name!)))) continue
       throw new Error(
-        `"${field}" runs ${name}, which is missing or not executable; correct the name, run chmod +x, or list a program of the host in "needs.files"`
+        `"${field}" runs ${name}, which is missing or not executable; correct the name, make the file executable, or list it in "needs.files" if it is installed on the host`
       )
     }
   }
