@@ -10,7 +10,7 @@ import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
 
-/** An archive as an attacker would write it. */
+/** Builds an archive without any validation, as an attacker would. */
 async function rawArchive(entries: (Partial<Header> & { name: string; body?: string })[]): Promise<Uint8Array> {
   const archive = tarPack()
   for (const { body, ...header } of entries) archive.entry(header, body ?? '')
@@ -34,7 +34,7 @@ describe('bundle archives', () => {
     assert.deepEqual(readdirSync(directory), [], 'nothing is left behind')
   }
 
-  it('U2: what goes in comes out, and the order of files does not matter', async () => {
+  it('U2: files survive a round trip, and their order does not affect the archive', async () => {
     const segment = fc.stringMatching(/^[a-z0-9_@+-]{1,8}$/)
     const files = fc.uniqueArray(
       fc.tuple(
@@ -55,7 +55,7 @@ describe('bundle archives', () => {
     )
   })
 
-  it('U2: reads from a file as from memory; a directory that is there is left alone', async () => {
+  it('U2: an archive can be unpacked from a file, and an existing directory is left alone', async () => {
     const archive = await createArchive(new Map([['a/b.js', bytesOf('one')]]))
     await writeFile(join(directory, 'bundle.tar'), archive)
     await unpackBundle(join(directory, 'bundle.tar'), target, pieceTable(archive))
@@ -67,7 +67,7 @@ describe('bundle archives', () => {
     })
   })
 
-  it('U2: what a crash left is written anew', async () => {
+  it('U2: a partial directory left by a crash is replaced', async () => {
     const archive = await createArchive(new Map([['a.js', bytesOf('one')]]))
     await mkdir(`${target}.partial`)
     await writeFile(`${target}.partial/rest.js`, 'torn')
@@ -76,7 +76,7 @@ describe('bundle archives', () => {
     assert.equal(existsSync(`${target}.partial`), false)
   })
 
-  it('U2: no path leads out, and nothing but files', async () => {
+  it('U2: paths outside the bundle and entries other than files are rejected', async () => {
     for (const name of [
       '../evil.js',
       '/tmp/evil.js',
@@ -100,7 +100,7 @@ describe('bundle archives', () => {
     }
   })
 
-  it('U2: no two names that a file system could take for one', async () => {
+  it('U2: names that would collide on some file systems are rejected', async () => {
     for (const names of [
       ['a.js', 'a.js'],
       ['a.js', 'A.js'],
@@ -115,12 +115,12 @@ describe('bundle archives', () => {
     }
   })
 
-  it('U2: a number of files is the limit', async () => {
+  it('U2: the number of files is limited', async () => {
     const many = Array.from({ length: MAX_FILES + 1 }, (_, n) => [`${n}.js`, bytesOf('')] as const)
     await assert.rejects(createArchive(new Map(many)), { name: 'Oversize' })
   })
 
-  it('U3: other bytes than the entry names are refused: flipped, truncated, longer', async () => {
+  it('U3: a corrupted, truncated or overlong archive is rejected', async () => {
     const archive = await createArchive(new Map([['a.js', bytesOf('x'.repeat(5000))]]))
     const table = pieceTable(archive)
     const flipped = archive.slice()
@@ -134,7 +134,7 @@ describe('bundle archives', () => {
       await assert.rejects(unpackBundle(bytes, target, table), { name: 'WrongBundle' })
       assert.deepEqual(readdirSync(directory), [])
     }
-    // The hash is right, yet it is no archive.
+    // The hash is correct, but the bytes are not an archive.
     await refuses(bytesOf('y'.repeat(1024)), 'Malformed')
     await refuses(archive.slice(0, 700), 'Malformed')
   })

@@ -35,7 +35,7 @@ const indexes = (bits: Uint8Array) =>
     (index) => (bits[index >> 3]! & (1 << (index & 7))) !== 0
   )
 
-describe('the store of bundles', () => {
+describe('the bundle store', () => {
   let given: Sample
   let table: BundleTable
   let bundle: string
@@ -89,7 +89,7 @@ describe('the store of bundles', () => {
     assert.deepEqual(bundles.held(), [{ bundle, pieces: bundles.has(bundle), unpacked: false }])
   })
 
-  it('D8: a piece with another hash is not stored, and the bytes stay the caller’s', async () => {
+  it('D8: a piece with the wrong hash is not stored, and the caller keeps its buffer', async () => {
     const bundles = await open()
     const bytes = new Uint8Array(given.piece(1))
     bytes[1000]! ^= 1
@@ -101,7 +101,7 @@ describe('the store of bundles', () => {
     await assert.rejects(bundles.store(table, 400, bytes), RangeError)
   })
 
-  it('D8: after any history of stores and restarts, what was stored is held', async () => {
+  it('D8: stored pieces survive any sequence of stores and restarts', async () => {
     const index = fc.nat(table.pieces.length - 1)
     const check = async (rounds: number[][]) => {
       const held = new Set<number>()
@@ -126,7 +126,7 @@ describe('the store of bundles', () => {
     )
   })
 
-  it('D8: a piece that the disk damaged is not given out, and no longer held', async () => {
+  it('D8: a piece that was corrupted on disk is dropped instead of served', async () => {
     await storeAll(await open())
     const bundles = await open()
     const bytes = readFileSync(pieceFile(2))
@@ -138,7 +138,7 @@ describe('the store of bundles', () => {
     assertUnpacked(await bundles.unpack(table))
   })
 
-  it('D9: unpacks what the table names, read-only, once', async () => {
+  it('D9: a bundle is unpacked once, into read-only files', async () => {
     const bundles = await open()
     await storeAll(bundles)
     await assert.rejects(bundles.path(bundle), { name: 'WrongBundle' })
@@ -161,7 +161,7 @@ describe('the store of bundles', () => {
     assert.equal(await again.unpack(table), one)
   })
 
-  it('D9: shows nothing of a bundle that lacks a piece or whose whole is wrong', async () => {
+  it('D9: a bundle with a missing piece or the wrong hash is not unpacked', async () => {
     const bundles = await open()
     for (let index = 1; index < table.pieces.length; index++) await bundles.store(table, index, given.piece(index))
     await assert.rejects(bundles.unpack(table), { name: 'WrongBundle', message: /piece 0/ })
@@ -172,7 +172,7 @@ describe('the store of bundles', () => {
     assert.ok(bundles.held().every(({ unpacked }) => !unpacked))
   })
 
-  it('D8, D9: kill -9 at any step leaves verified pieces and whole directories only @long', async function () {
+  it('D8, D9: kill -9 at any step leaves only verified pieces and complete directories @long', async function () {
     this.timeout(60_000)
     for (const [stop, ...options] of [['stored'], ['stored 2'], ['unpacking', '0'], ['unpacking'], ['unpacked']]) {
       const child = spawn(process.execPath, [join(import.meta.dirname, 'storer.ts'), directory, ...options], {
@@ -232,7 +232,7 @@ describe('the store of bundles', () => {
     ]
   ]
   for (const [what, damage] of damages) {
-    it(`D10: a file that is ${what} is mended from the pieces before code runs, or named`, async () => {
+    it(`D10: a file that is ${what} is repaired from the pieces before use, or reported`, async () => {
       const first = await open()
       await storeAll(first)
       damage(await first.unpack(table))
@@ -254,7 +254,7 @@ describe('the store of bundles', () => {
     })
   }
 
-  it('D10: a damaged record is damage like any other', async () => {
+  it('D10: a damaged file list is detected and repaired', async () => {
     const first = await open()
     await storeAll(first)
     const path = await first.unpack(table)
@@ -264,7 +264,7 @@ describe('the store of bundles', () => {
     assertUnpacked(await second.unpack(table))
   })
 
-  it('D11: what does not fit the quota or the disk is refused before it is written', async () => {
+  it('D11: data that exceeds the quota or the free space is rejected before it is written', async () => {
     const small = await open({ quotaBytes: given.piece(0).length + given.piece(1).length + 1000 })
     await small.store(table, 0, given.piece(0))
     await small.store(table, 1, given.piece(1))
@@ -279,12 +279,12 @@ describe('the store of bundles', () => {
     assert.ok(!existsSync(join(directory, bundle)))
   })
 
-  it('U11: what another bundle here has in common is taken from it, verified, and stays when that one goes', async () => {
+  it("U11: pieces shared with another bundle are verified and reused, and survive that bundle's removal", async () => {
     const bundles = await open()
     await storeAll(bundles)
     const changed = await sample([3])
     const before = bundles.usedBytes
-    // One that rotted is not taken.
+    // A corrupted piece must not be reused.
     const last = table.pieces.length - 1
     writeFileSync(pieceFile(last), 'rot')
     const held = indexes(await bundles.reuse(changed.table))
@@ -304,7 +304,7 @@ describe('the store of bundles', () => {
       assert.ok(Buffer.from(bytes).equals(readFileSync(join(path, name))), name)
   })
 
-  it('D13: a removed bundle is gone at once, from the disk when that is said, and can be stored anew meanwhile', async () => {
+  it('D13: a removed bundle disappears immediately, and can be stored again during the removal', async () => {
     const bundles = await open()
     for (let index = 0; index < table.pieces.length; index++) await bundles.store(table, index, given.piece(index))
     await bundles.unpack(table)
@@ -323,11 +323,11 @@ describe('the store of bundles', () => {
     assert.deepEqual((await open()).held(), [])
   })
 
-  it('D13: a removal that a crash cut short leaves nothing that claims to be held', async () => {
+  it('D13: a removal that is interrupted by a crash leaves no incomplete bundle marked as unpacked', async () => {
     const bundles = await open()
     for (let index = 0; index < table.pieces.length; index++) await bundles.store(table, index, given.piece(index))
     await bundles.unpack(table)
-    // The renames come one after another; the process may die after each.
+    // The renames happen one at a time, and the process may crash after any of them.
     const names = [bundle, `${bundle}.files`, `${bundle}.pieces`]
     const expected = [['pieces'], ['pieces'], []]
     for (const [at, name] of names.entries()) {
@@ -340,7 +340,7 @@ describe('the store of bundles', () => {
     }
   })
 
-  describe('a large bundle, unpacked', () => {
+  describe('a large unpacked bundle', () => {
     const large = { keepPiecesBytes: 0 }
     const assertHeld = async (bundles: Bundles, indexesHeld = [...table.pieces.keys()]) => {
       assert.deepEqual(indexes(bundles.has(bundle)), indexesHeld)
@@ -354,7 +354,7 @@ describe('the store of bundles', () => {
     }
     const onlyOnce = () => [bundle, `${bundle}.files`, `${bundle}.layout`]
 
-    it('D9: is on the disk once; its pieces are read from its files, by another process and other bundles, too', async () => {
+    it('D9: is stored only once, and its pieces are read from its files, even after a restart', async () => {
       await unpacked()
       assert.deepEqual(readdirSync(directory).sort(), onlyOnce())
       const bundles = await open(large)
@@ -370,7 +370,7 @@ describe('the store of bundles', () => {
     })
 
     for (const [what, damage] of damages)
-      it(`D10: with a file that is ${what} gives out no wrong piece, and is repaired with the pieces that it lacks`, async () => {
+      it(`D10: serves no corrupt piece if a file is ${what}, and is repaired with the missing pieces`, async () => {
         damage(await unpacked())
         const bundles = await open(large)
         const lost: number[] = []
@@ -396,7 +396,7 @@ describe('the store of bundles', () => {
         await assertHeld(await open(large))
       })
 
-    it('D10: that is damaged when it is next used lacks only the pieces that were damaged', async () => {
+    it('D10: loses only the damaged pieces when damage is found on its next use', async () => {
       damages[0]![1](await unpacked())
       const bundles = await open(large)
       await assert.rejects(bundles.path(bundle), { name: 'WrongBundle' })
@@ -404,7 +404,7 @@ describe('the store of bundles', () => {
     })
 
     for (const name of ['layout', 'files'])
-      it(`D10: whose ${name === 'files' ? 'record' : name} is damaged is fetched again, and on the disk once after the next start`, async () => {
+      it(`D10: is fetched again if its ${name === 'files' ? 'record' : name} is damaged, and is stored only once after a restart`, async () => {
         const path = await unpacked()
         writeFileSync(`${path}.${name}`, '{"format":1')
         const bundles = await open(large)
@@ -417,20 +417,20 @@ describe('the store of bundles', () => {
         await assertHeld(await open(large))
       })
 
-    it('D9: a crash at any step of unpacking loses no piece', async () => {
+    it('D9: loses no piece in a crash at any step of unpacking', async () => {
       const first = await open(large)
       await storeAll(first)
       const pieces = `${join(directory, bundle)}.pieces`
       cpSync(pieces, join(directory, 'copy'), { recursive: true })
       const path = await first.unpack(table)
-      // Before the pieces are deleted.
+      // Simulate a crash before the pieces are deleted.
       renameSync(join(directory, 'copy'), pieces)
       const second = await open(large)
       await assertHeld(second)
       assert.equal(await second.path(bundle), path)
       assert.deepEqual(readdirSync(directory).sort(), onlyOnce())
       await assertHeld(second)
-      // While a repaired directory takes the place of the former one.
+      // Simulate a crash while a repaired directory is replacing the previous directory.
       renameSync(path, `${path}.former`)
       await assertHeld(await open(large))
       cpSync(path, `${path}.former`, { recursive: true })
@@ -438,7 +438,7 @@ describe('the store of bundles', () => {
       assert.deepEqual(readdirSync(directory).sort(), onlyOnce())
     })
 
-    it('D9: that an earlier release stored twice is held whole, and on the disk once after a repair', async () => {
+    it('D9: stays complete if an earlier release stored it twice, and is stored only once after a repair', async () => {
       execFileSync('tar', ['xzf', STORED, '-C', directory, '--strip-components=3', './p1/bundles'])
       const before = readdirSync(directory, { recursive: true }).sort()
       const bundles = await open(large)
@@ -468,9 +468,9 @@ describe('the store of bundles', () => {
       )
     })
 
-    it('D9: may be any archive that can be unpacked', async () => {
+    it('D9: may be any valid archive', async () => {
       const archive = tarPack()
-      // Longer than a header has room for, of other times and modes.
+      // These entries have a name that does not fit in a tar header, and unusual times and modes.
       for (const [name, length] of [
         ['b'.repeat(180), 300_000],
         ['empty', 0],
@@ -496,7 +496,7 @@ describe('the store of bundles', () => {
     })
   })
 
-  it('U12: the text of a small file is known while its bundle is unpacked here', async () => {
+  it('U12: the text of a small file is available while its bundle is unpacked', async () => {
     const [[path, bytes]] = [...given.files] as [[string, Uint8Array]]
     const init = { texts: [path, 'none'] }
     const bundles = await open(init)
@@ -511,7 +511,7 @@ describe('the store of bundles', () => {
     assert.equal(bundles.textIn(bundle, path), undefined)
   })
 
-  it('D12: nothing that the event loop loads can hash, or touch files synchronously', () => {
+  it('D12: the modules on the event loop import no hashing and no synchronous file access', () => {
     const seen = new Set<string>()
     const outside = new Set<string>()
     const visit = (file: string) => {

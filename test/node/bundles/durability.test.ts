@@ -8,14 +8,14 @@ import { cannotRecord } from '../../../scripts/src/power-loss/store.ts'
 import { recorder, stepsIn } from '../../../scripts/src/power-loss/trace.ts'
 import { sample } from './sample.ts'
 
-describe('the store of bundles, its system calls recorded', () => {
+describe('the system calls of the bundle store', () => {
   let place: string
   beforeEach(() => {
     place = realpathSync(mkdtempSync(join(tmpdir(), 'upstart-bundles-')))
   })
   afterEach(() => rmSync(place, { recursive: true }))
 
-  it('D31: the directory of a bundle is synced in the one above before a piece counts, whoever made it', async function () {
+  it("D31: the parent of a bundle's directory is synced before a piece is acknowledged, even if the directory existed", async function () {
     if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
     const [directory, trace, said] = ['bundles', 'trace', 'said'].map((name) => join(place, name)) as [
       string,
@@ -23,7 +23,7 @@ describe('the store of bundles, its system calls recorded', () => {
       string
     ]
     const { table } = await sample()
-    // As a process left it that died before its sync, or as another thread has it in hand.
+    // The directory already exists, as if a process had crashed before syncing it or another thread had just created it.
     mkdirSync(join(directory, piecesName(table.sha256)), { recursive: true })
     const output = openSync(said, 'w')
     const [command, ...options] = recorder(trace)

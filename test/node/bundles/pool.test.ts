@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 
-/** In a process of its own, since tests of one process share the threads. */
+/** This program runs in a separate process, because all tests in one process share the worker threads. */
 const PROGRAM = `
   import { Pool } from '${new URL('../../../node/bundles/pool.ts', import.meta.url).href}'
   let threads = 0
@@ -19,8 +19,8 @@ const PROGRAM = `
   console.log(JSON.stringify(begun))
 `
 
-describe('threads for bundles', () => {
-  it('D12: some pieces need one thread; a second one starts beside the work on a whole bundle', async () => {
+describe('the worker threads for bundles', () => {
+  it('D12: small jobs share one thread, and a second thread starts while a whole bundle is processed', async () => {
     const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', PROGRAM])
     assert.deepEqual(JSON.parse(stdout), [1, 2])
   })

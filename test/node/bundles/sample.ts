@@ -1,4 +1,4 @@
-/** A bundle of a few pieces to store, cut and damaged in tests. */
+/** A sample bundle with a few pieces, which tests store and damage. */
 import { createArchive } from '../../../node/bundles/archive.ts'
 import { Generator } from '../../../src/prng.ts'
 import type { BundleTable } from '../../../src/upgrade/manifest.ts'
@@ -11,13 +11,13 @@ export interface Sample {
   piece(index: number): Uint8Array
 }
 
-/** @param changed tables whose content differs from what it mostly is */
+/** @param changed The indexes of the table files that get different contents than usual. */
 export const sample = async (changed: readonly number[] = []): Promise<Sample> => {
   const files = new Map<string, Uint8Array>([
     ['object.js', new TextEncoder().encode('export default class {}\n')],
     ['lib/deep/empty.js', new Uint8Array()],
     ...Array.from({ length: 5 }, (_, n): [string, Uint8Array] => {
-      // Where bytes repeat themselves a bundle is cut into few pieces.
+      // The bytes are random, because repetitive data would be split into too few pieces.
       const random = new Generator(changed.includes(n) ? 100 + n : n)
       return [`lib/table-${n}.bin`, Uint8Array.from({ length: 300_000 }, () => random.below(256))]
     })

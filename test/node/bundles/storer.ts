@@ -1,4 +1,4 @@
-/** A process that stores all pieces of the sample, then unpacks it, saying each step once it is done; the test kills it. */
+/** Stores all pieces of the sample bundle and then unpacks it, printing each step. Tests kill this process between steps. */
 import { writeSync } from 'node:fs'
 import { openBundles } from '../../../node/bundles/bundles.ts'
 import { sample } from './sample.ts'

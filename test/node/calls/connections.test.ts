@@ -39,7 +39,7 @@ const message = (method: string, ...args: Value[]): Call => ({
 interface Node {
   network: Network
   calls: Calls
-  /** Calls that `serve` has begun and not ended. */
+  /** The calls that `serve` has started but not finished. */
   running: ReceivedCall[]
   began: string[]
   release(): void
@@ -128,7 +128,7 @@ for (const [name, create] of forms) {
       assert.equal(a.calls.inFlight(b.network.peer), 0)
     })
 
-    it('N9: errors keep their name and their hint; what the object throws is the application’s', async () => {
+    it('N9: call errors keep their name and retry hint, and other errors become ApplicationError', async () => {
       const [a, b] = [await make(), await make()]
       await assert.rejects(call(a, b, message('busy')), { name: 'Unavailable', retryAfterMs: 123 })
       await assert.rejects(call(a, b, message('nothing')), { name: 'ApplicationError', message: 'no nothing' })
@@ -143,7 +143,7 @@ for (const [name, create] of forms) {
     it('N8: large payloads pass, and the window bounds what a callee holds', async () => {
       const [a, b] = [await make(), await make()]
       const payload = new Uint8Array(4 * 1024 * 1024).fill(7)
-      // Encoded once: on a busy machine copying takes most of the time.
+      // The payload is encoded only once, because copying it dominates the test's time on a busy machine.
       const request = message('late', payload)
       const large = Array.from({ length: 5 }, () => call(a, b, request, 60_000))
       await until('the window is full', () => b.running.length === 3)
@@ -158,7 +158,7 @@ for (const [name, create] of forms) {
       const queued = Array.from({ length: 5 }, (_, index) => call(a, b, message('late', index)))
       await until('two are running', () => b.running.length === 2)
       assert.deepEqual(await call(c, b, message('echo', 'past the queue')), ['past the queue'])
-      // What runs may wait for the object that its caller holds.
+      // A held call bypasses the queue, because the running calls may be waiting for the object that its caller holds.
       assert.deepEqual(await call(a, b, { ...message('echo', 'held'), held: true }), ['held'])
       assert.equal(b.running.length, 2)
       b.release()
@@ -169,7 +169,7 @@ for (const [name, create] of forms) {
       )
     })
 
-    it('N11: a caller that floods uses its own share only: another one is answered', async () => {
+    it('N11: a flooding caller uses only its own share, and other callers are still served', async () => {
       const [flooding, b, c] = [await make(), await make(), await make()]
       const flood = Array.from({ length: 4_000 }, (_, index) => call(flooding, b, message('late', index), 60_000))
       await until('its share is running', () => b.running.length === 256)
@@ -180,7 +180,7 @@ for (const [name, create] of forms) {
       assert.equal((await Promise.all(flood)).length, 4_000)
     })
 
-    it('N9: a deadline ends the call here and there', async () => {
+    it('N9: a deadline ends the call on both the caller and the callee', async () => {
       const [a, b] = [await make(), await make()]
       await call(a, b, message('echo'))
       await assert.rejects(call(a, b, message('hang'), 50), { name: 'DeadlineExceeded' })
@@ -204,7 +204,7 @@ for (const [name, create] of forms) {
       await assert.rejects(call(a, b, message('echo', 4), 10_000, AbortSignal.abort()), { name: 'Cancelled' })
     })
 
-    it('N9: when the connection breaks, what was sent is OutcomeUnknown, what was not is Unavailable', async () => {
+    it('N9: when the connection breaks, sent calls fail with OutcomeUnknown and unsent calls with Unavailable', async () => {
       const [a, b] = [await make(), await make()]
       const payload = new Uint8Array(7 * 1024 * 1024)
       const request = message('late', payload)
@@ -248,7 +248,7 @@ for (const [name, create] of forms) {
       assert.equal(seen.at(-1), '3 a3')
     })
 
-    it('N7: a wire on which nothing is called is closed, and opened again on demand', async () => {
+    it('N7: an idle wire is closed, and is reopened on demand', async () => {
       const [a, b] = [await make({ idleMs: 20 }), await make()]
       await call(a, b, message('echo'))
       a.network.disconnect(b.network.peer, 'not while it is used')
@@ -300,11 +300,11 @@ for (const [name, create] of forms) {
   })
 }
 
-/** Without the fields that say nothing. */
+/** Returns the frame without its undefined fields. */
 const said = (frame: object) => Object.fromEntries(Object.entries(frame).filter(([, value]) => value !== undefined))
 
 describe('calls: frames', () => {
-  it('N9: whatever hosted code throws makes a frame that the other end accepts', () => {
+  it('N9: any value that hosted code throws is encoded as a valid frame', () => {
     const named = (fields: object): Error => Object.assign(new Error('no'), { name: 'Disallowed', ...fields })
     for (const [thrown, name] of [
       [named({}), 'Disallowed'],

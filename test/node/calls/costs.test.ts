@@ -1,4 +1,7 @@
-/** What a call costs, in counts that no clock changes: frames, writes, copies, timers (docs/internals/benchmarks.md). */
+/**
+ * Measures the cost of a call by counting frames, writes, copies and timers, so that the results do not depend on timing
+ * (docs/internals/benchmarks.md).
+ */
 import assert from 'node:assert/strict'
 import { createHook } from 'node:async_hooks'
 import { Socket } from 'node:net'
@@ -35,7 +38,7 @@ const message = (...args: Value[]): Call => ({
   observersOnly: false
 })
 
-/** What went through a wire: one item for each write. */
+/** Records each write to the wire in `writes`. */
 function watched(wire: Wire, writes: Uint8Array[]): Wire {
   const send = wire.send.bind(wire)
   wire.send = (bytes) => {
@@ -54,7 +57,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
   let peer: string
   let addresses: string[]
 
-  /** Two programs on libp2p with nothing but calls between them. */
+  /** Starts two libp2p nodes that use only the call protocol. */
   before(async () => {
     const make = async (listen: string[], writes: Uint8Array[]) => {
       const transport = new Libp2pTransport(await createNode({ key: await createPeerKey(), listen }, () => true))
@@ -95,7 +98,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     return writes.flatMap((bytes) => [...reader.read(bytes)]).length
   }
 
-  it('calls of one tick are one write with a frame for each, and so are their answers', async () => {
+  it('the calls of one tick are sent in one write, and so are their responses', async () => {
     await Promise.all(Array.from({ length: 64 }, (_, index) => call(index)))
     assert.equal(asked.length, 1)
     assert.equal(framesIn(asked), 64)
@@ -114,7 +117,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     })
     const made = Array.from({ length: 1000 }, () => ({ class: 'Echo', version: 1, method: 'echo', args: [1] }))
     const counts: number[] = []
-    // The process may do other things meanwhile, which only add promises: the least of three counts is that of the calls.
+    // Unrelated work in the process can only add promises, so the lowest of three counts is the most accurate.
     for (let round = 0; round < 3; round++) {
       let count = 0
       const init = (_id: number, type: string): void => {
@@ -129,7 +132,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       counts.push(count)
     }
     const promises = Math.min(...counts)
-    // At the caller, the callee and the function that serves here together.
+    // The count covers the caller, the callee and the handler.
     assert.ok(promises / made.length < 7.2, `${promises} promises for ${made.length} calls`)
   })
 
@@ -150,11 +153,11 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     } finally {
       Object.assign(socket, { _write, _writev })
     }
-    // Pings of the connection, and window that was granted, may come in between.
+    // Pings and flow control updates may add a few writes.
     assert.ok(writes >= 200 && writes <= 210, `${writes} writes for 100 calls`)
   })
 
-  it('what is in flight is found by its number, whatever the numbers and the order in which they end', () => {
+  it('calls in flight are found by id, for any ids and any order of completion', () => {
     const number = fc.oneof(fc.nat(300), fc.integer({ min: 2 ** 40, max: 2 ** 40 + 5_000 }))
     fc.assert(
       fc.property(fc.array(number, { maxLength: 400 }), (ids) => {
@@ -177,13 +180,13 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     )
   })
 
-  it('calls that have ended are collected with the young objects', () => {
+  it('finished calls are freed by minor garbage collections', () => {
     setFlagsFromString('--expose-gc')
     const collect = runInNewContext('gc') as (options: { type: 'minor' }) => void
     const minor = () => collect({ type: 'minor' })
     const oldBytes = () => getHeapSpaceStatistics().find((space) => space.space_name === 'old_space')!.space_used_size
     const calls = new InFlight<{ id: number; payload: number[] }>()
-    // What an object has from its start is old when its calls come.
+    // Promote the collection itself to the old generation first, as happens in a long-running process.
     for (let round = 0; round < 3; round++) minor()
     const before = oldBytes()
     for (let batch = 0; batch < 100; batch++) {
@@ -196,7 +199,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.ok(kept < 2_000_000, `${kept} bytes of 10 MB were kept`)
   })
 
-  it('a large frame is neither copied to be sent nor to be read', async () => {
+  it('a large frame is sent and read without being copied', async () => {
     const large = new Uint8Array(64 * 1024).fill(5)
     await Promise.all([call(1), call(large), call(2)])
     assert.deepEqual(
@@ -227,7 +230,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.equal(framesIn(asked), 1)
   })
 
-  it('a call needs one message between daemon and process in each direction, and those of a tick one write', async () => {
+  it('a call needs one IPC message in each direction, and the calls of one tick share a write', async () => {
     const [here, there] = duplexPair()
     const sizes: number[][] = [[], []]
     for (const [index, end] of [here, there].entries()) {
@@ -242,7 +245,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     new IpcChannel(there, { ...init, handlers })
     const daemon = new IpcChannel(here, { ...init, handlers: {} })
     const { now } = performance
-    // What waits for long within a tick is written ahead of its end: to this test no time passes, however busy the machine is.
+    // The channel flushes early if a tick takes long. Freeze the clock so that this never happens, even on a busy machine.
     performance.now = () => 0
     try {
       const answers = Array.from({ length: 64 }, (_, index) => daemon.request('call', index))
@@ -253,7 +256,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.deepEqual(sizes, [[64], [64]])
   })
 
-  it('a synchronous observer makes two promises, and each simulation object above it few more', async () => {
+  it('a synchronous observer creates two promises, and each simulation object adds only a few', async () => {
     class Looking {
       static methods = { look: 'observer' } as const
       look = (value: Value) => value
@@ -284,7 +287,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     assert.ok(one <= 8 && (five - one) / 4 <= 3, `${one} promises with one, ${five} with five`)
   })
 
-  it('N21: a call with an odd field is refused, or a schema accepts it too', () => {
+  it('N21: the frame parser accepts no call that the reference schema rejects', () => {
     const odd = fc.oneof(
       fc.constantFrom(
         null,

@@ -15,7 +15,7 @@ const CALL: Call = {
 
 type Answer = (message: Call, attempt: number) => Promise<Value> | Value
 
-/** A router over scripted peers: what each answers, and in which order they were asked. */
+/** Creates a router whose peers give scripted responses, and records the order in which the peers are called. */
 function scripted(answers: Record<string, Answer>, options: Partial<RouterInit> = {}) {
   const asked: string[] = []
   const ids: string[] = []
@@ -68,7 +68,7 @@ describe('calls: router', () => {
     assert.deepEqual(nobody.router.counts()[0]!.outcome, 'Unavailable')
   })
 
-  it('N13: a class that the fleet does not have is refused at once, with those that it has', async () => {
+  it('N13: a call to an unknown class fails immediately, and the error lists the known classes', async () => {
     const known = [
       { name: 'Kv', version: 1, object: 'Kv' },
       { name: 'Cart', version: 1, object: 'Cart' },
@@ -87,7 +87,7 @@ describe('calls: router', () => {
     assert.equal(absence('Kv', 1, []), undefined, 'so may the first one')
   })
 
-  it('N13: the error of a last attempt without enough time includes that of the one before, and ends with the outcome of the call', async () => {
+  it("N13: the final error includes the earlier attempt's error, and says whether the call was executed", async () => {
     const outcomeOf = (first: CallError, last: CallError): Promise<unknown> => {
       const { router } = scripted({ a: (_message, attempt) => Promise.reject(attempt === 1 ? first : last) })
       return router
@@ -115,10 +115,10 @@ describe('calls: router', () => {
     ])
   })
 
-  it('N13: if a pause took longer than it was to, the reason of the last refusal is told', async () => {
+  it('N13: if a pause overruns, the error gives the reason for the last refusal', async () => {
     const { router, asked } = scripted({
       a: (message, attempt) => {
-        // The process is busy until shortly before the deadline, so the next attempt would have no time.
+        // Block the event loop until shortly before the deadline, so that no time is left for another attempt.
         const end = performance.now() + message.timeoutMs - 20
         setImmediate(() => {
           while (performance.now() < end);
@@ -136,7 +136,7 @@ describe('calls: router', () => {
     assert.ok(asked.includes('a') && asked.includes('b'))
   })
 
-  it('N13: an answer of the object is final, whatever it is', async () => {
+  it('N13: any response from the object is final', async () => {
     for (const name of [
       'Disallowed',
       'Retired',
@@ -174,7 +174,7 @@ describe('calls: router', () => {
     assert.deepEqual(withId.ids, ['mine', 'mine', 'mine'])
   })
 
-  it('N14: a call that ends the process of its object is not repeated for ever', async () => {
+  it('N14: a call that crashes its object is retried at most once', async () => {
     const ending = (reason: string): Answer => {
       const text = `the object's process ended during the call: ${reason}`
       return () => Promise.reject(new CallError('OutcomeUnknown', `peer a: ${text}`))
@@ -189,14 +189,14 @@ describe('calls: router', () => {
     }
   })
 
-  it('N14: once an outcome is unknown, no later failure makes it known', async () => {
+  it('N14: an unknown outcome stays unknown if later attempts are Unavailable', async () => {
     const lost: Answer = (_message, attempt) =>
       fail(attempt === 1 ? 'OutcomeUnknown' : 'Unavailable')(_message, attempt)
     const { router } = scripted({ a: lost })
     await assert.rejects(router.call({ ...REQUEST, id: 'mine', timeoutMs: 200 }), { name: 'OutcomeUnknown' })
   })
 
-  it('N14: … nor does a refusal of a later attempt', async () => {
+  it('N14: an unknown outcome stays unknown if a later attempt fails with a final error', async () => {
     for (const later of ['Retired', 'NoSuchMethod', 'WouldBlock', 'ApplicationError'] as const) {
       const answer: Answer = (message, attempt) => fail(attempt === 1 ? 'OutcomeUnknown' : later)(message, attempt)
       const { router } = scripted({ a: answer })
@@ -219,7 +219,7 @@ describe('calls: router', () => {
     assert.deepEqual(asked, [])
   })
 
-  it('N8: a long id of a nested call is shortened, to the same one at every retry', async () => {
+  it('N8: a long nested call id is shortened in the same way on every retry', async () => {
     const { router, ids } = scripted({ a: () => 'value' })
     const callId = `${'i'.repeat(200)}.1`
     for (const id of [callId, callId, `${callId}.1`]) await router.route({ ...CALL, callId: id }, 'any')
@@ -246,7 +246,7 @@ describe('calls: router', () => {
     assert.deepEqual(refusing.asked.slice(0, 5), ['idle', 'busy', 'far', 'old', 'down'])
   })
 
-  it('D23: a local call names the object whose code makes it', async () => {
+  it('D23: a local call identifies the calling object', async () => {
     const me: Candidate = { peer: 'me', addresses: [], serving: true, serves: [1, 2] }
     const here: RouterInit['local'] = async ({ from, by }) => Encoded.of([from, by])
     const { router } = scripted({}, { self: 'me', local: here, candidates: () => [me] })

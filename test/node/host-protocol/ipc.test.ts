@@ -1,4 +1,4 @@
-/** What either end of the pipe may ask of the other (SPEC H4, H6). */
+/** Tests the limits on the requests that either end of the IPC channel may send (SPEC H4, H6). */
 import assert from 'node:assert/strict'
 import { duplexPair } from 'node:stream'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
@@ -19,14 +19,14 @@ function pair(handlers: Handlers): IpcChannel {
   const conversation = new IpcChannel(one, {
     ...init,
     handlers: {},
-    // As a process that ends.
+    // Fail the pending requests, as happens when a process exits.
     closed: (reason) => conversation.abandon(reason)
   })
   return conversation
 }
 
 describe('host: IPC channel', () => {
-  it('H4 calls of hosted code in flight are bounded; calls beyond are Unavailable, the others are answered', async () => {
+  it('H4 outgoing calls in flight are limited, and calls above the limit fail with Unavailable', async () => {
     const gate = Promise.withResolvers<void>()
     let begun = 0
     const hosted = pair({
@@ -48,7 +48,7 @@ describe('host: IPC channel', () => {
     await hosted.request('outward', 'x')
   })
 
-  it('H4 an answer to a call that is no encoded value closes the channel', async () => {
+  it('H4 a call response that is not an encoded value closes the channel', async () => {
     for (const answer of [undefined, 'text', { bytes: new Uint8Array([0xff]) }]) {
       const hosted = pair({ call: () => answer, health: () => 'well' })
       assert.equal(await hosted.request('health'), 'well')
@@ -56,7 +56,7 @@ describe('host: IPC channel', () => {
     }
   })
 
-  it('H6 the log fields of an object are few and short', () => {
+  it("H6 the number and length of an object's log fields are limited", () => {
     const said: Record<string, Value>[] = []
     const log = throttled((_, fields) => said.push(fields))
     log('one', {

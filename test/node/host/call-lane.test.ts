@@ -5,13 +5,13 @@ import { CallError } from '../../../src/errors.ts'
 
 const ARGS = Encoded.of([])
 
-/** A process that begins a call every `msPerCall`, in virtual time, and what became of the calls. */
+/** Simulates a process that starts one call every `msPerCall` of virtual time, and records the outcome of each call. */
 class Load {
   nowMs = 0
   readonly lane = new CallLane('Seats', () => this.nowMs)
   readonly begun: string[] = []
   readonly refused: CallError[] = []
-  /** Latest moment at which a call may begin, by name. */
+  /** The names of the calls that started after their deadline. */
   readonly late: string[] = []
   #given: { name: string; endsAt: number }[] = []
   #restMs = 0
@@ -37,7 +37,7 @@ class Load {
       if (endsAt <= this.nowMs) this.late.push(name)
       else this.begun.push(name)
       this.lane.begun()
-      // Calls that were given their turn arrive.
+      // Let the calls that have just been admitted reach the process.
       await Promise.resolve()
       await Promise.resolve()
     }
@@ -49,14 +49,14 @@ class Load {
   }
 }
 
-describe('calls that wait for the process of an object (SPEC H14)', () => {
+describe("the queue of calls for an object's process (SPEC H14)", () => {
   let load: Load
   beforeEach(() => {
     load = new Load()
   })
   afterEach(() => load.close())
 
-  it('at twice and at ten times the load nearly all that it can do is done in time, and the rest is refused by name', async () => {
+  it('under twofold and tenfold overload, throughput stays near capacity and the excess is Unavailable', async () => {
     for (const times of [2, 10]) {
       const one = new Load()
       const [msPerCall, steps] = [5, 2_000]
@@ -82,7 +82,7 @@ describe('calls that wait for the process of an object (SPEC H14)', () => {
     assert.ok(load.begun.length > 3_000)
   })
 
-  it('a caller that comes while others have a queue is next, and calls of one caller keep their order', async () => {
+  it("a new caller goes ahead of callers with a backlog, and each caller's calls stay in order", async () => {
     for (let count = 0; count < 100; count++) load.offer(`a${count}`, 'a', 60_000)
     for (let count = 0; count < 3; count++) load.offer(`b${count}`, 'b', 60_000)
     load.offer('c0', 'c', 60_000)
@@ -96,7 +96,7 @@ describe('calls that wait for the process of an object (SPEC H14)', () => {
     )
   })
 
-  it('callers that have one call each are served alike', async () => {
+  it('callers with one call each are served equally', async () => {
     const callers = Array.from({ length: 200 }, (_, index) => `caller ${index}`)
     const ended = new Map<string, number>(callers.map((name) => [name, 0]))
     for (const name of callers) load.offer(name, name, 60_000)
@@ -112,7 +112,7 @@ describe('calls that wait for the process of an object (SPEC H14)', () => {
     assert.ok(Math.min(...counts) >= 8 && Math.max(...counts) <= 12, `${Math.min(...counts)} to ${Math.max(...counts)}`)
   })
 
-  it('a call whose caller gives up while it waits is not started', async () => {
+  it('a call that is cancelled in the queue is not started', async () => {
     for (let count = 0; count < 64; count++) load.offer(`a${count}`, 'a', 60_000)
     const controller = new AbortController()
     const turn = load.lane.enter({ timeoutMs: 60_000, args: ARGS, signal: controller.signal })!
@@ -123,8 +123,8 @@ describe('calls that wait for the process of an object (SPEC H14)', () => {
     })
   })
 
-  it('a process that begins many calls at once, after a pause, is given many', async () => {
-    // Like one that waits for its disk: a smaller batch takes as long.
+  it('a process that starts calls in batches keeps receiving large batches', async () => {
+    // The process behaves as if it were waiting for its disk, so a batch takes the same time whatever its size.
     const [cycleMs, cycles] = [300, 400]
     let given = 0
     let done = 0

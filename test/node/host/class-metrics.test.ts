@@ -1,4 +1,4 @@
-/** SPEC W20: counters that a class declares, from its code to the text for Prometheus. */
+/** Tests the counters that a class declares, from its code to the Prometheus output (SPEC W20). */
 import assert from 'node:assert/strict'
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -28,7 +28,7 @@ const HALL = `export default class Hall {
 `
 
 describe('metrics of a class', () => {
-  it('W20: what its code counts arrives at /metrics, and a mistake is logged once and fails no call', async () => {
+  it('W20: counts appear in /metrics, and a mistake is logged once without failing the call', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-class-metrics-'))
     writeFileSync(join(directory, 'package.json'), '{"type":"module"}')
     writeFileSync(join(directory, 'hall.js'), HALL)
@@ -67,7 +67,7 @@ describe('metrics of a class', () => {
     assert.equal(mistakes.length, 4, mistakes.join('\n'))
   })
 
-  it('W20: a class for earlier releases may have a static of this name for itself', async () => {
+  it('W20: a class written for an earlier release may use the static "metrics" for something else', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-own-metrics-'))
     try {
       for (const own of ['{ calls: 0 }', 'Object.assign(own, { own })']) {
@@ -105,7 +105,7 @@ export default class Hall {
     )
   })
 
-  it('W20: simulation objects that follow from a form count like the class that they answer for', () => {
+  it('W20: adapters derived from a form share the metrics of their class', () => {
     class Hall {
       static methods = { sell: 'mutator' } as const
       static metrics = { sold: { help: 'Seats sold' } }
@@ -118,7 +118,7 @@ export default class Hall {
       assert.equal((simulation as { metrics?: unknown }).metrics, Hall.metrics)
   })
 
-  it('W20: names that Prometheus would refuse are named', () => {
+  it('W20: names that Prometheus would reject are reported', () => {
     assert.equal(metricsFault({ sold: { help: 'Seats', labels: ['zone'] }, calls: { help: 'Calls' } }), undefined)
     assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /invalid name seats sold/)
     assert.match(metricsFault({ sold: {} })!, /sold needs a "help"/)

@@ -1,4 +1,4 @@
-/** What every form of a host must do (SPEC H). Run on the child process and on the inline form. */
+/** The contract tests that every `Host` must pass (SPEC H). They run against both the process host and the inline host. */
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,12 +9,12 @@ import type { Host, LinkPlan, ObjectProcess } from '../../../node/host-protocol/
 import { caller, links, moduleOf, Place, scheduleFacts, until, World } from './fixture.ts'
 import { guests } from './guests.ts'
 
-/** A healthy process answers by then, however busy the machine is. */
+/** A healthy process responds within this time, even on a busy machine. */
 export const HEALTH_MS = 1_000
 
 export type MakeHost = (options: HostOptions) => Host
 
-/** @param isWhole also transforms and guests */
+/** @param isWhole Whether to test migrations and guests as well. */
 export function hostContract(name: string, make: MakeHost, isWhole = true): void {
   describe(`host, ${name}`, () => {
     let place: Place
@@ -60,13 +60,13 @@ export interface Surroundings {
   place: Place
   world: World
   host: Host
-  /** A host that wants more space in reserve than there is. */
+  /** A host that is configured to reserve more disk space than is available. */
   scarce: Host
   serve(attempt: number, ...plans: LinkPlan[]): Promise<ObjectProcess>
 }
 
 function lifecycle(now: () => Surroundings): void {
-  it('H4 a connection to the program of an object loses no byte, wherever the program runs', async () => {
+  it("H4 a connection to an object's program loses no data", async () => {
     const { serve } = now()
     const object = await serve(1, links.greeter)
     assert.equal(object.acceptsConnections, true)
@@ -78,7 +78,7 @@ function lifecycle(now: () => Surroundings): void {
     await assert.rejects(other.connect(2), /no program/)
   })
 
-  it('H2 warm opens no state; before serve calls are Unavailable; outward calls are for observers only', async () => {
+  it('H2 before an object serves, warming opens no state, calls are Unavailable and it may only call observers', async () => {
     const { host, place, world } = now()
     const object = await host.warm(place.plan(1, links.register), world)
     assert.equal(existsSync(join(place.attempt(1), 'state.sqlite')), false)
@@ -95,7 +95,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.match(await object.ended, /the daemon stopped it/)
   })
 
-  it('H2 code that does not import, or exports no class, is refused by warm and by probe', async () => {
+  it('H2 warm and probe reject a module that fails to import or exports no class', async () => {
     const { host, place, world } = now()
     for (const [module, message] of [
       ['host/throws', /this module throws/],
@@ -108,7 +108,7 @@ function lifecycle(now: () => Surroundings): void {
     await host.probe(moduleOf('host/register'))
   })
 
-  it('S62 the code of a schedule is given what is known, and what it returns or throws comes back', async () => {
+  it('S62 a custom schedule receives the facts, and its result or error is returned', async () => {
     const { host } = now()
     const ask = (mood: string) => host.ask(moduleOf('host/schedule'), scheduleFacts(mood))
     assert.deepEqual(await ask('go'), { go: true })
@@ -121,7 +121,7 @@ function lifecycle(now: () => Surroundings): void {
     await assert.rejects(host.ask(moduleOf('host/no-class'), scheduleFacts('go')), { message: /no default export/ })
   })
 
-  it('H3 state and files outlive a stop', async () => {
+  it('H3 state and files survive a stop', async () => {
     const { serve } = now()
     const first = await serve(1, links.register)
     await caller(first)(1, 'set', 5)
@@ -132,7 +132,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.equal(await caller(second)(1, 'readFile'), 'text')
   })
 
-  it('H3 a stopped object leaves one file of state, without a log', async () => {
+  it('H3 a stopped object leaves a single state file and no write-ahead log', async () => {
     const { serve, place } = now()
     const object = await serve(1, links.register)
     await caller(object)(1, 'set', 5)
@@ -140,7 +140,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.deepEqual(readdirSync(place.attempt(1)).sort(), ['files', 'state.sqlite'])
   })
 
-  it('H3 a kill loses no acknowledged write, and nothing of what was not acknowledged is kept', async () => {
+  it('H3 a kill keeps every acknowledged write and discards unfinished writes', async () => {
     const { serve, world } = now()
     const first = await serve(1, links.register)
     for (let x = 0; x <= 20; x++) await caller(first)(1, 'set', x)
@@ -154,7 +154,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.equal(await caller(second)(1, 'get'), 20)
   })
 
-  it('D29 calls that code makes end with its process', async () => {
+  it('D29 outgoing calls are cancelled when the process exits', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const held = caller(object)(1, 'getAtGate')
@@ -166,7 +166,7 @@ function lifecycle(now: () => Surroundings): void {
     await until('the call is given up', () => signal!.aborted)
   })
 
-  it('H7 results of calls that end while it stops are answered, however large', async () => {
+  it('H7 calls that finish during a stop return their results, however large', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     const results = Array.from({ length: 12 }, () => caller(object)(1, 'zeros', 4 * 1024 * 1024))
@@ -178,7 +178,7 @@ function lifecycle(now: () => Surroundings): void {
     )
   })
 
-  it('H7 stop lets running calls end', async () => {
+  it('H7 a stop waits for running calls', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const running = caller(object)(1, 'setAtGate', 7)
@@ -190,7 +190,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.deepEqual(await stopped, { cut: 0 })
   })
 
-  it('H7 stop cuts what does not end: OutcomeUnknown for what ran, Unavailable for what waited, no effect of either', async () => {
+  it('H7 a stop that times out fails running calls with OutcomeUnknown and queued calls with Unavailable, without effects', async () => {
     const { serve, world } = now()
     const first = await serve(1, links.register)
     await caller(first)(1, 'set', 1)
@@ -204,7 +204,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.equal(await caller(second)(1, 'get'), 1)
   })
 
-  it('H7 it stops though its own code does not answer which requests are under way, and their calls count', async () => {
+  it('H7 an object stops even if its code does not report its open requests, and their calls count as cut off', async () => {
     const { serve, world } = now()
     const { register } = links
     const methods = { ...register.interface.methods, http: { kind: 'mutator' as const, concurrent: true } }
@@ -215,7 +215,7 @@ function lifecycle(now: () => Surroundings): void {
     await running
   })
 
-  it('H10 health: an answer, an error, or an error in bounded time', async () => {
+  it('H10 a health check succeeds, fails or times out', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     await caller(object)(1, 'sicken', 'ill')
@@ -227,7 +227,7 @@ function lifecycle(now: () => Surroundings): void {
 }
 
 function calls(now: () => Surroundings): void {
-  it('H4 values travel as they are', async () => {
+  it('H4 values are passed unchanged', async () => {
     const { serve } = now()
     const call = caller(await serve(1, links.register))
     for (const value of [null, undefined, true, 1.5, -7, 2n ** 70n, 'ä', new Date(5), [1, ['x']], { a: { b: null } }]) {
@@ -236,14 +236,14 @@ function calls(now: () => Surroundings): void {
     assert.deepEqual([...(await call(1, 'zeros', 3))], [0, 0, 0])
   })
 
-  it('H4 many calls under way: mutators one at a time, all answered, state right', async () => {
+  it('H4 many concurrent mutators all complete and leave the correct state', async () => {
     const { serve } = now()
     const call = caller(await serve(1, links.intSet))
     await Promise.all(Array.from({ length: 300 }, (_, x) => call(1, 'insert', x)))
     assert.equal((await call(1, 'all')).length, 300)
   })
 
-  it('H4 too large: PayloadTooLarge, both ways; no plain value: ApplicationError; the object goes on', async () => {
+  it('H4 oversized payloads and non-plain results fail the call, and the object keeps serving', async () => {
     const { serve } = now()
     const call = caller(await serve(1, links.register))
     const large = 9 * 1024 * 1024
@@ -253,7 +253,7 @@ function calls(now: () => Surroundings): void {
     assert.equal(await call(1, 'free'), 'free')
   })
 
-  it('V7 a mutator whose answer cannot travel has changed nothing', async () => {
+  it('V7 a mutator whose result cannot be sent has no effect', async () => {
     const { serve } = now()
     const call = caller(await serve(1, links.register))
     await call(1, 'set', 1)
@@ -262,12 +262,12 @@ function calls(now: () => Surroundings): void {
       name: 'ApplicationError',
       message: /setLarge.*bytes/
     })
-    // With what a frame says beside it, this is just too much.
+    // This value exceeds the limit only together with the frame's overhead.
     await assert.rejects(call(1, 'setLarge', 4, 8 * 1024 * 1024 - 5), { name: 'ApplicationError' })
     assert.equal(await call(1, 'get'), 1)
   })
 
-  it('V2 V6 V13 errors of the chain arrive as they are', async () => {
+  it('V2 V6 V13 errors of the chain keep their names', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     const call = caller(object)
@@ -282,7 +282,7 @@ function calls(now: () => Surroundings): void {
     assert.equal(await call(1, 'put', 4), 4)
   })
 
-  it('V6 outward calls say where to, at which version, whether the object is held, with an id of the call', async () => {
+  it('V6 an outgoing call carries its target, version, call id and whether the object is held', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const running = object.call({
@@ -309,7 +309,7 @@ function calls(now: () => Surroundings): void {
     )
   })
 
-  it('H10 a call ends at its deadline, or when its caller gives up; waiting ones are not executed then', async () => {
+  it('H10 a queued call that times out or is cancelled is not executed', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const call = { version: 1, callId: 'c', held: false }
@@ -336,7 +336,7 @@ function calls(now: () => Surroundings): void {
     assert.equal(await caller(object)(1, 'get'), 1)
   })
 
-  it('H6 what the object says reaches the daemon; its group is known to it', async () => {
+  it('H6 an object can log to the daemon and list its group', async () => {
     const { serve, world } = now()
     const call = caller(await serve(1, links.register))
     assert.deepEqual(await call(1, 'members'), world.group)
@@ -344,7 +344,7 @@ function calls(now: () => Surroundings): void {
     assert.ok(world.said.some(([message, fields]) => message === 'said' && fields['text'] === 'hello'))
   })
 
-  it('V7 future SO with interceptor and table: started on the running object, right, and kept over a kill', async () => {
+  it('V7 a stateful future adapter can be started on a running object, and its state survives a kill', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.intSet)
     const call = caller(object)
@@ -363,7 +363,7 @@ function calls(now: () => Surroundings): void {
     assert.deepEqual(world.faults, [])
   })
 
-  it('V10 a future SO with state that the object was served without is not trusted any more', async () => {
+  it('V10 a stateful future adapter is quarantined once the object has served without it', async () => {
     const { serve } = now()
     const first = await serve(1, links.intSet, links.futureColorSet)
     await caller(first)(2, 'insertColor', 1, 'red')
@@ -378,7 +378,7 @@ function calls(now: () => Surroundings): void {
 function transforms(
   now: () => Surroundings & { transform(module: string | null, options?: object): Promise<number[]> }
 ): void {
-  it('H8 the TF takes the future SO state; the new object and its past SO go on from it', async () => {
+  it("H8 the migration receives the future adapter's state, and the new object and its past adapter continue from it", async () => {
     const { serve, transform } = now()
     const old = await serve(1, links.intSet, links.futureColorSet)
     for (const x of [1, 2, 3]) await caller(old)(1, 'insert', x)
@@ -414,7 +414,7 @@ function transforms(
       await old.stop(1000)
       await process.run(() => undefined)
       assert.deepEqual(readdirSync(join(place.attempt(2), 'files/object')), ['file'])
-      // Nobody writes to the old state, so it goes on, too, if the new version fails.
+      // The old state is never modified, so the old version can still run if the new version fails.
       for (const attempt of [2, 1]) {
         const again = caller(await serve(attempt, { ...links.register, version: attempt }))
         assert.deepEqual([await again(attempt, 'get'), await again(attempt, 'readFile')], [3, 'late'])
@@ -422,7 +422,7 @@ function transforms(
       }
     })
 
-  it('H8 a TF that fails leaves its input untouched, and can be run again elsewhere', async () => {
+  it('H8 a failed migration leaves its input untouched, and can be run again in a new directory', async () => {
     const { serve, transform, place } = now()
     const old = await serve(1, links.register)
     await caller(old)(1, 'set', 5)
@@ -439,7 +439,7 @@ function transforms(
     assert.equal(await caller(again)(2, 'readFile'), 'text')
   })
 
-  it('H8 of a TF that fails is told where, and at which entry', async () => {
+  it('H8 a failed migration reports the source line and the last entry that it read', async () => {
     const { serve, host, place, world } = now()
     const old = await serve(1, links.register)
     await caller(old)(1, 'set', 5)
@@ -456,7 +456,7 @@ function transforms(
     assert.equal(fields['last entry read'], 'x')
   })
 
-  it('H8 a TF that is killed leaves the old object as it was', async () => {
+  it('H8 a killed migration leaves the old object unchanged', async () => {
     const { serve, host, place } = now()
     const old = await serve(1, links.register)
     await caller(old)(1, 'set', 5)
@@ -471,7 +471,7 @@ function transforms(
     assert.equal(await caller(again)(1, 'get'), 5)
   })
 
-  it('H8 too little space: refused with figures before anything is written', async () => {
+  it('H8 without enough disk space, a migration fails with the figures before it writes anything', async () => {
     const { serve, place, scarce } = now()
     const old = await serve(1, links.register)
     await old.stop(1000)
@@ -483,7 +483,7 @@ function transforms(
     assert.deepEqual(readdirSync(place.attempt(2)), [])
   })
 
-  it('V10 the state of a quarantined future SO is never used by a TF', async () => {
+  it('V10 a migration never uses the state of a quarantined future adapter', async () => {
     const { serve, transform, place } = now()
     const first = await serve(1, links.intSet, links.futureColorSet)
     await caller(first)(2, 'insertColor', 1, 'red')
@@ -494,7 +494,7 @@ function transforms(
     assert.equal(await caller(await serve(3, links.colorSet))(2, 'getColor', 1), 'blue')
   })
 
-  it('H8 state of SOs that stay is carried over: past SOs below the new past one', async () => {
+  it('H8 the state of older past adapters is carried over to the new version', async () => {
     const { serve, transform, place } = now()
     const old = await serve(1, links.pastIntSet, links.colorSet)
     await caller(old)(1, 'insert', 1)

@@ -1,4 +1,4 @@
-/** Plans, attempt directories and an outward side, as the contract suite and the tests of single forms need them. */
+/** Shared fixtures for the host tests: plans, attempt directories and a fake daemon. */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -20,7 +20,7 @@ import { removeDirectory } from '../../harness/removal.ts'
 const fixtures = join(import.meta.dirname, '../../fixtures')
 export const moduleOf = (name: string) => join(fixtures, `${name}.ts`)
 
-/** What a custom schedule would be given, at a peer of this mood. */
+/** Returns the input of a custom schedule, for a peer whose `mood` label selects the behaviour of the fixture. */
 export function scheduleFacts(mood: string): ScheduleFacts {
   const self = { peer: 'peer-a', group: null, labels: { mood }, version: 1, lowest: 1, highest: 1 }
   return {
@@ -60,7 +60,7 @@ export const links = {
   pastIntSet: link(PastIntSet, 'sets/past-int-set', 1, 'past')
 }
 
-/** The daemon's side of hosted code: gates that a test opens, what was said, what was asked. */
+/** A fake daemon. It records the calls and log lines of hosted code, and blocks calls to `pass` until the test opens the gate. */
 export class World implements Outward {
   readonly asked: Parameters<Outward['call']>[0][] = []
   readonly said: [string, Record<string, Value>][] = []
@@ -89,7 +89,7 @@ export class World implements Outward {
     this.faults.push([version, reason])
   }
 
-  /** Resolves when code waits at a gate. */
+  /** Resolves once hosted code is waiting at the gate. */
   async reached(): Promise<void> {
     if (this.#waiting.length === 0) await new Promise<void>((arrived) => this.#arrived.push(arrived))
   }
@@ -98,7 +98,7 @@ export class World implements Outward {
   }
 }
 
-/** A temporary directory with attempts in it, gone after the test. */
+/** A temporary directory that contains attempt directories. */
 export class Place {
   readonly directory = mkdtempSync(join(tmpdir(), 'upstart-host-'))
   attempt(number: number): string {
@@ -134,7 +134,7 @@ export class Place {
   }
 }
 
-/** Calls of one object, as from outside. Their deadline is later than the end of any test, unless the test is about deadlines. */
+/** Returns a function that calls the object as a client would. The default timeout is longer than any test. */
 export function caller(object: ObjectProcess, timeoutMs = 600_000) {
   let calls = 0
   return async (version: number, method: string, ...args: Value[]): Promise<any> => {
@@ -143,7 +143,7 @@ export function caller(object: ObjectProcess, timeoutMs = 600_000) {
   }
 }
 
-/** Waits until `condition` holds; a test that waits in vain fails by its own time limit, naming what it waited for. */
+/** Waits until `condition` holds, or throws an error that includes `what`. */
 export async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
   for (let turn = 0; turn < 2000; turn++) {
     if (await condition()) return

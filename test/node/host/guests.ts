@@ -1,4 +1,4 @@
-/** What every form of a host must do for SOs of its node's calls (SPEC G); a part of the contract. */
+/** The part of the host contract that covers guests, which are simulation objects that run on the caller's node (SPEC G). */
 import assert from 'node:assert/strict'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import type { GuestPlan, LinkPlan, PassedDelegateCall } from '../../../node/host-protocol/host.ts'
@@ -23,7 +23,7 @@ export function guests(now: () => Surroundings): void {
     timeoutMs: 10_000
   })
 
-  it("G1 G4 a guest's methods run over the delegate that the daemon reaches; a second delegate call is not sent", async () => {
+  it('G1 G4 a guest calls its delegate through the daemon, and a second delegate call is not sent', async () => {
     const { host, world } = now()
     const asked: PassedDelegateCall[] = []
     const delegate = async (call: PassedDelegateCall): Promise<Encoded> => {
@@ -54,7 +54,7 @@ export function guests(now: () => Surroundings): void {
     await assert.rejects(guest.call(visit(6, 'all')), { name: 'Unavailable' })
   })
 
-  it('G5 G7 deadline and cancellation end a visit at once; a kill leaves what was sent unknown', async () => {
+  it('G5 G7 a deadline or cancellation ends a guest call immediately, and a kill makes its outcome unknown', async () => {
     const { host, world } = now()
     const reached = Promise.withResolvers<void>()
     const delegate = ({ run }: PassedDelegateCall): Promise<Encoded> => {
@@ -73,7 +73,7 @@ export function guests(now: () => Surroundings): void {
     assert.equal(outcome.status === 'rejected' && outcome.reason.name, 'OutcomeUnknown')
   })
 
-  it('G5 an object says which versions it serves to a guest that need not be any more', async () => {
+  it('G5 an object tells a guest that is no longer needed which versions it serves', async () => {
     const { serve } = now()
     const object = await serve(1, links.intSet)
     const call = {
@@ -90,7 +90,7 @@ export function guests(now: () => Surroundings): void {
     await assert.rejects(object.call(call), { name: 'Misplaced', serves: [1, 2] })
   })
 
-  it('G8 code that does not import makes no guest', async () => {
+  it('G8 a guest whose module fails to import does not start', async () => {
     const { host, world } = now()
     const broken = { ...links.directColorSet, module: moduleOf('host/throws') }
     await assert.rejects(

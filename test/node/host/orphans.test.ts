@@ -1,4 +1,4 @@
-/** SPEC H5: which processes may be the offspring of a hosted one. */
+/** Tests how the descendants of a hosted process are identified (SPEC H5). */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -22,11 +22,11 @@ import { trySandbox } from '../../../node/host/sandbox.ts'
 import { familyOf, idsSince, startTimeOf, unlessGone } from '../../../node/os/processes.ts'
 import { Place, until } from './fixture.ts'
 
-describe('processes that a hosted one has left', () => {
-  it('H5 are found after the ids have begun again, however many in use were skipped', () => {
+describe('processes left behind by a hosted process', () => {
+  it('H5 are found after PIDs have wrapped around, however many PIDs in use were skipped', () => {
     const [highest, reserved, alive] = [32_768, 300, 5_000]
     const since = { pid: highest - 3, started: 1_000_000, alive }
-    // These were there before, and have the first ids.
+    // The lowest PIDs belong to processes that were already running.
     const isUsed = (pid: number): boolean => pid < reserved + alive
     const given = [since.pid]
     while (given.length < 100) {
@@ -44,7 +44,7 @@ describe('processes that a hosted one has left', () => {
     assert.equal(isRecent(reserved + alive + 1_000), false)
   })
 
-  it('H5 of older releases are found by their environment, but not those of a container that has the same path', async function () {
+  it('H5 are found by their environment for earlier releases, except in a container that has the same path', async function () {
     const { bwrap } = await trySandbox()
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     const place = new Place()
@@ -64,7 +64,7 @@ describe('processes that a hosted one has left', () => {
   })
 })
 
-describe('root on the host of a peer of another user', () => {
+describe('root acting on a peer that runs as another user', () => {
   const USER = 1234
   let place: Place
   let host: string
@@ -77,7 +77,7 @@ describe('root on the host of a peer of another user', () => {
   })
   afterEach(() => place?.remove())
 
-  it('H5 ends no process that is not of that user, whatever its records say', async () => {
+  it("H5 kills no process of a different user, whatever the peer's records say", async () => {
     const own = spawn('sleep', ['600'], { detached: true, stdio: 'ignore' })
     try {
       await once(own, 'spawn')
@@ -92,7 +92,7 @@ describe('root on the host of a peer of another user', () => {
     }
   })
 
-  it('D34 makes no file where a link of that user leads', async () => {
+  it('D34 creates no file through a symlink that the user has planted', async () => {
     const closed = mkdtempSync(join(tmpdir(), 'upstart-closed-'))
     try {
       symlinkSync(join(closed, 'made'), join(host, 'paused'))

@@ -1,4 +1,4 @@
-/** SPEC H13: what objects print, in files of bounded size, and their errors with the author's lines. */
+/** Tests the size-limited log files that hold the output of objects (SPEC H13). */
 import assert from 'node:assert/strict'
 import { appendFileSync, mkdtempSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -20,7 +20,7 @@ describe('output of objects', () => {
   }
   const last = async (count: number) => (await lastLines(directory, 'Cart', count)).map(({ text }) => text)
 
-  it('H13 outlives restarts, a half-written line included; its text stays text', async () => {
+  it('H13 survives restarts and half-written lines, and cannot forge log entries', async () => {
     await print(['one', 'two\n{"at":"","by":"peer","text":"imitated"}'])
     appendFileSync(join(directory, 'Cart.log'), '{"at":"19')
     await print(['three'])
@@ -28,12 +28,12 @@ describe('output of objects', () => {
     assert.deepEqual(await last(1), ['three'])
     assert.deepEqual(await printingObjects(directory), ['Cart'])
     assert.equal(statSync(join(directory, 'Cart.log')).mode & 0o077, 0)
-    // Killed between two files.
+    // Simulate a crash in the middle of a log rotation.
     renameSync(join(directory, 'Cart.log'), join(directory, 'Cart.log.1'))
     assert.deepEqual([await printingObjects(directory), await last(1)], [['Cart'], ['three']])
   })
 
-  it('H13 is bounded in size, and the newest lines stay', async () => {
+  it('H13 is limited in size, and the newest lines are kept', async () => {
     const long = 'x'.repeat(500_000)
     for (let at = 0; at < 20; at++) await print([`${at} ${long}`])
     const sizes = readdirSync(directory).map((name) => statSync(join(directory, name)).size)
@@ -45,7 +45,7 @@ describe('output of objects', () => {
     )
   })
 
-  it('C32 lines that are followed come once each, in order, while their file is replaced', async () => {
+  it('C32 is followed across log rotations, with each line once and in order', async () => {
     await print(['0', '1'])
     const ending = new AbortController()
     const seen: number[] = []
@@ -55,7 +55,7 @@ describe('output of objects', () => {
       seen.push(...lines.map(({ text }) => Number(text.split(' ')[0])))
       if (seen.at(-1)! >= 19) ending.abort()
       if (seen.at(-1) !== written) continue
-      // Each file has room for five of them.
+      // Five of these lines fit in one file.
       for (const next of [1, 2]) log.write('Cart', line(`${written + next} ${'x'.repeat(400_000)}`))
       written += 2
       await log.close()

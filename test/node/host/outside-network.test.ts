@@ -1,4 +1,4 @@
-/** SPEC H11: a network for confined code that does not lead to the loopback of its host. */
+/** Tests the sandbox network that cannot reach the host's loopback interface (SPEC H11). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { symlinkSync } from 'node:fs'
@@ -12,12 +12,12 @@ import { caller, links, Place, World } from './fixture.ts'
 
 const { bwrap } = await trySandbox()
 
-describe('host, network of sandboxes', function () {
+describe('host, sandbox network', function () {
   this.timeout(60_000)
   const place = new Place()
   after(() => place.remove())
 
-  /** What code with this permission reaches. */
+  /** Reports what code with the given permission can reach. */
   async function reached(permission: string, port: number): Promise<{ interfaces: string[]; loopback: string }> {
     const directory = join(place.directory, permission)
     const host = new ProcessHost({ directory, sandbox: 'bwrap', allowed: [permission] })
@@ -33,7 +33,7 @@ describe('host, network of sandboxes', function () {
     }
   }
 
-  it('H11 it leads out, and not to gateways on the loopback', async function () {
+  it("H11 outside-network has an outward interface, but cannot reach gateways on the host's loopback", async function () {
     if (bwrap === null || findProgram('slirp4netns') === null) return this.skip() // lacks: bubblewrap or slirp4netns
     const gateway = createServer((socket) => socket.end()).listen(0, '127.0.0.1')
     await once(gateway, 'listening')
@@ -49,7 +49,7 @@ describe('host, network of sandboxes', function () {
     }
   })
 
-  it('H11 without slirp4netns such code does not start, and says what to install', async function () {
+  it('H11 without slirp4netns, the object does not start and the error names that program', async function () {
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     const path = process.env['PATH']
     process.env['PATH'] = place.directory

@@ -1,4 +1,4 @@
-/** All that every form of a host must do, by processes that bubblewrap confines where it can (SPEC H, H9). */
+/** Runs the full host contract against child processes, inside bubblewrap if it is available (SPEC H, H9). */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { trySandbox } from '../../../node/host/sandbox.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { hostContract } from './contract.ts'
 
-/** The sets of the fixtures are those of the example, and more. */
+/** The set fixtures extend the classes of this example. */
 const EXAMPLES = join(import.meta.dirname, '../../../examples/sets')
 const compiledDirectory = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
 after(() => removeDirectory(compiledDirectory))

@@ -1,4 +1,4 @@
-/** What only processes can do wrong (SPEC H4 to H6, H10), beside the contract. */
+/** Tests the failures that only real processes can have, which the host contract does not cover (SPEC H4 to H6, H10). */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -17,7 +17,7 @@ import { removeDirectory } from '../../harness/removal.ts'
 import { HEALTH_MS, hostContract } from './contract.ts'
 import { caller, links, moduleOf, Place, scheduleFacts, until, World } from './fixture.ts'
 
-/** Shared by the tests of this file, so that only the first process compiles. */
+/** All tests in this file share the compile cache, so that only the first process has to compile. */
 const compiledDirectory = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
 after(() => removeDirectory(compiledDirectory))
 
@@ -28,7 +28,7 @@ hostContract(
   false
 )
 
-describe('host, child process alone', () => {
+describe('host, child process only', () => {
   let place: Place
   let world: World
   let host: ProcessHost
@@ -61,7 +61,7 @@ describe('host, child process alone', () => {
   }
   const recorded = () => readdirSync(join(directory(), 'processes')).map((name) => Number.parseInt(name, 10))
 
-  it('H10 a process that ends by itself: its calls are OutcomeUnknown, the reason is known, nothing is left', async () => {
+  it('H10 when a process exits by itself, its calls are OutcomeUnknown, the reason is reported and nothing is left behind', async () => {
     const object = await serve()
     await caller(object)(1, 'set', 1)
     await assert.rejects(caller(object)(1, 'exit'), { name: 'OutcomeUnknown' })
@@ -71,12 +71,12 @@ describe('host, child process alone', () => {
     assert.deepEqual(readdirSync(directory()), ['processes'])
   })
 
-  it('H10 a process that ends by an error that nobody caught: the reason is that error', async () => {
+  it('H10 when a process exits on an uncaught error, that error is the reason', async () => {
     const object = await serve()
     await assert.rejects(caller(object)(1, 'forget'), { message: /exited with code 1: Error: nobody waited for this/ })
   })
 
-  it('L20 a program that is not there: the start fails with that, leaves nothing, and the next one succeeds', async () => {
+  it('L20 a missing executable fails the start and leaves nothing behind, and the next start succeeds', async () => {
     const { execPath } = process
     try {
       process.execPath = join(place.directory, 'no-node')
@@ -91,7 +91,7 @@ describe('host, child process alone', () => {
     await serve()
   })
 
-  /** What a program of the fixtures writes that may open few files. */
+  /** Runs a fixture program with a low open file limit, and returns its output. */
   const withFewFiles = (name: string) => {
     const fixture = join(import.meta.dirname, `../../fixtures/host/${name}.ts`)
     const limited = `ulimit -n 64 && exec "$0" "$@"`
@@ -100,21 +100,21 @@ describe('host, child process alone', () => {
     return { answers: JSON.parse(stdout || JSON.stringify(stderr)), stderr }
   }
 
-  it('H4 at the limit on open files no request waits for a connection that cannot arrive @long', () => {
+  it('H4 at the open file limit, no request waits for a connection that cannot arrive @long', () => {
     const { answers, stderr } = withFewFiles('connect-at-limit')
     const [first, code, second, third] = answers
     assert.deepEqual([first, code, third], ['connected', 'EMFILE', 'connected'], stderr)
     assert.match(second, /open file limit/)
   })
 
-  it('L20 at the limit on open files a start fails with that, and what runs is left alone @long', () => {
+  it('L20 at the open file limit, a start fails with that reason and running processes are unaffected @long', () => {
     const { answers, stderr } = withFewFiles('at-limit')
     const [first, code, second, third, left] = answers
     assert.deepEqual([first, code, third, left], ['started', 'EMFILE', 'started', '2 running'], stderr)
     assert.match(second, /^NotStarted: .* could not be started: this process has reached its open file limit/)
   })
 
-  it('H2 what is run ahead only saves time: where it cannot run, the upgrade goes on', async () => {
+  it('H2 a failed warm-up run does not fail the upgrade', async () => {
     const object = await host.warm(place.plan(1, links.register), world)
     await object.start()
     await object.stop(1000)
@@ -126,7 +126,7 @@ describe('host, child process alone', () => {
     assert.match(said.join('\n'), /warm-up run failed/)
   })
 
-  it('H3 killed from outside under load: every acknowledged write is there, every other call says that it may not be', async () => {
+  it('H3 a kill under load keeps every acknowledged write, and the other calls are OutcomeUnknown or Unavailable', async () => {
     const sets = async () => {
       const object = await host.warm(place.plan(1, links.intSet), world)
       await object.start()
@@ -159,11 +159,11 @@ describe('host, child process alone', () => {
     )
   })
 
-  it('H8 a file that is kept does not change, also when the object stops; nothing is lost', async () => {
+  it('H8 a pinned state file does not change, even when the object stops, and no write is lost', async () => {
     const object = await serve()
     const file = join(place.attempt(1), 'state.sqlite')
     const call = caller(object)
-    /** SQLite would move so much into the file at once. */
+    /** This value is large enough that SQLite would normally checkpoint immediately. */
     const large = 'x'.repeat(6_000_000)
     await object.listChanges!(true)
     const before = readFileSync(file)
@@ -180,7 +180,7 @@ describe('host, child process alone', () => {
     assert.equal(await caller(await serve())(1, 'get'), 5)
   })
 
-  it('D34 the file of the store does not change while a backup has given notice', async () => {
+  it('D34 the state file does not change while a backup has given notice', async () => {
     const object = await serve()
     const file = join(place.attempt(1), 'state.sqlite')
     const endNotice = giveNotice(place.directory)
@@ -195,7 +195,7 @@ describe('host, child process alone', () => {
     await until('it changes again', async () => !(await isKept()))
   })
 
-  it('H10 calls that the process was never sent are Unavailable', async () => {
+  it('H10 a kill fails pending calls with OutcomeUnknown or Unavailable', async () => {
     const object = await serve()
     const spinning = caller(object)(1, 'spin')
     const outcomes = Promise.allSettled([
@@ -214,7 +214,7 @@ describe('host, child process alone', () => {
     assert.ok(names.every((name) => name === 'OutcomeUnknown' || name === 'Unavailable'))
   })
 
-  it('H4 what waits for a process that does not read is bounded', async () => {
+  it('H4 the data queued for a process that does not read is limited', async () => {
     await host.close()
     host = make({ maxQueuedBytes: 1_000_000 })
     const object = await serve()
@@ -225,7 +225,7 @@ describe('host, child process alone', () => {
     assert.ok(names.includes('Unavailable') && names.includes('answered'))
   })
 
-  it('H10 a busy loop: health ends in bounded time, stop ends it', async () => {
+  it('H10 a busy loop makes the health check time out, and a stop ends the process', async () => {
     await host.close()
     host = make({ stopGraceMs: 100 })
     const object = await serve()
@@ -247,7 +247,7 @@ describe('host, child process alone', () => {
     assert.match(await object.ended, /MiB of memory; 300 are allowed/)
   })
 
-  it('H6 also after a rest, in which its memory is looked at less often @long', async () => {
+  it('H6 the memory limit also applies after an idle period, during which memory is polled less often @long', async () => {
     await host.close()
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
@@ -255,9 +255,9 @@ describe('host, child process alone', () => {
     await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', message: /MiB of memory/ })
   })
 
-  it('H12 a process in a busy loop is stopped, goes on, and is stopped again; it can be ended while it is @long', async () => {
+  it('H12 a process in a busy loop is suspended and resumed repeatedly, and can be killed while suspended @long', async () => {
     await host.close()
-    // The least there is: on a loaded machine a busy loop gets little more by itself.
+    // Use the lowest possible limit, because a busy loop gets little more CPU time than this on a loaded machine.
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
     const object = await serve()
     const spinning = assert.rejects(caller(object)(1, 'spin'), { name: 'OutcomeUnknown' })
@@ -273,7 +273,7 @@ describe('host, child process alone', () => {
     assert.ok(!existsSync(`/proc/${pid}`))
   })
 
-  it('H12 a process that a backup has stopped does not go on @long', async () => {
+  it('H12 a process that a backup has suspended is not resumed @long', async () => {
     await host.close()
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
     const object = await serve()
@@ -281,7 +281,7 @@ describe('host, child process alone', () => {
     const [pid] = recorded() as [number]
     const endTurn = await takeTurn(directory())
     await until('it is stopped', () => isStopped(pid))
-    // Longer than the longest stop for the sake of processors.
+    // Wait for longer than the CPU limit ever suspends a process.
     await delay(2_200)
     assert.equal(isStopped(pid), true)
     endTurn()
@@ -290,7 +290,7 @@ describe('host, child process alone', () => {
     await spinning
   })
 
-  it('H12 an object that rests is served at full speed', async () => {
+  it('H12 a mostly idle object is served at full speed', async () => {
     await host.close()
     host = make({ maxProcessors: 0.2 })
     const object = await serve()
@@ -306,7 +306,7 @@ describe('host, child process alone', () => {
     assert.equal(await caller(await serve())(1, 'debug'), 'nowhere')
   })
 
-  it('H6 a clean environment, a working directory of its own, output captured', async () => {
+  it('H6 a process has a clean environment and its own working directory, and its output is captured', async () => {
     const object = await serve()
     const { names, directory: cwd } = await caller(object)(1, 'environment')
     assert.deepEqual(names, ['TMPDIR'])
@@ -317,7 +317,7 @@ describe('host, child process alone', () => {
     )
   })
 
-  it('H6 what an object has started ends with it, however it ends', async () => {
+  it('H6 the child processes of an object end with it, whether it exits or is killed', async () => {
     for (const end of ['kill', 'exit'] as const) {
       const object = await serve()
       const started = await caller(object)(1, 'spawn')
@@ -329,14 +329,14 @@ describe('host, child process alone', () => {
     }
   })
 
-  it('H5 a record that cannot be read is named', async () => {
+  it('H5 an unreadable process record is reported by file name', async () => {
     const object = await serve()
     await object.kill()
     writeFileSync(join(directory(), 'processes', '7.json'), '{"pid":')
     await assert.rejects(make().endSurvivors(), { name: 'DamagedStore', message: /7\.json/ })
   })
 
-  it('H2 a probe that hangs ends in bounded time', async () => {
+  it('H2 a probe that hangs times out', async () => {
     const hasty = make({ warmTimeoutMs: 300 })
     await assert.rejects(hasty.probe(moduleOf('host/hangs')), /not imported within 300ms/)
     assert.deepEqual(recorded(), [])
@@ -349,8 +349,8 @@ describe('host, child process alone', () => {
     ['long', /bytes/],
     ['function', /./]
   ] as const) {
-    it(`S62 the code of a schedule that does this ends in bounded time, and leaves no process: ${mood}`, async () => {
-      // Only those that never answer are to meet the bound, however busy the machine is.
+    it(`S62 a misbehaving custom schedule fails in bounded time and leaves no process: ${mood}`, async () => {
+      // Only the schedules that never respond should time out, even on a busy machine.
       const hasty = make({ askTimeoutMs: ['never', 'loop'].includes(mood) ? 1_500 : 60_000 })
       const asking = hasty.ask(moduleOf('host/schedule'), scheduleFacts(mood))
       await assert.rejects(asking.then(readAnswer), { message })
@@ -358,14 +358,14 @@ describe('host, child process alone', () => {
     }).timeout(60_000)
   }
 
-  it('S62 the code of a schedule that uses much memory is killed', async () => {
+  it('S62 a custom schedule that uses too much memory is killed', async () => {
     await assert.rejects(host.ask(moduleOf('host/schedule'), scheduleFacts('hoard')), {
       message: /MiB of memory; 256 are allowed/
     })
     assert.deepEqual(recorded(), [])
   }).timeout(30_000)
 
-  it('H5 a child that is in a busy loop when its daemon is killed is ended by the next, before it opens state @long', async () => {
+  it('H5 a busy child that outlives its daemon is killed by the next daemon before the state is opened @long', async () => {
     const daemon = spawn(process.execPath, [moduleOf('host/daemon'), place.directory], {
       stdio: ['ignore', 'pipe', 'inherit']
     })
@@ -376,13 +376,13 @@ describe('host, child process alone', () => {
     assert.notEqual(await startTimeOf(pid), null)
     assert.equal(await host.endSurvivors(), 1)
     assert.equal(await startTimeOf(pid), null)
-    // Compiled code is there only where all processes do not share it.
+    // The `compiled` directory exists only if the processes do not share a compile cache.
     const left = readdirSync(directory()).filter((name) => name !== 'compiled')
     assert.deepEqual([recorded(), left], [[], ['processes']])
     assert.equal(await caller(await serve())(1, 'get'), 5)
   })
 
-  it('H5 a record whose process is gone, or is another by now, ends nobody', async () => {
+  it('H5 a record whose PID has been reused kills no process', async () => {
     const object = await serve()
     const [own] = recorded() as [number]
     const { started } = JSON.parse(readFileSync(join(directory(), 'processes', `${own}.json`), 'utf8'))
@@ -398,7 +398,7 @@ describe('host, child process alone', () => {
     other.kill('SIGKILL')
   })
 
-  it('H4 a child ends when its daemon does', async () => {
+  it('H4 a child exits when its daemon does', async () => {
     const daemon = spawn(process.execPath, [moduleOf('host/daemon'), place.directory, 'idle'], {
       stdio: ['ignore', 'pipe', 'inherit']
     })

@@ -1,4 +1,4 @@
-/** What a hosted process may use of the processors (SPEC H12). */
+/** Tests the CPU and memory limits of hosted processes (SPEC H6, H12). */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -7,8 +7,8 @@ import { CpuAllowance, MemoryUsage, ProcessFamily, processorMsOf } from '../../.
 import { familyOf } from '../../../node/os/processes.ts'
 import { until } from './fixture.ts'
 
-describe('host, allowance of processors', () => {
-  it('H12 what it has rested is saved up, to a bound, and what is over it is stopped for', () => {
+describe('host, resource limits', () => {
+  it('H12 unused CPU time is saved up to a limit, and a process that exceeds its allowance is suspended', () => {
     const allowance = new CpuAllowance(0.5)
     assert.equal(allowance.spend(0, 60_000), 0)
     assert.equal(allowance.spend(1000, 0), 0)
@@ -18,7 +18,7 @@ describe('host, allowance of processors', () => {
     assert.equal(allowance.spend(0, 2000), 2000)
   })
 
-  it('H12 whoever stops for as long as it is told uses no more than its part, but for what it had saved', () => {
+  it('H12 a process that is suspended as instructed uses no more than its share plus its savings', () => {
     const bursts = fc.array(fc.double({ min: 0, max: 400, noNaN: true }), { minLength: 1, maxLength: 200 })
     fc.assert(
       fc.property(fc.double({ min: 0.1, max: 4, noNaN: true }), bursts, (part, used) => {
@@ -26,7 +26,7 @@ describe('host, allowance of processors', () => {
         let [usedMs, passedMs, stopMs] = [0, 0, 0]
         for (const burst of used) {
           passedMs += 50 + stopMs
-          // Until the next look it may use all it can get, once.
+          // The process may exceed its share by one burst before the next poll.
           const over = usedMs - 1000 - passedMs * part
           assert.ok(over <= 400, `${over} ms over its part`)
           stopMs = allowance.spend(burst, 50 + stopMs)
@@ -36,7 +36,7 @@ describe('host, allowance of processors', () => {
     )
   })
 
-  it('H12 what descendants use counts, and that of those which ended', async () => {
+  it('H12 the CPU time of descendants counts, including descendants that have exited', async () => {
     const busy = 'while (process.cpuUsage().user < 300000);'
     const code = `
       const { spawnSync, spawn } = require('node:child_process')

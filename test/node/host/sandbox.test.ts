@@ -1,4 +1,4 @@
-/** Confinement by bubblewrap (SPEC H9); that confined code can do all that it must is in process-host.long.test.ts. */
+/** Tests confinement by bubblewrap (SPEC H9). process-host.long.test.ts checks that confined code still works. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
@@ -28,14 +28,14 @@ describe('host, sandbox', () => {
     })
     after(() => place.remove())
 
-    it('H9 not installed: refused with the fix where it is asked for', async () => {
+    it('H9 if it is required but not installed, the error says to install it', async () => {
       await assert.rejects(make('bwrap').probe(moduleOf('host/register')), { name: 'Usage', message: /install it/ })
       const sandbox = await sandboxOf('auto')
       assert.ok(sandbox.bwrap === null && !sandbox.isInstalled)
     })
 
-    it('H9 installed and not allowed to work: the same, with what it says; else code runs without it', async () => {
-      // As Ubuntu since 23.10, and most containers.
+    it('H9 if it is installed but fails, --sandbox bwrap reports its error and --sandbox auto runs without it', async () => {
+      // This is the error on Ubuntu 23.10 and later, and in most containers.
       const text = 'bwrap: setting up uid map: Permission denied'
       writeFileSync(join(place.directory, 'bwrap'), `#!/bin/sh\necho '${text}' >&2; exit 1`, { mode: 0o755 })
       const refusal = {
@@ -62,7 +62,7 @@ describe('host, sandbox', () => {
       assert.throws(() => commandLine(file, { ...outside, readable: [], writable: [] }, []), /not setuid/)
     })
 
-    it('H9 hindered by an older systemd unit: the fix is a newer one', async () => {
+    it('H9 if an older systemd unit blocks it, the fix is to update the unit', async () => {
       const before = process.env['INVOCATION_ID']
       process.env['INVOCATION_ID'] = 'of a service'
       try {
@@ -83,7 +83,7 @@ describe('host, sandbox', () => {
     })
   })
 
-  it('H9 programs find what Debian links by /etc/alternatives, and the names of users; no secret of the host', function () {
+  it("H9 programs can use /etc/alternatives and user names, but cannot read the host's secrets", function () {
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     const run = (script: string) => confined(`(${script}) 2>&1`)
     const outside = spawnSync('id', ['-un'], { encoding: 'utf8' })
@@ -92,7 +92,7 @@ describe('host, sandbox', () => {
     assert.match(run('cat /etc/shadow /etc/gshadow /etc/ssl/private/*'), /^(cat: .*No such file or directory\n?){3}$/)
   })
 
-  /** Runs a shell script as hosted code, without node. */
+  /** Runs a shell script instead of Node.js in the sandbox for hosted code. */
   const confined = (script: string, network = false): string => {
     const reach = { readable: [], writable: [], network, workDirectory: tmpdir() }
     const { command, args } = commandLine(bwrap!, reach, [])
@@ -100,14 +100,14 @@ describe('host, sandbox', () => {
     return spawnSync(command, [...flags, 'sh', '-c', script], { encoding: 'utf8' }).stdout.trim()
   }
 
-  it('H9 no capability but to listen on low ports of a network of its own', function () {
+  it('H9 the only capability is binding low ports, and only in a private network', function () {
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     const effective = "sed -n 's/^CapEff:\\s*0*//p' /proc/self/status"
     assert.equal(confined(effective, true), '')
     assert.equal(confined(effective), '400')
   })
 
-  it('H11 what its entry needs and the operator allows it has, too, and nothing else', async function () {
+  it('H11 code gets the access that its upgrade needs and the operator allows, and nothing else', async function () {
     if (bwrap === null) this.skip() // lacks: bubblewrap
     const place = new Place()
     const [asked, other] = [join(place.directory, 'asked'), join(place.directory, 'other')]
@@ -135,7 +135,7 @@ describe('host, sandbox', () => {
     }
   })
 
-  it('H9 no network, no other file, no other process; killed with all that it started', async function () {
+  it('H9 code sees no network and no other files, and a kill leaves no process behind', async function () {
     if (bwrap === null) this.skip() // lacks: bubblewrap
     const place = new Place()
     const host = new ProcessHost({ directory: join(place.directory, 'host'), sandbox: 'bwrap', compiledDirectory })

@@ -14,7 +14,7 @@ import { limitConnections, originProblem } from '../../../node/http/request-orig
 import type { ServerLimits } from '../../../node/http/server.ts'
 import { until } from '../../harness/fleet.ts'
 
-/** Nothing of a peer is needed to say who may ask. */
+/** The access checks do not need a real peer. */
 const NOBODY = {} as ObservedPeer
 const LOOPBACK: Place = { host: '127.0.0.1', port: 0 }
 
@@ -46,13 +46,13 @@ describe('the HTTP listener of a peer', () => {
     for (const listener of opened.splice(0)) await listener.close()
   })
 
-  it('serves again after its first client came at the limit on open files', () => {
+  it('recovers after its first client arrives at the open file limit', () => {
     const fixture = join(import.meta.dirname, '../../fixtures/http/at-limit.ts')
     const args = ['-c', 'ulimit -n 256 && exec "$0" "$@"', process.execPath, fixture]
     assert.deepEqual(JSON.parse(execFileSync('sh', args, { encoding: 'utf8' })), ['ECONNRESET', 404])
   }).timeout(60_000)
 
-  it('W1: knows a place by host and port, or by the path of a socket', () => {
+  it('W1: parses a host and port, or the path of a socket', () => {
     assert.deepEqual(placeOf('127.0.0.1:7070'), { host: '127.0.0.1', port: 7070 })
     assert.deepEqual(placeOf('[::1]:0'), { host: '::1', port: 0 })
     assert.deepEqual(placeOf('unix:/run/upstart.sock'), { path: '/run/upstart.sock' })
@@ -75,7 +75,7 @@ describe('the HTTP listener of a peer', () => {
     )
   })
 
-  it('W1: a port that is taken is named, with the mend', async () => {
+  it('W1: a port that is in use is reported with a fix', async () => {
     const port = Number(new URL((await open()).url).port)
     await assert.rejects(open({ host: '127.0.0.1', port }), {
       name: 'AddressInUse',
@@ -83,7 +83,7 @@ describe('the HTTP listener of a peer', () => {
     })
   })
 
-  it('W1: localhost is reached by both families, and free again when it is closed', async () => {
+  it('W1: localhost listens on IPv4 and IPv6, and both are released on close', async () => {
     const place = { host: 'localhost', port: 0 }
     const listener = await open(place)
     place.port = Number(new URL(listener.url).port)
@@ -93,11 +93,11 @@ describe('the HTTP listener of a peer', () => {
     await open(place)
   })
 
-  it('W1: a Unix socket serves too; one that a killed peer left is in nobody’s way, one that is served stays', async () => {
+  it('W1: a stale Unix socket is replaced, but a socket that is in use is not', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-web-'))
     try {
       const path = join(directory, 'http.sock')
-      // A process that is killed leaves its socket behind, as this one does.
+      // Kill a process so that it leaves its socket file behind.
       const { execFileSync } = await import('node:child_process')
       const leave = `require('node:net').createServer().listen(${JSON.stringify(path)}, () => process.kill(process.pid, 'SIGKILL'))`
       assert.throws(() => execFileSync(process.execPath, ['-e', leave], { stdio: 'ignore' }))
@@ -111,7 +111,7 @@ describe('the HTTP listener of a peer', () => {
     }
   })
 
-  it('W3: a name that leads here, and a page of somebody else, are refused', async () => {
+  it('W3: foreign host names and origins are rejected', async () => {
     const url = new URL('healthz', (await open()).url)
     const { host, port } = url
     for (const own of [host, `localhost:${port}`, `[::1]:${port}`, '10.1.2.3'])
@@ -128,7 +128,7 @@ describe('the HTTP listener of a peer', () => {
     assert.equal((await ask(url, {}, 'POST')).status, 405)
   })
 
-  it('W3: behind a proxy that ends TLS the page is still its own, and others are not', async () => {
+  it('W3: behind a TLS proxy, only same-origin requests are accepted', async () => {
     const url = new URL('healthz', (await open()).url)
     const { host } = url
     const asked = async (headers: Record<string, string>) => (await ask(url, headers)).status
@@ -141,7 +141,7 @@ describe('the HTTP listener of a peer', () => {
     assert.equal(await asked({ host: 'evil.example', 'sec-fetch-site': 'same-origin' }), 421)
   })
 
-  it('W2: connections that never finish a request keep nobody out', async () => {
+  it('W2: connections that never finish a request do not lock other clients out', async () => {
     const url = new URL('healthz', (await open(LOOPBACK, { connections: 4 })).url)
     const slow: Socket[] = []
     for (let i = 0; i < 12; i++) {
@@ -156,10 +156,10 @@ describe('the HTTP listener of a peer', () => {
     for (const socket of slow) socket.destroy()
   })
 
-  it('W2: who asks and does not read the answer keeps nobody out for long', async () => {
+  it('W2: a client that does not read its response cannot lock other clients out for long', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'listener-'))
     const path = join(directory, 'http.sock')
-    // More than the system keeps for who does not read.
+    // The response is larger than the socket buffers.
     const server = createServer((_, response) => response.end(Buffer.alloc(8 * 1024 * 1024)))
     limitConnections(server, 1, 200)
     await once(server.listen(path), 'listening')
@@ -181,7 +181,7 @@ describe('the HTTP listener of a peer', () => {
     }
   })
 
-  it('Y7: a client waits for a call as long as that takes', async () => {
+  it('Y7: a client may wait for a slow call without being disconnected', async () => {
     const server = createServer((_, response) => void setTimeout(() => response.end('late'), 1_000))
     limitConnections(server, 1, 200)
     await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -193,12 +193,12 @@ describe('the HTTP listener of a peer', () => {
     }
   })
 
-  it('W3: names are the same in large and small letters', () => {
+  it('W3: host names are case-insensitive', () => {
     const asked = { headers: { host: 'peer.example:80' } } as IncomingMessage
     assert.equal(originProblem(asked, { host: 'Peer.Example', port: 80 }), undefined)
   })
 
-  it('W2: headers that do not end in time end their connection', async () => {
+  it('W2: the connection is closed if the headers do not arrive in time', async () => {
     const { url } = await open(LOOPBACK, { headersMs: 50 })
     const socket = connect(Number(new URL(url).port), '127.0.0.1')
     socket.write('GET / HTTP/1.1\r\nx-slow: ')

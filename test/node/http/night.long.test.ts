@@ -1,7 +1,7 @@
 /**
- * A night with four faults, on processes of their own: a canary label that nobody has, a version that leaks after its commit, a full
- * disk, a dead peer. Each is found on the page of another peer, and mended by the commands that it offers. The quick tests of the same
- * texts are those of concerns, of steps and of alert rules.
+ * Simulates a night with four incidents on real peer processes: a canary label that no peer has, a version that leaks memory
+ * after its commit, a full disk and a dead peer. Each incident is diagnosed on another peer's dashboard and fixed with the
+ * commands that the dashboard suggests. The quick suite covers the same texts in the tests of concerns, steps and alert rules.
  */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
@@ -19,11 +19,11 @@ import { removeDirectory } from '../../harness/removal.ts'
 
 const PROGRAMS = resolve(import.meta.dirname, '../../../node_modules/.bin')
 const NAMES = ['web-1', 'web-2', 'web-3', 'web-4', 'web-5', 'web-6']
-/** The one whose disk is small. */
+/** The peer with a small disk. */
 const SMALL = 'web-5'
 const BOUND_MS = 120_000
 
-/** What each call leaves behind is never freed. */
+/** This class leaks 16 MiB on every call of `get`. */
 const LEAKING = `import { nextForm } from 'upstart-peer/forms'
 import Former from '../v1/cart.ts'
 
@@ -39,7 +39,7 @@ export default class Cart extends Former {
 }
 `
 
-describe('a night, played through with the page and the commands alone', function () {
+describe('a night of incidents, handled with only the dashboard and the commands', function () {
   this.timeout(1_200_000)
   let directory: string
   let environment: NodeJS.ProcessEnv
@@ -62,14 +62,14 @@ describe('a night, played through with the page and the commands alone', functio
     await until(patterns.join(' and '), isShown, BOUND_MS, () => text)
     return text
   }
-  /** A command that the page offers, as it stands there. */
+  /** Returns the suggested command that matches the pattern, exactly as the dashboard shows it. */
   const offered = async (pattern: RegExp): Promise<string> => {
     const commands = await page.locator('.fix code').allInnerTexts()
     const found = commands.find((one) => pattern.test(one))
     assert.ok(found !== undefined, `${pattern} is not among: ${commands.join(' | ')}`)
     return found.replace(/^upstart /, '')
   }
-  /** Alerts by the metrics of all peers, as they are now. */
+  /** Asserts which alerts fire for the current metrics of all peers. */
   const alerts = async (...names: string[]): Promise<void> => {
     if (!hasPromtool()) return console.log('      not compared with the alert rules: no promtool on the PATH')
     const metrics: Record<string, string | null> = {}
@@ -118,7 +118,7 @@ describe('a night, played through with the page and the commands alone', functio
     removeDirectory(directory)
   })
 
-  it('a misspelt label holds the upgrade, and the page says which', async () => {
+  it('a misspelt label holds up the upgrade, and the dashboard names the label', async () => {
     await upstart('init shop --parent v1.upgrade')
     await writeFile(join(directory, 'shop/v2/cart.ts'), LEAKING)
     const file = join(directory, 'shop/v2/upgrade.ts')
@@ -137,7 +137,7 @@ describe('a night, played through with the page and the commands alone', functio
       /Steps to version 2[\s\S]+halted\s+peers with ring=erly\s+0 of 0 run it[\s\S]+next\s+all other peers/
     )
     await alerts('UpstartWaitsForOperator')
-    // The name is on no host: the one that is to go first gets it.
+    // No peer has the misspelt label, so give it to the intended canary.
     const [first] = daemons.all
     await daemons.stop(first!, 'SIGTERM')
     daemons.all.shift()
@@ -147,7 +147,7 @@ describe('a night, played through with the page and the commands alone', functio
     await shows(/^All 6 peers run version 2\s+Nothing needs you/)
   })
 
-  it('a version that leaks after its commit: found on the page of a peer that is well, undone by its command', async () => {
+  it("a version that leaks after its commit shows on a healthy peer's dashboard, and the suggested command undoes it", async () => {
     const client = await createClient({
       root: await readFile(environment['UPSTART_ROOT']!),
       peers: [environment['UPSTART_PEER']!]
@@ -176,7 +176,7 @@ describe('a night, played through with the page and the commands alone', functio
     }
   })
 
-  it('a full disk: the page names the host and what to do, and is calm when there is room', async () => {
+  it('the dashboard names the host with a full disk and the fix, and recovers once space is freed', async () => {
     const disk = join(directory, SMALL)
     const { bavail, bsize } = await statfs(disk)
     await writeFile(join(disk, 'rubbish'), Buffer.alloc(bavail * bsize - 2 ** 20))
@@ -186,7 +186,7 @@ describe('a night, played through with the page and the commands alone', functio
     await shows(/^All 6 peers run version 3\s+Nothing needs you/)
   })
 
-  it('a dead peer: the page tells the cause, and the command that ends the wait for it', async () => {
+  it('the dashboard shows why a peer is unreachable, and the command that excludes it', async () => {
     const dead = daemons.all.find(({ name }) => name === 'web-6')!
     await daemons.stop(dead)
     await shows(/^web-6 …\S+ cannot be reached\s+1 thing needs you · .* refuses connections: nothing listens there/)
@@ -196,7 +196,7 @@ describe('a night, played through with the page and the commands alone', functio
   })
 })
 
-/** A call that the death of the object cut, or that found none. */
+/** Ignores the errors of calls that failed because the object crashed or was down. */
 function lost(error: Error): void {
   if (!['OutcomeUnknown', 'Unavailable', 'DeadlineExceeded'].includes(error.name)) throw error
 }

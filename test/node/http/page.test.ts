@@ -9,11 +9,11 @@ import { FIXTURES, LiveFleet } from '../../harness/fleet.ts'
 
 const { source: AXE } = createRequire(import.meta.url)('axe-core') as { source: string }
 
-/** What a file manager does. */
+/** Simulates dragging a file onto the page. */
 async function drop(page: Page, name: string, bytes: Uint8Array): Promise<void> {
   const dataTransfer = await page.evaluateHandle(
     ({ called, contents }) => {
-      // Of the browser, whose types are not those of tests.
+      // This function runs in the browser, and the tests are compiled without DOM types.
       const { DataTransfer } = globalThis as any
       const transfer = new DataTransfer()
       transfer.items.add(new File([new Uint8Array(contents)], called))
@@ -24,7 +24,10 @@ async function drop(page: Page, name: string, bytes: Uint8Array): Promise<void> 
   await page.dispatchEvent('main', 'drop', { dataTransfer })
 }
 
-/** Faults that keep somebody from using the page. The script is brought by the debugger, which no policy binds. */
+/**
+ * Asserts that the page has no serious accessibility violations. The script is injected through the debugger, so the content
+ * security policy does not block it.
+ */
 async function assertAccessible(page: Page, where: string): Promise<void> {
   await page.evaluate(`${AXE}; undefined`)
   const { violations } = (await page.evaluate('axe.run()')) as AxeResults
@@ -36,7 +39,7 @@ async function assertAccessible(page: Page, where: string): Promise<void> {
   )
 }
 
-describe('the page of a peer, in a real browser', function () {
+describe('the dashboard, in a real browser', function () {
   this.timeout(180_000)
   let fleet: LiveFleet | undefined
   let browser: Browser | undefined
@@ -50,7 +53,7 @@ describe('the page of a peer, in a real browser', function () {
     await fleet?.close()
   })
 
-  it('W10: shows a live upgrade of six peers, brings what is dropped on it, and can be used by everybody @long', async () => {
+  it('W10: shows a live upgrade of six peers, injects dropped files, and is accessible @long', async () => {
     const peers = fleet!
     for (let i = 0; i < 6; i++)
       await peers.embed(`p${i}`, i < 3 ? 'shop' : 'stock', i === 0 ? { http: '127.0.0.1:0' } : {})
@@ -101,7 +104,7 @@ describe('the page of a peer, in a real browser', function () {
     await page.keyboard.press('Enter')
     await page.getByText('versions 1 to 2').waitFor()
 
-    // The browser itself tells of the answer that refused a file.
+    // The browser logs the 422 response to the rejected file.
     assert.deepEqual(
       complaints.filter((one) => !one.includes('status of 422')),
       []

@@ -11,7 +11,7 @@ import type { RunningPeer, Status } from '../../../node/index.ts'
 import { parseStatement } from '../../../src/trust/signed-metadata.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('what a peer answers over HTTP', function () {
+describe('the HTTP API of a peer', function () {
   this.timeout(120_000)
   let fleet: LiveFleet
   let peer: RunningPeer
@@ -28,7 +28,7 @@ describe('what a peer answers over HTTP', function () {
   })
   after(async () => await fleet.close())
 
-  it('W4: its page is its own files, which may load nothing else and be framed by nobody', async () => {
+  it('W4: the dashboard loads only its own files, and cannot be framed', async () => {
     for (const [path, type] of [
       ['/', 'text/html'],
       ['/page.js', 'text/javascript'],
@@ -50,13 +50,13 @@ describe('what a peer answers over HTTP', function () {
     assert.equal((await problemOf(wrong)).status, 405)
   })
 
-  it('W5: signed files are taken as from any operator: an upgrade, a statement; the next one follows', async () => {
+  it('W5: signed upgrades and statements can be injected one after another', async () => {
     const { path } = await fleet.pack('kv/v1')
     const file = new Uint8Array(await readFile(path))
     const taken = await inject(file)
     assert.equal(taken.status, 200, await taken.clone().text())
     await until('it runs v1', () => allAt(peer.status(), 'KV', 1, 1))
-    // All of it is here already.
+    // The peer already has the whole upgrade.
     assert.equal((await inject(file)).status, 200)
     const roster = fleet.statement({ what: 'roster', group: 'g0', number: 1, members: [peer.id] })
     assert.equal((await inject(new Uint8Array(roster))).status, 200)
@@ -70,7 +70,7 @@ describe('what a peer answers over HTTP', function () {
     assert.equal(items.find((one) => one.kind === 'entry')?.keys?.length, 2)
   })
 
-  it('W5: what is damaged, unsigned, foreign or no such file is refused by name, and nothing of it stays', async () => {
+  it('W5: damaged, unsigned, foreign and malformed files are rejected and not kept', async () => {
     const before = peer.status().bundles.usedBytes
     const { path, envelope } = await fleet.pack('kv/v2')
     const file = new Uint8Array(await readFile(path))
@@ -104,7 +104,7 @@ describe('what a peer answers over HTTP', function () {
     assert.equal((await inject(file)).status, 200)
   })
 
-  it('W5: bodies are bounded before they are read, one at a time, and nobody waits for a slow one', async () => {
+  it('W5: uploads are limited in size before they are read, and only one runs at a time', async () => {
     const { port } = new URL(peer.http!)
     const declared = async (length: string) => {
       const socket = connect(Number(port), '127.0.0.1')
@@ -122,7 +122,7 @@ describe('what a peer answers over HTTP', function () {
     await until('its place is free again', async () => (await inject(new Uint8Array([0x7b]))).status === 422)
   })
 
-  it('W7: ready is who serves; who does not says why', async () => {
+  it('W7: a serving peer is ready, and a peer that is not ready gives the reason', async () => {
     await until('it runs v2', () => allAt(peer.status(), 'KV', 2, 1))
     assert.equal(await (await ask('/readyz')).text(), 'ready\n')
     const record = () => ({ serving: false, phase: 'draining', target: 3, reason: '' })
@@ -143,7 +143,7 @@ describe('what a peer answers over HTTP', function () {
     }
   })
 
-  it('Q10: tells what serves which method while the newest upgrade is under way', async () => {
+  it('Q10: the matrix shows how each method is served during the newest upgrade', async () => {
     const [matrix] = (await (await ask('/api/matrix')).json()) as {
       object: string
       from: number
@@ -157,7 +157,7 @@ describe('what a peer answers over HTTP', function () {
     assert.deepEqual([row('compareAndSet', 2)?.before, row('compareAndSet', 2)?.after], ['delegated', 'direct'])
   })
 
-  it('W9: metrics are named as Prometheus has it, and say what the status says', async () => {
+  it('W9: metrics follow the Prometheus naming conventions, and agree with the status', async () => {
     await peer
       .call({ class: 'KV2', version: 2, method: 'list', args: ['default'] })
       .catch((error: Error) => assert.equal(error.name, 'ApplicationError'))
@@ -174,11 +174,11 @@ describe('what a peer answers over HTTP', function () {
       assert.match(text, new RegExp(`^# HELP ${name} \\S`, 'm'))
     }
     assert.match(text, /^libp2p_\w+/m)
-    // A count that is told twice has not grown by that.
+    // Scraping the metrics twice must not increase a counter.
     assert.ok(again.includes(own.find((line) => line.startsWith('upstart_calls_total{class="KV2"'))!))
   })
 
-  it('W8: events tell how it came to be, then what changes; a browser that closes leaves nothing behind', async () => {
+  it('W8: the event stream sends the history first, and then the changes', async () => {
     const asked = request(new URL('/api/events', peer.http!))
     asked.end()
     const [response] = (await once(asked, 'response')) as [IncomingMessage]
@@ -198,7 +198,7 @@ describe('what a peer answers over HTTP', function () {
     asked.destroy()
   })
 
-  it('W8: who does not read gets nothing more, and is let go', async () => {
+  it('W8: a client that does not read gets no more events, and is disconnected', async () => {
     const written: string[] = []
     let destroyed = false
     const response = {

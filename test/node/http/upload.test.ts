@@ -4,10 +4,10 @@ import { type AddressInfo, connect } from 'node:net'
 import type { ObservedPeer } from '../../../node/http/readiness.ts'
 import { uploadHandler } from '../../../node/http/upload.ts'
 
-describe('a file that is dropped on the page', () => {
-  it('W5: who announces much and sends nothing is cut off as soon as who announces little', async () => {
+describe('uploads to the dashboard', () => {
+  it('W5: a stalled upload times out quickly, however large its declared length', async () => {
     const upload = uploadHandler({} as ObservedPeer, 50)
-    // Who is cut off hears nothing of it.
+    // A client that is disconnected receives no error response.
     const server = createServer((request) => void upload(request).catch(() => undefined)).listen(0, '127.0.0.1')
     await once(server, 'listening')
     const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')

@@ -45,8 +45,8 @@ function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = fal
   } as never
 }
 
-describe('what the page makes of a status', () => {
-  it('W10: who needs somebody comes first, with the command', () => {
+describe('how the dashboard presents a status', () => {
+  it('W10: peers that need an operator come first, with the command to run', () => {
     const failed = [{ version: 2, reason: 'no health' }]
     const waiting = { phase: 'waiting', target: 2, reason: 'permit' } as const
     const status = fleetOf([{}, waiting, { failed }, { phase: 'draining', target: 2 }, { failed }])
@@ -59,14 +59,14 @@ describe('what the page makes of a status', () => {
     assert.ok(rows[0]!.mends.includes('retry: upstart retry 2 --node peer2'))
   })
 
-  it('W10: of its own peer it tells how much of the transform is done', () => {
+  it('W10: the local peer shows the progress of its migration', () => {
     const status = fleetOf([{ phase: 'transforming', target: 2 }])
     status.peers[0]!.self = true
     Object.assign(status.objects, { KV: { progress: 0.425 } })
     assert.equal(rowsOf(status)[0]!.why, '42 % done')
   })
 
-  it('W10: a peer that does not answer needs somebody, whatever it said last', () => {
+  it('W10: an unreachable peer needs an operator, whatever it last reported', () => {
     const status = fleetOf([{}, {}])
     status.peers[0]!.missed = true
     const rows = rowsOf(status)
@@ -82,7 +82,7 @@ describe('what the page makes of a status', () => {
     ])
   })
 
-  it('W10: what was aborted needs nobody any more', () => {
+  it('W10: a failure of an aborted version no longer needs an operator', () => {
     const status = fleetOf([{ failed: [{ version: 2, reason: 'no health' }] }], true)
     assert.deepEqual(
       rowsOf(status).map(({ standing }) => standing),
@@ -90,7 +90,7 @@ describe('what the page makes of a status', () => {
     )
   })
 
-  it('W10: a version that keeps dying after its commit, or a full disk, needs somebody', () => {
+  it('W10: a version that keeps crashing after its commit, or a full disk, needs an operator', () => {
     const status = fleetOf([{ version: 2, crashes: 4, reason: 'out of memory' }, { version: 2 }])
     status.peers[1]!.faults = [{ kind: 'disk', grade: 'bad', text: 'the disk is full', fix: 'free some' }]
     assert.deepEqual(
@@ -102,7 +102,7 @@ describe('what the page makes of a status', () => {
     )
   })
 
-  it('W10: each of one or of thousands has a place of its own in the field of its group', () => {
+  it("W10: each peer has its own position within its group's area, for any fleet size", () => {
     for (const [count, groups] of [
       [0, 1],
       [1, 1],
@@ -122,7 +122,7 @@ describe('what the page makes of a status', () => {
     }
   })
 
-  it('W6: the course keeps changes only, is bounded, and keeps its beginning and its end', () => {
+  it('W6: the timeline is bounded, records only changes, and keeps its first and last samples', () => {
     const course = new RolloutTimeline()
     for (let i = 0; i < 5000; i++) course.note(tallyOf(Math.floor(i / 2) % 10), i)
     const { samples } = course

@@ -1,4 +1,4 @@
-/** SPEC Y9: what waits for slow clients and slow services behind a simulation object, counted in bytes. */
+/** Measures how many bytes an adapter buffers for slow clients and slow services (SPEC Y9). */
 import assert from 'node:assert/strict'
 import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
@@ -19,7 +19,7 @@ class Past extends HttpSimulation {
     return this.next(request)
   }
 }
-/** Calls of a simulation object that passes everything on to a service. */
+/** Returns the call function of an adapter that forwards every request to the service. */
 function simulated(service: Answer): (step: Step) => Promise<Value> {
   const tunnels = new HttpTunnels('me', service)
   const past = new Past({ peer: 'me', delegate: { http: (step: Step) => tunnels.receive(step) } } as never)
@@ -28,7 +28,7 @@ function simulated(service: Answer): (step: Step) => Promise<Value> {
 const many = (run: (id: string) => unknown): Promise<unknown[]> =>
   Promise.all(Array.from({ length: CLIENTS }, (_, index) => run(String(index))))
 
-/** Waits until `count` stays the same. */
+/** Waits until `count` stops changing. */
 async function settled(count: () => number): Promise<number> {
   for (let last = -1; last !== count(); ) {
     last = count()
@@ -37,7 +37,7 @@ async function settled(count: () => number): Promise<number> {
   return count()
 }
 
-/** A body that is there at once, and counts what is read of it. */
+/** Returns a body that is always ready to be read, and that reports how many bytes are read. */
 function bodyOf(length: number | undefined, read: (bytes: number) => void): Body {
   return {
     length,
@@ -49,11 +49,11 @@ function bodyOf(length: number | undefined, read: (bytes: number) => void): Body
   }
 }
 
-describe('bodies that wait', () => {
+describe('buffered bodies', () => {
   afterEach(() => mock.timers.reset())
 
   for (const length of [MIB, 1000 * MIB])
-    it(`Y9 slow clients hold back a service that answers with ${length / MIB} MiB`, async () => {
+    it(`Y9 slow clients apply backpressure to a service that responds with ${length / MIB} MiB`, async () => {
       let sent = 0
       const connections = new ReusedConnections((onRead) => {
         let left = 0
@@ -84,7 +84,7 @@ describe('bodies that wait', () => {
     })
 
   for (const length of [undefined, 1000 * MIB])
-    it(`Y9 a slow service holds back clients that send ${length === undefined ? 'chunks' : `${length / MIB} MiB`}`, async () => {
+    it(`Y9 a slow service applies backpressure to clients that send ${length === undefined ? 'chunks' : `${length / MIB} MiB`}`, async () => {
       let sent = 0
       const failures: ((error: Error) => void)[] = []
       const call = simulated(() => new Promise((_, reject) => failures.push(reject)))
@@ -102,7 +102,7 @@ describe('bodies that wait', () => {
       assert.equal(await settled(waitingBytes), 0, 'what has failed holds nothing')
     })
 
-  it('Y9 a piece is as long as its reader needs for it', async () => {
+  it('Y9 the size of a chunk adapts to the speed of its reader', async () => {
     mock.timers.enable({ apis: ['Date'] })
     const pieces = new BodyChunks(bodyOf(undefined, () => undefined))
     const next = async (): Promise<number> => (await pieces.next(0)).body.length

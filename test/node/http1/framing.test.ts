@@ -1,4 +1,4 @@
-/** SPEC Y8: where messages of HTTP/1 end, and what of them is refused. */
+/** Tests how the end of an HTTP/1 message is found, and which messages are rejected (SPEC Y8). */
 import assert from 'node:assert/strict'
 import { BodyReader, readRequestHead, readResponseHead } from '../../../node/http1/framing.ts'
 
@@ -7,7 +7,7 @@ const HOST = 'Host: x\r\n'
 const answer = (text: string, method = 'GET') => readResponseHead(Buffer.from(text, 'latin1'), 0, method)!.response
 
 describe('framing of HTTP/1', () => {
-  it('Y8 a head goes on as it came: target, order, case and repeated headers', () => {
+  it('Y8 a head is forwarded unchanged, including its target and the order, case and repetition of headers', () => {
     const lines =
       'host: x\r\nX-One: 1\r\nx-one:  2 \r\nCookie: a=b; c\r\nX-Empty:\r\nX-Latin: \xe4\r\nExpect: 100-continue\r\n'
     const first = "GET /a%2e%2E/../'b'?? HTTP/1.1"
@@ -16,10 +16,10 @@ describe('framing of HTTP/1', () => {
     assert.equal(answer(`${odd}\r\n`).text, odd)
   })
 
-  it('Y8 what is about one connection ends here', () => {
+  it('Y8 hop-by-hop headers are removed', () => {
     const lines = `${HOST}Connection: keep-alive, X-Hop\r\nX-Hop: 1\r\nKeep-Alive: 5\r\nProxy-Connection: a\r\nX-Hop-Not: 2\r\n`
     assert.equal(request(lines).text, `POST /a HTTP/1.1\r\n${HOST}X-Hop-Not: 2\r\n\r\n`)
-    // A client cannot remove what frames its request.
+    // A client cannot use "Connection" to remove the headers that frame its request.
     assert.match(
       request(`${HOST}Connection: Content-Length, Host\r\nContent-Length: 3\r\n`).text,
       /Host: x.*Length: 3/s
@@ -29,7 +29,7 @@ describe('framing of HTTP/1', () => {
     assert.match(request(`${HOST}TE: trailers\r\nConnection: TE\r\n`).text, /TE: trailers\r\nConnection: TE\r\n/)
   })
 
-  /** Reads `text` in pieces of each length. @returns the bytes that belong to the body */
+  /** Reads `text` in chunks of several sizes. @returns the body lengths that were found, with -1 for an incomplete body */
   function bodies(framing: ConstructorParameters<typeof BodyReader>[0], text: string): Set<number> {
     const found = new Set<number>()
     for (const size of [1, 2, 3, 7, text.length]) {
@@ -42,7 +42,7 @@ describe('framing of HTTP/1', () => {
     return found
   }
 
-  it('Y8 a body ends at the same byte in whatever pieces it arrives', () => {
+  it('Y8 a body ends at the same byte, however it is split', () => {
     assert.deepEqual(bodies(5, 'helloGET'), new Set([5]))
     const chunks = '5;a="b"\r\nhello\r\nA\r\n0123456789\r\n0\r\nX-Sum: 1\r\n\r\n'
     assert.deepEqual(bodies('chunked', `${chunks}GET / HTTP/1.1`), new Set([chunks.length]))
@@ -50,7 +50,7 @@ describe('framing of HTTP/1', () => {
     assert.deepEqual(bodies('until close', 'hello'), new Set([-1]))
   })
 
-  it('Y8 chunks that are malformed are refused', () => {
+  it('Y8 malformed chunks are rejected', () => {
     for (const text of [
       '5\nhello',
       '0x5\r\nhello',
@@ -64,7 +64,7 @@ describe('framing of HTTP/1', () => {
     assert.throws(() => new BodyReader('chunked').read(Buffer.alloc(10_000, 'a'), 0))
   })
 
-  it('Y8 the length of an answer follows from its request and status', () => {
+  it('Y8 the length of a response depends on its request and status', () => {
     const over = (status: string, method: string, lines = 'Content-Length: 5\r\n') =>
       answer(`HTTP/1.1 ${status}\r\n${lines}\r\n`, method).body.isOver
     assert.deepEqual(
@@ -86,7 +86,7 @@ describe('framing of HTTP/1', () => {
     ['a control character', `${OK}X-A: \x01\r\n${LENGTH}\r\n`, `X-A: \x01\r\n${LENGTH}`]
   ]
   for (const [what, head, lines] of loose)
-    it(`Y8 an answer with ${what} is read`, () => {
+    it(`Y8 a response with ${what} is accepted`, () => {
       const whole = Buffer.from(`${head}hello\r\n\r\n`, 'latin1')
       const { response, end } = readResponseHead(whole, 0, 'GET')!
       assert.equal(response.text, OK + lines)
@@ -95,7 +95,7 @@ describe('framing of HTTP/1', () => {
         assert.equal(readResponseHead(whole.subarray(0, length), 0, 'GET'), undefined)
     })
 
-  it('Y8 the coding of an answer counts, not the length beside it', () => {
+  it('Y8 in a response, Transfer-Encoding overrides Content-Length', () => {
     const { text, body, length } = answer(`${OK}Transfer-Encoding: chunked\r\nContent-Length: 15\r\n\r\n`)
     assert.equal(text, `${OK}Transfer-Encoding: chunked\r\n`)
     assert.equal(length, undefined)
@@ -109,7 +109,7 @@ describe('framing of HTTP/1', () => {
     assert.equal(answer(`${OK}Transfer-Encoding: identity\r\n${LENGTH}\r\n`).length, 5)
   })
 
-  it('Y8 an answer without one meaning is refused, as soon as that shows', () => {
+  it('Y8 an ambiguous or malformed response is rejected as early as possible', () => {
     for (const text of [
       `${OK}${LENGTH}Content-Length: 6\r\n\r\n`,
       `${OK}Content-Length: five\r\n\r\n`,

@@ -1,4 +1,4 @@
-/** SPEC Y8 to Y10: what a service and its clients receive of each other through calls, byte by byte. */
+/** Checks the exact bytes that a service and its clients receive when requests are tunnelled through calls (SPEC Y8 to Y10). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -22,7 +22,7 @@ import { callingPeer } from '../http/gateway/calling-peer.ts'
 
 type Receive = (step: Step) => Promise<Value>
 
-describe('raw requests and answers', () => {
+describe('tunnelled requests and responses', () => {
   const servers: Server[] = []
   const gateways: Gateway[] = []
   afterEach(async () => {
@@ -35,7 +35,7 @@ describe('raw requests and answers', () => {
     return (server.address() as AddressInfo).port
   }
 
-  /** A service that gives this answer once it has received `end`, and what it received. */
+  /** Starts a service that sends `answer` once it has received `end`, and that records the requests. */
   async function service(answer: string, end = '\r\n\r\n') {
     const requests: string[] = []
     const server = createRawServer((socket) => {
@@ -53,14 +53,14 @@ describe('raw requests and answers', () => {
     const tunnels = new HttpTunnels('me', (request) => passRequest({ port }, request, reused))
     return { requests, receive: ((step) => tunnels.receive(step)) as Receive }
   }
-  /** A listener whose requests go by these calls. */
+  /** Opens a listener that tunnels its requests to `receive`. */
   async function listener(receive: Receive): Promise<number> {
     const port = await freePort()
     const peer = callingPeer(({ args }) => receive(args[0] as unknown as Step))
     gateways.push(await openGateway({ gateway: [], proxy: [`A@1=127.0.0.1:${port}`] }, peer, pino({ level: 'silent' })))
     return port
   }
-  /** What a client gets for these parts, which it sends one after another. */
+  /** Sends the parts one after another, and returns the response. */
   async function ask(receive: Receive, ...parts: string[]): Promise<string> {
     const client = connect(await listener(receive), '127.0.0.1')
     const answer = text(client)
@@ -73,7 +73,7 @@ describe('raw requests and answers', () => {
   const HEAD = 'host: localhost\r\nconnection: close\r\n'
   const EMPTY = 'HTTP/1.1 204 No Content\r\n\r\n'
 
-  /** The simulation object that a class makes, on top of these calls. */
+  /** Creates an adapter of the given class, with `http` as its delegate. */
   const simulation = (Class: new (context: SimulationContext) => HttpSimulation, http: Receive): Receive => {
     const made = new Class({ peer: 'me', delegate: { http } } as unknown as SimulationContext)
     return (step) => made.http(step)
@@ -97,7 +97,7 @@ describe('raw requests and answers', () => {
     assert.doesNotMatch(requests[1]!, /content-length|transfer-encoding/i)
   })
 
-  it('Y9 the head of an answer does not wait for its body', async () => {
+  it('Y9 the head of a response is sent without waiting for its body', async () => {
     const server = createServer((_, response) => response.flushHeaders())
     const port = await portOf(server)
     const tunnels = new HttpTunnels('me', (request) => passRequest({ port }, request))
@@ -109,7 +109,7 @@ describe('raw requests and answers', () => {
     server.closeAllConnections()
   })
 
-  it('Y10 a simulation object passes on what it does not change as it was written', async () => {
+  it('Y10 an adapter forwards the parts that it does not change byte for byte', async () => {
     const body = `${'x'.repeat(2_999_999)}!`
     for (const [Class, path] of [
       [Untouched, '/old/%2e%41'],
@@ -123,7 +123,7 @@ describe('raw requests and answers', () => {
     }
   })
 
-  it('Y10 a long body that a simulation object makes has a length, too', async () => {
+  it('Y10 a long body that an adapter creates has a Content-Length', async () => {
     class Doubled extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
         return this.next(new Request(request, { body: `${await request.text()}${'y'.repeat(1_499_999)}!` }))
@@ -136,7 +136,7 @@ describe('raw requests and answers', () => {
     assert.ok(requests[0]!.endsWith(`\r\n\r\n${body}${'y'.repeat(1_499_999)}!`))
   })
 
-  it('Y10 code reads an answer as it reads those of fetch', async () => {
+  it('Y10 an adapter can read a response like a response from fetch', async () => {
     const { receive } = await service('HTTP/1.1 201 Made\r\nX-One: 1\r\nContent-Length: 7\r\n\r\n{"a":1}')
     const answers: Record<string, unknown>[] = []
     class Read extends HttpSimulation {
@@ -158,7 +158,7 @@ describe('raw requests and answers', () => {
     assert.deepEqual(answers, [{ is: true, status: [201, 'Made', true, 201], texts }])
   })
 
-  it('Y10 an answer can be used once, and is never silently empty', async () => {
+  it('Y10 a response can be used only once, and reusing it is an error', async () => {
     const { receive } = await service('HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone')
     let kept: Response | undefined
     class Keeping extends HttpSimulation {
@@ -176,7 +176,7 @@ describe('raw requests and answers', () => {
     await assert.rejects(async () => kept!.text(), TypeError)
   })
 
-  it('Y8 a service hears through a simulation object that its client is gone', async () => {
+  it('Y8 a service behind an adapter learns that its client has disconnected', async () => {
     const reached = Promise.withResolvers<void>()
     const gone = Promise.withResolvers<void>()
     const server = createRawServer((socket) => {
@@ -204,7 +204,7 @@ describe('raw requests and answers', () => {
     await cut
   })
 
-  it('J3 each end understands that of the last release, whose copy bundles carry', async function () {
+  it("J3 both ends of the tunnel work with the earlier release's copy that bundles contain", async function () {
     this.timeout(60_000)
     const directory = mkdtempSync(join(tmpdir(), 'release-'))
     try {

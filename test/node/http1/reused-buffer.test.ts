@@ -1,12 +1,12 @@
-/** SPEC Y8: connections that are read into a buffer of their own. */
+/** Tests connections that reuse their read buffer (SPEC Y8). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { withReusedBuffer } from '../../../node/http1/reused-buffer.ts'
 import { until } from '../../harness/fleet.ts'
 
-describe('a buffer that is read into again', () => {
-  it('Y8 bytes that are still used stay as they are; the others cost no new buffer', async () => {
+describe('a reused read buffer', () => {
+  it('Y8 bytes that are still in use are preserved, and otherwise the buffer is reused', async () => {
     const server = createServer().listen(0, '127.0.0.1')
     await once(server, 'listening')
     const received = connect((server.address() as AddressInfo).port, '127.0.0.1')

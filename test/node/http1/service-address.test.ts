@@ -1,15 +1,16 @@
-/** SPEC Y8: connections to a service of this host. */
+/** Tests connections to a local service (SPEC Y8). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { connectTo } from '../../../node/http1/service-address.ts'
 
 describe('a connection to a service', () => {
-  it('comes about on a busy host, too', async () => {
+  it('succeeds even if the event loop is blocked for a while', async () => {
     const server = createServer((socket) => socket.end())
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const socket = connectTo({ port: (server.address() as AddressInfo).port })
-    // By default node gives up an address after half a second, which a process may need for one turn.
+    // By default, Node.js gives up on an address after half a second, and one event loop turn can take that long on a busy
+    // host.
     const begun = performance.now()
     while (performance.now() - begun < 900);
     await once(socket, 'connect')

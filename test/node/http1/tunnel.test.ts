@@ -8,14 +8,14 @@ import { answerOf, bodyOf } from '../../../node/library/program/http.ts'
 
 const [POST, NOTHING] = [{ method: 'POST', path: '/', headers: [] }, new Uint8Array()]
 const textOf = (bytes: Uint8Array) => new TextDecoder().decode(bytes)
-/** The receiving end, with a service that answers as `fetch` does. */
+/** Creates the receiving end of the tunnel for a service that is implemented by `fetch`. */
 const tunnels = (fetch: (request: Request) => Promise<Response>) => new HttpTunnels('me', answerOf(fetch))
 const settled = () => new Promise(setImmediate)
 
-describe('raw HTTP by calls', () => {
+describe('HTTP tunnelled through calls', () => {
   afterEach(() => mock.timers.reset())
 
-  it('Y9 what has come does not wait for a source that never pauses', async () => {
+  it('Y9 received data is forwarded even if its source never pauses', async () => {
     let left = 300
     const source = new ReadableStream<Uint8Array>({
       async pull(controller) {
@@ -29,7 +29,7 @@ describe('raw HTTP by calls', () => {
     const first = await pieces.next(Number.POSITIVE_INFINITY)
     assert.equal(first.more, true)
     assert.ok(left > 0)
-    // Its bytes would count in other tests.
+    // Release the buffered bytes, which would otherwise be counted in other tests.
     pieces.cancel(new Error('the test is over'))
   })
 
@@ -46,12 +46,12 @@ describe('raw HTTP by calls', () => {
       assert.deepEqual([textOf((await pieces.next(60_000)).body), reads], [expected, index + 1])
   })
 
-  it('V13 a request that an object started anew does not know is no fault of who asks', async () => {
+  it('V13 a request that a restarted object has lost fails with OutcomeUnknown', async () => {
     const exchanges = tunnels(async () => new Response())
     await assert.rejects(exchanges.receive({ step: 'read', id: 'of before' }), { name: 'OutcomeUnknown' })
   })
 
-  it('Y9 a drain ends with what has begun, however many versions ask for it; streams of events are ended by it', async () => {
+  it('Y9 concurrent drains wait for open requests, and end event streams', async () => {
     const events = new ReadableStream({ start: (controller) => controller.enqueue(new Uint8Array(3)) })
     const exchanges = tunnels(async ({ url, body }) =>
       url.endsWith('/events')
@@ -83,9 +83,9 @@ describe('raw HTTP by calls', () => {
     await drained
   })
 
-  /** A service that answers when it has read all. */
+  /** A service that responds once it has read the whole request. */
   const readsAll = async (request: Request) => new Response(String((await request.arrayBuffer()).byteLength))
-  /** Time that passes as long as somebody waits for something. */
+  /** Advances the mocked clock in small steps, and lets pending work run after each step. */
   async function pass(seconds: number): Promise<void> {
     for (let at = 0; at < 10 * seconds; at++) {
       mock.timers.tick(100)
@@ -93,8 +93,8 @@ describe('raw HTTP by calls', () => {
     }
   }
 
-  it('Y9 nothing is kept of an answer whose client disconnects between its head and its body', async () => {
-    // The first piece of the body is waited for as long as the test wants.
+  it('Y9 no response data is kept if the client disconnects between the head and the body', async () => {
+    // Mock the timers, so that the wait for the first chunk of the body does not time out.
     mock.timers.enable({ apis: ['setTimeout'] })
     for (const isLong of [true, false]) {
       const before = waitingBytes()
@@ -120,7 +120,7 @@ describe('raw HTTP by calls', () => {
     }
   })
 
-  it('D29 an upload that stands still does not hold up an object that stops, and counts as one that was cut', async () => {
+  it('D29 a stalled upload does not delay a drain, and counts as cut off', async () => {
     mock.timers.enable({ apis: ['setTimeout'] })
     const exchanges = tunnels(readsAll)
     const begun = async (id: string) => {
@@ -144,7 +144,7 @@ describe('raw HTTP by calls', () => {
     assert.deepEqual(await exchanges.receive({ step: 'cut' }), ['still'])
   })
 
-  it('D29 so does a download that nobody takes; a service that takes its time is waited for', async () => {
+  it('D29 a stalled download is cut off, but a drain waits for a slow service', async () => {
     mock.timers.enable({ apis: ['setTimeout'] })
     const slow = Promise.withResolvers<Response>()
     const long = () => new ReadableStream({ start: (controller) => controller.enqueue(new Uint8Array(3)) })
@@ -158,7 +158,7 @@ describe('raw HTTP by calls', () => {
     const drained = exchanges.receive({ step: 'drain' })
     await pass(9)
     await assert.rejects(exchanges.receive({ step: 'read', id: 'long' }), { name: 'OutcomeUnknown' })
-    // As an end now would have it.
+    // These requests would be cut off if the object stopped now.
     assert.deepEqual((await exchanges.receive({ step: 'cut' })) as string[], ['long', 'slow'])
     slow.resolve(new Response('done'))
     await pass(1)
@@ -166,7 +166,7 @@ describe('raw HTTP by calls', () => {
     await drained
   })
 
-  it('D29 who takes a download slowly is no client that stands still', async () => {
+  it('D29 a slow download does not count as stalled', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     let left = 9
     const long = new ReadableStream<Uint8Array>(
@@ -196,7 +196,7 @@ describe('raw HTTP by calls', () => {
     assert.deepEqual(await exchanges.receive({ step: 'cut' }), [])
   })
 
-  it('D29 nor is one whose upload a service did not want, while that takes its time to answer', async () => {
+  it('D29 an upload does not count as stalled if the service discards it and responds slowly', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     const answer = new TransformStream<Uint8Array, Uint8Array>()
     const exchanges = tunnels(async ({ body }) => {

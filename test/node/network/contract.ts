@@ -1,4 +1,7 @@
-/** What every form of `Network` must do (SPEC N1, N2, N5, N6). Run on libp2p over loopback and on memory. */
+/**
+ * The contract tests that every `Network` must pass (SPEC N1, N2, N5, N6). They run against libp2p over loopback and against
+ * the in-memory network.
+ */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { encode } from '../../../node/encoding/cbor.ts'
@@ -13,7 +16,7 @@ export const OTHER_FLEET = 'cd'.repeat(32)
 export interface Form {
   name: string
   create(fleet: string): Promise<Network>
-  /** Ends the connection between two peers as a failing network does. */
+  /** Breaks the connection between two peers, as a network failure would. */
   cut(one: Network, other: Network): void
 }
 
@@ -25,7 +28,7 @@ export interface Recorded {
   published: [from: string, topic: GossipTopic, text: string][]
 }
 
-/** Resolves when `condition` holds; fails, naming it, when it does not within the bound. */
+/** Resolves once `condition` holds, or fails with `what` after `boundMs`. */
 export async function until(what: string, condition: () => boolean, boundMs = 15_000): Promise<void> {
   const end = performance.now() + boundMs
   while (!condition()) {
@@ -76,7 +79,7 @@ export function networkContract(form: Form): void {
       })
     }
 
-    /** Publishes until one arrives: a mesh forms with the heartbeat, and what is older is for anti-entropy to carry. */
+    /** Publishes until a message arrives. The mesh only forms on a heartbeat, and gossip does not deliver earlier messages. */
     const gossiping = async (from: Recorded, to: Recorded): Promise<void> => {
       for (let probe = 0; to.published.length === 0; probe++) {
         assert.ok(probe < 100, 'gossip never worked')
@@ -330,7 +333,7 @@ export function networkContract(form: Form): void {
         assert.deepEqual(b.messages, [])
         waiting.pop()!.resolve(isTaken)
         if (isTaken) await until('both arrive', () => b.messages.length === 2)
-        // They would arrive sooner than an answer.
+        // If the messages were delivered, they would arrive before this reply.
         b.network.send(a.network.peer, want(2))
         await until('an answer arrives', () => a.messages.length === 1)
         assert.equal(b.messages.length, isTaken ? 2 : 0)

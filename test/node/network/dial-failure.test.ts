@@ -57,7 +57,7 @@ describe('why a dial fails (SPEC J8)', function () {
     return mostTelling(failedAddresses(error, addresses))
   }
 
-  it('J8: distinguishes what answers in place of a peer, and that nothing does', async () => {
+  it('J8: distinguishes a wrong peer, a wrong fleet, another service, a closed port and an unknown name', async () => {
     const [own, other, stranger] = [await open(FLEET), await open(FLEET), await open(OTHER_FLEET)]
     const closing = await serve((socket) => socket.end())
     const cases: [cause: DialCause, address: string, text: RegExp, peer?: string][] = [
@@ -75,13 +75,13 @@ describe('why a dial fails (SPEC J8)', function () {
     }
   })
 
-  it('J8: of several addresses the most telling failure counts', async () => {
+  it('J8: with several addresses, the most informative failure is reported', async () => {
     const [own, other] = networks as [Network, Network]
     const failure = await failureAt(own, ['/ip4/127.0.0.1/tcp/9', placeOf(other)])
     assert.deepEqual([failure.cause, failure.answering], ['other-peer', other.peer])
   })
 
-  it('J8: no answer and no address are separate causes', () => {
+  it('J8: a timeout and a missing address are separate causes', () => {
     const silent = Object.assign(new Error('no answer'), { name: 'TimeoutError' })
     const [failure] = failedAddresses(silent, ['/ip4/10.0.0.1/tcp/4001'])
     assert.deepEqual([failure!.cause, failure!.text.split(':')[0]], ['silent', 'no answer from 10.0.0.1 port 4001'])

@@ -1,4 +1,4 @@
-/** SPEC N22, in virtual time and without sockets. */
+/** Tests the dialer in virtual time and without sockets (SPEC N22). */
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
 import type { Connection } from '@libp2p/interface'
@@ -8,10 +8,10 @@ import { type DialError, Dialer } from '../../../node/network/dialer.ts'
 const PEER = 'a peer'
 const addressOf = (number: number): Multiaddr => multiaddr(`/ip4/192.0.2.${number}/tcp/4001`)
 const numberOf = (address: Multiaddr): number => Number(/\.(\d+)\//.exec(address.toString())![1])
-/** Lets everything happen that waits for no time. */
+/** Runs all pending work that is not waiting for a timer. */
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
-/** The far end: what a host at an address does is decided by the test. */
+/** Fake remote hosts. The test decides how the host at each address behaves. */
 class Hosts {
   readonly dialled: number[] = []
   readonly aborted: number[] = []
@@ -33,7 +33,7 @@ class Hosts {
     return pending.promise
   }
 
-  /** The host accepts the connection; resolves when its handshake may begin. */
+  /** Makes the host accept the connection, and resolves when the handshake may start. */
   async accept(number: number): Promise<void> {
     await this.dialer.accepted({ remoteAddr: this.#addresses.get(number)! })
   }

@@ -23,9 +23,9 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
   let neighbour: Network
   let found: ProcessPair[]
   let witness: PeerDuplicates
-  /** Attestations made. */
+  /** The number of attestations that have been signed. */
   let sealed = 0
-  /** Sessions of others that the neighbour saw. */
+  /** The incoming sessions that the neighbour has seen. */
   let entered: Wire[]
 
   const create = async (own: PeerKey, listen = ['/ip4/127.0.0.1/tcp/0']): Promise<Network> => {
@@ -35,7 +35,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
   }
   const fail = (error: unknown): never => assert.fail(String(error))
 
-  /** @param attests as a release does that knows the protocol */
+  /** @param attests Whether the process supports the attestation protocol, which earlier releases do not. */
   const start = async (attests = true, own = key, listen?: string[]): Promise<Process> => {
     const network = await create(own, listen)
     const statuses: DuplicateStatus[] = []
@@ -60,7 +60,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     return { network, duplicates, statuses }
   }
 
-  /** A session with the neighbour, as it sees it. */
+  /** Opens a session with the neighbour, and returns the neighbour's end of it. */
   const enter = async ({ network }: Process): Promise<Wire> => {
     const count = entered.length
     await network.wire(neighbour.peer, neighbour.addresses(), 'call')
@@ -113,13 +113,13 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     const after = await start()
     await enter(after)
     await until('it was tried three times', () => asked.length === 3)
-    // One that lives is found beside it all the same.
+    // A live duplicate is still detected despite the dead connection.
     await enter(await start())
     await until('the neighbour knows', () => found.length === 1)
     assert.equal(after.duplicates.status.others.length, 1)
   })
 
-  it('one process with two sessions is one', async () => {
+  it('one process with two sessions is not a duplicate', async () => {
     const only = await start()
     await enter(only)
     const answers = sealed
@@ -144,7 +144,7 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     assert.equal(newer.duplicates.status.role, 'undecided')
   })
 
-  it('the stopped process proves through a neighbour that it lives', async () => {
+  it('the stopped process proves through a neighbour that it is alive', async () => {
     const [original, clone] = [await start(true, key, []), await start()]
     original.duplicates.onNeighbours(true)
     await enter(original)

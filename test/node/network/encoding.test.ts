@@ -27,7 +27,7 @@ const { value } = fc.letrec((tie) => ({
   )
 }))
 
-/** Byte strings may come back as Buffers: compared by content. */
+/** Normalises a value for comparison, because byte strings may be decoded as Buffers. */
 function plain(one: unknown): unknown {
   if (one instanceof Uint8Array) return { bytes: [...one] }
   if (one instanceof Date) return { date: one.getTime() }
@@ -81,7 +81,7 @@ describe('network: encodings', () => {
     assert.throws(() => check(Uint8Array.from([0x00, 0x00])), malformed, 'bytes after the end')
   })
 
-  it('N3: other than plain values are refused before they are sent', () => {
+  it('N3: values that are not plain are rejected before they are sent', () => {
     for (const one of [new Map([[1, 2]]), new Set([1]), Symbol('x'), /x/])
       assert.throws(() => encode({ one }), malformed)
     let deep: unknown = 1
@@ -104,7 +104,7 @@ describe('network: encodings', () => {
     })
   })
 
-  it('N21: fields of calls are the bytes of the general encoder, which takes over where they are others', () => {
+  it('N21: the fast encoder for call fields produces the same bytes as the general encoder, or defers to it', () => {
     const text = fc.oneof(fc.string({ maxLength: 300 }), fc.string({ unit: 'grapheme', maxLength: 40 }))
     const number = fc.oneof(fc.nat(30), fc.nat(300), fc.nat(70_000), fc.nat(2 ** 32 + 1), fc.double(), fc.integer())
     const field = fc.oneof(text, number, fc.boolean(), fc.constantFrom<unknown>(null, undefined, -0, []))
@@ -159,7 +159,7 @@ describe('network: encodings', () => {
     )
   })
 
-  it('N3: a value of very many small objects is refused before they are made', () => {
+  it('N3: a value with too many small objects is rejected before they are allocated', () => {
     const many = (count: number) => encode(new Uint8Array(count)).subarray(0, 5)
     const array = (count: number, item: number) => {
       const bytes = new Uint8Array(5 + count).fill(item)
@@ -172,7 +172,7 @@ describe('network: encodings', () => {
     for (const item of [0x80, 0xa0]) assert.throws(() => decode(array(MAX_OBJECTS, item)), { name: 'Malformed' })
   })
 
-  it('N4: a large frame that comes byte by byte is the same frame', () => {
+  it('N4: a large frame that arrives byte by byte is reassembled correctly', () => {
     const reader = new FrameReader(200_000)
     const payload = Uint8Array.from({ length: 200_000 }, (_, index) => index % 251)
     const found = [...frame(payload, 200_000)].flatMap((byte) => [...reader.read(Uint8Array.of(byte))])
@@ -181,7 +181,7 @@ describe('network: encodings', () => {
     assert.equal(reader.held, 0)
   })
 
-  it('N4: a frame around large bytes is the frame of the whole, and does not copy them', () => {
+  it('N4: framing a large byte string gives the usual frame without copying the bytes', () => {
     const message = { kind: 'piece', bundle: 'ab'.repeat(32), index: 7, bytes: randomBytes(300_000) }
     const [head, bytes] = frameAround(message, 400_000)
     assert.equal(bytes, message.bytes)

@@ -1,4 +1,4 @@
-/** The simulator's gossip beside the library's (SPEC M33). */
+/** Compares the simulator's gossip model with the gossipsub library (SPEC M33). */
 import assert from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
@@ -12,7 +12,7 @@ const PEERS = 16
 const FLEET = 'f'.repeat(64)
 const [TOPIC] = gossipTopics(FLEET)
 
-/** Nodes as a daemon makes them, each connected with all others, dialled in this order. */
+/** Creates nodes with the daemon's settings, and connects the pairs in the given order. */
 async function connected(pairs: readonly (readonly [number, number])[]): Promise<Node[]> {
   const nodes = await Promise.all(
     Array.from({ length: PEERS }, async () =>
@@ -31,7 +31,7 @@ async function connected(pairs: readonly (readonly [number, number])[]): Promise
   return nodes
 }
 
-/** Of the library's class, which its interface does not show. */
+/** Members of the library's class that its public interface does not expose. */
 interface Inner {
   readonly opts: GossipParameters
   getMeshPeers(topic: string): string[]

@@ -10,7 +10,7 @@ import { keepAlive } from '../../../node/network/libp2p-streams.ts'
 import { until } from '../../harness/fleet.ts'
 
 const TOPIC = 'news'
-/** It beats for this long after the last news, in beats. */
+/** The number of heartbeats that follow the last activity. */
 const MEMORY = 2
 
 async function node() {
@@ -29,8 +29,8 @@ async function node() {
   return { made, gossip: made.services['pubsub'] as ReturnType<typeof pubsub> }
 }
 
-describe('what keeps connections and gossip alive', () => {
-  it('gossip beats every second after a connection or a message, and rarely at rest', async () => {
+describe('keep-alive pings and gossip heartbeats', () => {
+  it('gossip heartbeats run every second after a connection or a message, and rarely when idle', async () => {
     const [a, b] = await Promise.all([node(), node()])
     try {
       let beats = 0
@@ -41,7 +41,7 @@ describe('what keeps connections and gossip alive', () => {
       await b.made.dial(a.made.getMultiaddrs())
       await until('both know the topic', () => a.gossip.getSubscribers(TOPIC).length === 1)
       await until('it beats', () => beats >= 2)
-      // The connection's news are over, and with them the beats that were due.
+      // Wait for the heartbeats that the new connection has triggered to finish.
       await delay((MEMORY + 2) * 1000)
       const rested = beats
       await delay(4000)
@@ -54,7 +54,7 @@ describe('what keeps connections and gossip alive', () => {
     }
   })
 
-  /** A muxer without a connection, whose time passes when `pass` is called. */
+  /** Creates a muxer without a connection. Each call of `pass` advances its clock by one interval. */
   function kept(direction: 'inbound' | 'outbound') {
     let pings = 0
     let pass = (): void => undefined
@@ -90,7 +90,7 @@ describe('what keeps connections and gossip alive', () => {
     }
   }
 
-  it('the end that dialled pings in each interval, the other one only where it heard nothing', () => {
+  it('the dialler pings in every interval, and the listener only if it has received nothing', () => {
     const [dialler, listener] = [kept('outbound'), kept('inbound')]
     assert.deepEqual([dialler.pings(), listener.pings()], [1, 1], 'both measure the round trip at once')
     for (let interval = 0; interval < 3; interval++) {

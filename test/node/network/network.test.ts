@@ -73,7 +73,7 @@ describe('network: libp2p', () => {
       networks.push(network)
       peers.push(record(network))
     }
-    // A ring with chords: eight neighbours each, as the overlay aims at.
+    // Form a ring with chords, which gives each peer the eight neighbours that the overlay aims for.
     await Promise.all(
       peers.map(async ({ network }, index) => {
         for (const step of [1, 3, 7, 12]) {
@@ -154,7 +154,7 @@ describe('network: sessions', () => {
       let handlers: WireHandlers | undefined
       const wire = {
         open: true,
-        // Full with each write.
+        // The wire reports backpressure after every write.
         send: (bytes: Uint8Array) => sent.push(bytes) === 0,
         listen: (own: WireHandlers) => {
           handlers = own
@@ -193,7 +193,7 @@ describe('network: peer key', () => {
     assert.equal((await stat(path)).mode & 0o777, 0o600)
   })
 
-  it('N1: a crash while it was written keeps no later life from it, though process ids come again', async () => {
+  it('N1: a draft left by a crash does not block its creation, even if the PID is reused', async () => {
     const path = join(directory, 'peer.key')
     await writeFile(`${path}.${process.pid}.new`, '')
     const { peer } = await loadPeerKey(path)
@@ -201,7 +201,7 @@ describe('network: peer key', () => {
     assert.deepEqual(await readdir(directory), ['peer.key'])
   })
 
-  it('N1: a damaged key is named, never replaced', async () => {
+  it('N1: a damaged key is reported and never replaced', async () => {
     const path = join(directory, 'peer.key')
     await writeFile(path, 'not a key')
     await assert.rejects(loadPeerKey(path), { name: 'DamagedStore' })

@@ -29,7 +29,7 @@ for (const [name, create] of forms) {
     let pieces: Map<number, Uint8Array>
     let faults: unknown[]
     let roots: number
-    /** The answer to roots, when it comes. */
+    /** If set, `injectRoot` waits for this promise before it responds. */
     let busy: Promise<string> | undefined
 
     const handlers: ControlHandlers = {
@@ -178,7 +178,7 @@ for (const [name, create] of forms) {
       const hoarded = [await asks(stranger), await asks(stranger), await asks(stranger)]
       const operator = await asks(client)
       await until('the one that rested the longest has ended', () => !hoarded[0]!.open)
-      // As many as it likes: it takes its own places.
+      // However many wires the stranger opens, it only evicts its own.
       for (let count = 0; count < 5; count++) await asks(stranger)
       await operator.status()
 
@@ -208,7 +208,7 @@ for (const [name, create] of forms) {
   })
 }
 
-/** A wire whose other end asks once and never reads. */
+/** A wire whose remote end sends one request and never reads. */
 class DeafWire implements Wire {
   readonly peer = 'deaf'
   open = true

@@ -9,7 +9,7 @@ import type { Wire } from '../../../node/network/wire.ts'
 const BUNDLE = 'b'.repeat(64)
 const PIECE_BYTES = 262_144
 
-/** What is on its way at most while a line of this speed carries parts one after the other, at last. */
+/** Returns the maximum number of bytes in flight on a link of the given speed, once the window has stabilised. */
 function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): number {
   let now = 0
   const window = new SendWindow(() => now)
@@ -26,7 +26,7 @@ function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): numb
     }
     if (count > 1000) most = Math.max(most, inFlight)
     const next = arrivals.shift()!
-    // A busy receiver confirms only some parts at once.
+    // A busy receiver acknowledges only every eighth part immediately.
     now = Math.max(now, next.at + (count % 8 === 0 ? 0 : busyMs))
     inFlight -= next.bytes
     window.onReceived()
@@ -35,7 +35,7 @@ function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): numb
 }
 
 describe('pieces in parts (SPEC N6)', () => {
-  it('a thin line holds a fraction of a second of them, a fast or distant one never idles', () => {
+  it('a slow link queues only a fraction of a second of data, and a fast or distant link is never idle', () => {
     for (const bytesPerMs of [32, 125]) {
       const most = mostInFlight(bytesPerMs, 20)
       assert.ok(most / bytesPerMs < 700, `${most / bytesPerMs} ms at ${bytesPerMs} bytes a ms`)
@@ -49,7 +49,7 @@ describe('pieces in parts (SPEC N6)', () => {
     }
   })
 
-  it('a receiver that is busy most of the time does not make a fast line a thin one', () => {
+  it('a mostly busy receiver does not make a fast link look slow', () => {
     const most = mostInFlight(12_500, 1, 300)
     assert.ok(most > PIECE_BYTES, `${most} bytes`)
   })

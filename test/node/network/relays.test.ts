@@ -1,4 +1,4 @@
-/** Members that cannot dial each other, and a third one that relays between them (SPEC N24). */
+/** Tests members that cannot dial each other and communicate through a third member (SPEC N24). */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { createCalls } from '../../../node/calls/connections.ts'
@@ -16,7 +16,7 @@ const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
 const MIB = 2 ** 20
 
 interface Peer extends Recorded {
-  /** Where others find its relays. */
+  /** The addresses of the peer's relays. */
   relays: string[]
 }
 
@@ -43,14 +43,14 @@ describe('network: relays (SPEC N24, N26)', () => {
     relays.map((address) => `${address}/p2p-circuit/p2p/${peer}`)
   const reach = (one: Peer, other: Peer) => one.network.connect(other.network.peer, waysTo(other))
 
-  /** Others look for a peer in vain, and are connected to that relay. */
+  /** Makes the peer reserve a slot on the relay, as it does when other peers cannot reach it. */
   const reserved = (peer: Peer, server: Peer): Promise<void> =>
     until('it has a reservation', () => {
       void peer.network.relays!.reserve(server.network.peer)
       return peer.relays.length > 0
     })
 
-  /** Two that listen nowhere, connected to a relay; the first one can be reached by way of it. */
+  /** Creates two peers that do not listen and are connected to the relay. The first peer is reachable through the relay. */
   async function apart(server: Peer, handlers: Partial<NetworkHandlers> = {}): Promise<[Peer, Peer]> {
     const [a, b] = [await make({}, handlers), await make()]
     await connect(a, server)
@@ -59,7 +59,7 @@ describe('network: relays (SPEC N24, N26)', () => {
     return [a, b]
   }
 
-  /** Publishes until one arrives: a mesh forms with the heartbeat. */
+  /** Publishes until a message arrives, because the mesh only forms on a heartbeat. */
   async function gossiping(from: Peer, to: Peer): Promise<void> {
     let probes = 0
     await until('a broadcast', () => {
@@ -69,7 +69,7 @@ describe('network: relays (SPEC N24, N26)', () => {
   }
 
   it('sessions, calls and gossip are relayed, and the relay reports them', async () => {
-    // What is broadcast goes no further there.
+    // The relay does not forward gossip itself.
     const server = await relay({}, { validate: () => 'ignore' })
     const [a, b] = await apart(server)
     assert.deepEqual(a.relays, server.network.addresses())
@@ -129,7 +129,7 @@ describe('network: relays (SPEC N24, N26)', () => {
     for (let index = 0; index < pieces; index++)
       b.network.send(a.network.peer, { kind: 'piece', bundle: '0'.repeat(64), index, bytes: randomBytes(4 * MIB) })
     const relayed = (): number => server.network.relays!.report().relayed!.bytes
-    // Pings and heartbeats go on.
+    // Ignore the small amount of traffic from pings and heartbeats.
     let [before, same] = [0, 0]
     const hasStopped = (): boolean => {
       const moved = relayed() - before > 64 * 1024

@@ -1,4 +1,4 @@
-/** The transport over libp2p: what its peers tell of themselves, where they listen (SPEC N23, N25), how fast they begin. */
+/** Tests the libp2p transport: listening and announced addresses (SPEC N23, N25), buffer handling and round-trip measurement. */
 import assert from 'node:assert/strict'
 import type { Connection } from '@libp2p/interface'
 import { joined } from '../../../node/encoding/frames.ts'
@@ -21,7 +21,7 @@ describe('network: addresses and round trips', () => {
     return network
   }
 
-  it('N23: announced addresses come first, eight in all, and loopback ones only alone', async () => {
+  it('N23: announced addresses come first, there are at most eight, and loopback is used only as a last resort', async () => {
     const announced = ['/ip4/192.0.2.1/tcp/4001', '/dns4/peer.test/tcp/4002']
     const network = await create(LOOPBACK, announced)
     const told = announced.map((address) => `${address}/p2p/${network.peer}`)
@@ -31,7 +31,7 @@ describe('network: addresses and round trips', () => {
     assert.match((await create(LOOPBACK)).addresses().join(), /^\/ip4\/127\.0\.0\.1\/tcp\/\d+\/p2p\/\w+$/)
   })
 
-  it('N23: an address that this host does not have is one to announce', async () => {
+  it('N23: listening on an address that the host does not have suggests --announce', async () => {
     const outer = '/ip4/192.0.2.1/tcp/4001'
     const message =
       /192\.0\.2\.1\/tcp\/4001: that address is not currently assigned to this host; start .* again .*--announce \/ip4\/192\.0\.2\.1\/tcp\/4001$/
@@ -64,7 +64,7 @@ describe('network: addresses and round trips', () => {
       }
       wire.listen({ data, closed: () => undefined })
     })
-    // Every other wire has its chunks released, as those of pieces are.
+    // The chunks of this wire are released after use, like the chunks of pieces.
     await to.serve('released', (wire) =>
       wire.listen({ data: (chunk) => wire.release?.(chunk), closed: () => undefined })
     )
@@ -101,14 +101,14 @@ describe('network: addresses and round trips', () => {
     )
   })
 
-  it('both ends of a connection measure the round trip at once, since a distant one is slow until then', async () => {
+  it('both ends of a connection measure the round trip immediately, because a distant connection is slow until then', async () => {
     const [one, other] = await Promise.all(
       [LOOPBACK, []].map(async (listen) => createNode({ key: await createPeerKey(), listen }, () => true))
     )
     open.push(one!, other!)
     await other!.dial(one!.getMultiaddrs())
     const roundTripOf = (node: Node) => {
-      // Of the library's class, which its interface does not show.
+      // The library's public interface does not expose the muxer.
       const [connection] = node.getConnections() as (Connection & { muxer: { rtt: number } })[]
       return connection?.muxer.rtt ?? -1
     }

@@ -22,7 +22,7 @@ const plan: GuestPlan = {
   delegate: { version: 1, className: 'IntSet', interface: interfaceOf(IntSet) }
 }
 
-describe('simulation objects in the process of the object that calls (SPEC G11)', () => {
+describe("simulation objects in the caller's process (SPEC G11)", () => {
   let asked: OutwardCall[]
   let answer: (call: OutwardCall) => Value
   let objects: CallerSideObjects
@@ -54,7 +54,7 @@ describe('simulation objects in the process of the object that calls (SPEC G11)'
     assert.equal(asked[0]!.callId, 'id')
   })
 
-  it('what the callee refuses unexecuted goes the way through the daemon, as do later calls of the same target', async () => {
+  it('a call that the callee refuses without executing goes through the daemon, as do later calls to that target', async () => {
     answer = ({ simulates }) => {
       if (simulates !== undefined) throw new CallError('Misplaced', 'it serves version 2 by now')
       return 'direct'
@@ -80,7 +80,7 @@ describe('simulation objects in the process of the object that calls (SPEC G11)'
     assert.equal(asked.length, 1)
   })
 
-  it('a method that is not stateless, whatever it says, is left to the daemon from then on', async () => {
+  it('a method that turns out not to be stateless goes through the daemon from then on', async () => {
     answer = () => false
     await assert.rejects(call('either', 8, 9), { name: 'NotStateless' })
     await objects.add(plan)

@@ -1,4 +1,4 @@
-/** SPEC Y8 to Y10: requests on connections to a simulation object, in front of a service that is asked directly. */
+/** Tests requests that reach an adapter over a connection, with a real service behind the adapter (SPEC Y8 to Y10). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -31,7 +31,10 @@ describe('connections to simulation objects', () => {
     for (const close of closing.splice(0)) close()
   })
 
-  /** A service, and simulation objects above it, the first next to it. @returns a connection to the last */
+  /**
+   * Starts a service behind a chain of adapters, of which the first is closest to the service.
+   * @returns a connection to the last adapter
+   */
   async function open(listener: RequestListener, ...classes: Simulation[]): Promise<Socket> {
     const server = createServer(listener)
     await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -55,7 +58,7 @@ describe('connections to simulation objects', () => {
     return client
   }
 
-  /** Sends a request, and reads its answer to the end. */
+  /** Sends a request and reads the whole response. */
   async function ask(client: Socket, request: string): Promise<{ status: number; text: string; body: string }> {
     client.write(request, 'latin1')
     let all = Buffer.alloc(0)
@@ -87,7 +90,7 @@ describe('connections to simulation objects', () => {
     request.pipe(response)
   }
 
-  it('Y10 an answer is translated, and has a length', async () => {
+  it('Y10 a translated response has a Content-Length', async () => {
     const client = await open((_, response) => response.end('[{"text":"a"},{"text":"b"}]'), Texts)
     for (let round = 0; round < 3; round++) {
       const { status, text, body } = await ask(client, GET('/notes'))
@@ -96,7 +99,7 @@ describe('connections to simulation objects', () => {
     }
   })
 
-  it('Y10 headers that code does not read come out as the service wrote them', async () => {
+  it('Y10 headers that the adapter does not read are forwarded as the service wrote them', async () => {
     class Marked extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
         const answer = await this.next(request)
@@ -111,7 +114,7 @@ describe('connections to simulation objects', () => {
     assert.equal(body, 'x')
   })
 
-  it('Y9 long bodies pass through two versions, and nothing of them stays', async () => {
+  it('Y9 long bodies pass through two adapters, and no data stays buffered', async () => {
     const before = waitingBytes()
     const client = await open(echo, Untouched, Untouched)
     const body = 'x'.repeat(3_000_000)
@@ -122,7 +125,7 @@ describe('connections to simulation objects', () => {
     assert.equal(waitingBytes(), before)
   })
 
-  it('Y10 code that reads only the head of an answer leaves no connection open', async () => {
+  it('Y10 an adapter that reads only the head of a response leaves no connection open', async () => {
     const closed = Promise.withResolvers<void>()
     class HeadOnly extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
@@ -161,7 +164,7 @@ describe('connections to simulation objects', () => {
     assert.equal((await ask(client, upgrade)).status, 501)
   })
 
-  it('Y8 the service learns that its client has disconnected, and one that has sent all gets its answer', async () => {
+  it('Y8 the service learns that its client has disconnected, but a half-closed client gets its response', async () => {
     const asked = Promise.withResolvers<void>()
     const gone = Promise.withResolvers<void>()
     const waits: RequestListener = (request, response) => {
@@ -180,7 +183,7 @@ describe('connections to simulation objects', () => {
   })
 
   for (const method of ['GET', 'POST'])
-    it(`Y8 a ${method} of code ends with its own signal, and with the client for whom it is made`, async () => {
+    it(`Y8 an adapter's own ${method} is aborted by its signal, and when the client disconnects`, async () => {
       const own = new AbortController()
       class Asking extends HttpSimulation {
         async fetch({ url }: Request): Promise<Response> {
@@ -208,7 +211,7 @@ describe('connections to simulation objects', () => {
       await gone.promise
     })
 
-  it('Y9 an answer that breaks off does not look whole', async () => {
+  it('Y9 a truncated response does not look complete', async () => {
     const client = await open((_, response) => {
       response.write('half')
       setTimeout(() => response.destroy(), 20)
@@ -218,7 +221,7 @@ describe('connections to simulation objects', () => {
   })
 
   for (const name of releases)
-    it(`J3 a simulation object of release ${name} answers, beside present ones${name === releases.at(-1) ? '' : ' @long'}`, async function () {
+    it(`J3 an adapter of release ${name} works together with current adapters${name === releases.at(-1) ? '' : ' @long'}`, async function () {
       this.timeout(60_000)
       const directory = mkdtempSync(join(tmpdir(), 'release-'))
       closing.push(() => removeDirectory(directory))

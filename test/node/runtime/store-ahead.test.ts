@@ -1,4 +1,4 @@
-/** SPEC H15: a conversion beside the object that cannot be completed leaves the state to one of the whole. */
+/** Tests that a background migration that cannot finish falls back to migrating the whole state (SPEC H15). */
 import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { CHAIN_SPACE, simulationSpace } from '../../../src/versions/state-store.ts'
 import { Place } from '../host/fixture.ts'
 
-/** The databases that the code uses. */
+/** Returns the databases that `code` uses. */
 async function openedBy(code: () => Promise<unknown>): Promise<Set<DatabaseSync>> {
   const { exec } = DatabaseSync.prototype
   const opened = new Set<DatabaseSync>()
@@ -28,7 +28,7 @@ async function openedBy(code: () => Promise<unknown>): Promise<Set<DatabaseSync>
   return opened
 }
 
-describe('host: conversion ahead', () => {
+describe('host: background migration', () => {
   let place: Place
   let transform: Transform
   let opened: Set<DatabaseSync>
@@ -59,7 +59,7 @@ describe('host: conversion ahead', () => {
   })
   afterEach(() => place.remove())
 
-  it('H15 a disk that was full for the last changes does not fail the conversion of the whole state', async () => {
+  it('H15 a full disk while the last changes are applied does not fail the migration of the whole state', async () => {
     const output = [...opened].find((one) => one.location() === join(place.attempt(2), STATE_FILE))!
     output.exec('PRAGMA max_page_count = 20')
     const { bytes } = Encoded.of(new Uint8Array(1_000_000))
@@ -68,7 +68,7 @@ describe('host: conversion ahead', () => {
     assert.deepEqual(entriesOf(2), [['row/1', { value: 1, twice: 2 }]])
   })
 
-  it('H15 what callers of the new version wrote is there, if its future SO was started meanwhile', async () => {
+  it('H15 writes by callers of the new version are kept if the future adapter starts during the migration', async () => {
     const written: [string, string, Value][] = [
       [CHAIN_SPACE, 'started/2', true],
       [simulationSpace(2), MARK, 1],

@@ -1,4 +1,4 @@
-/** SPEC H13, C32: an error in a method, as the author of the class finds it. */
+/** Tests how an error in a method is reported to the author of the class (SPEC H13, C32). */
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -50,7 +50,7 @@ describe('errors of hosted code', () => {
     writeFileSync(join(directory, path), text)
   }
 
-  it('H13 C32 a stack names the line of the source, in the log of the peer and in "upstart logs"; answers by error have none', async () => {
+  it("H13 C32 stack traces name the source line in the peer's log and in \"upstart logs\", and a CallError logs no stack", async () => {
     write('source/cart.ts', CART)
     write('source/lib/prices.ts', PRICES)
     const bundle = `bundles/${'a'.repeat(64)}`
@@ -138,7 +138,7 @@ describe('errors of hosted code', () => {
       )
     }
   })
-  it('H13: the log has types and sizes of arguments, and their values only where that is switched on', () => {
+  it('H13: the log shows the types and sizes of arguments, and their values only if that is enabled', () => {
     const shown = (...more: boolean[]) => {
       let found: Record<string, Value> = {}
       const errors = new ThrownErrors(
@@ -156,7 +156,7 @@ describe('errors of hosted code', () => {
     assert.deepEqual(shown(), ['abc', kinds])
     assert.match(String(shown(true)[1]), /^\('secret', .*\{ ann: 1 \}.*7n\)$/)
   })
-  it('H13 of an error its stack, code and causes are shown, and nothing that a client of HTTP attached', () => {
+  it('H13 an error shows its stack, code and causes, but no properties that an HTTP client has attached', () => {
     class HttpError extends Error {
       readonly code = 'ERR_BAD_REQUEST'
       readonly config = { headers: { Authorization: 'Bearer secret' } }

@@ -1,8 +1,8 @@
-/** A peer without a fleet, for tests of its listeners: every request goes by calls. */
+/** A fake peer for testing listeners without a fleet. By default, every request is tunnelled through calls. */
 import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
 import type { SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
 
-/** @param route of raw requests */
+/** @param route Returns the route for raw HTTP requests. */
 export const callingPeer = (
   call: CallingPeer['call'],
   route: () => SettledRoute = () => ({ by: 'calls', peer: null })

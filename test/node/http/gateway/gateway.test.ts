@@ -1,4 +1,4 @@
-/** SPEC Y7, Y8: local programs that speak HTTP, at a real peer. */
+/** Tests the HTTP gateway for local programs against real peers (SPEC Y7, Y8). */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -30,7 +30,7 @@ describe('the gateway', function () {
     await once(server, 'listening')
     port = (server.address() as AddressInfo).port
     server.close()
-    // The second hosts nothing: its programs call the first, over the network.
+    // The second peer hosts nothing, so its clients reach the first peer over the network.
     const host = await fleet.embed('host')
     await fleet.embed('door', 'g0', {
       classes: ['Nothing'],
@@ -43,7 +43,7 @@ describe('the gateway', function () {
   })
   after(async () => await fleet.close())
 
-  /** A request that is still being written. */
+  /** Starts a request without ending it. */
   function begun(socketPath: string, path: string, options: RequestOptions = {}) {
     const sent: ClientRequest = request({ socketPath, path, ...options })
     const answer = new Promise<IncomingMessage>((resolve, reject) =>
@@ -66,7 +66,7 @@ describe('the gateway', function () {
     assert.deepEqual(decode(await buffer(answer)), { a: [1, 'ä'] })
   })
 
-  it('Y7 problems have a name, a status and a mend', async () => {
+  it('Y7 errors have a name and a status', async () => {
     const cases: [path: string, body: string, headers: Record<string, string>, status: number, title: string][] = [
       ['/call/Value/refuse', '[]', {}, 422, 'ApplicationError'],
       ['/call/Value/fly', '[]', {}, 404, 'NoSuchMethod'],
@@ -120,7 +120,7 @@ describe('the gateway', function () {
     assert.equal(await statusOf(door!), 503, 'it hosts nothing')
   })
 
-  it('Y8 a request goes as it is, and so does its answer', async () => {
+  it('Y8 a request and its response are passed unchanged', async () => {
     const headers = { 'content-type': 'text/x-odd', 'x-mine': 'yes' }
     assert.equal(await text(await asked(raw, '/echo', 'hello', { method: 'PUT', headers })), 'hello')
     const refused = await asked(raw, '/refuse', '[]')
@@ -128,14 +128,14 @@ describe('the gateway', function () {
     assert.equal(((await json(refused)) as any).detail, 'not today')
   })
 
-  it('Y9 long bodies go both ways at once, in pieces', async () => {
+  it('Y9 long bodies are streamed in both directions at once', async () => {
     const bytes = randomBytes(20 * 1024 * 1024)
     assert.ok(bytes.equals(await buffer(await asked(raw, '/echo', bytes))))
   })
 
-  it('Y9 an answer that does not wait for the whole request is heard', async () => {
+  it('Y9 a response that is sent before the request has ended reaches the client', async () => {
     const { sent, answer } = begun(raw, '/early', { method: 'POST' })
-    // What the service does not take any more is no concern of the client, who reads the answer.
+    // The write fails once the service stops reading, but the client only cares about the response.
     sent.on('error', () => undefined)
     sent.write(randomBytes(4 * 1024 * 1024))
     assert.equal((await answer).statusCode, 413)
@@ -143,7 +143,7 @@ describe('the gateway', function () {
     sent.destroy()
   })
 
-  it('Y7 names and pages of elsewhere lead nowhere', async () => {
+  it('Y7 foreign Host and Origin headers are rejected', async () => {
     const ask = async (headers: Record<string, string>) => {
       const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>()
       const options = { host: '127.0.0.1', port, path: '/call/Value/get', method: 'POST', headers }
@@ -155,7 +155,7 @@ describe('the gateway', function () {
     assert.equal(await ask({ origin: 'http://evil.example' }), 403)
   })
 
-  it('Y9 what is there does not wait for what is not', async () => {
+  it('Y9 available data is forwarded without waiting for more', async () => {
     const { sent, answer } = begun(raw, '/events')
     sent.end()
     const response = await answer
@@ -174,7 +174,7 @@ describe('the gateway', function () {
     assert.equal((await back.next()).done, true)
   })
 
-  it('J9: a listener whose port another program has opens once it is free; until then the reason is told', async () => {
+  it('J9: a listener whose port is in use reports the reason, and opens once the port is free', async () => {
     const taken = createServer().listen(0, '127.0.0.1')
     await once(taken, 'listening')
     const text = `Value@1=127.0.0.1:${(taken.address() as AddressInfo).port}`
@@ -206,14 +206,14 @@ describe('the gateway', function () {
     return free
   }
 
-  /** Rejects if a program listens there. */
+  /** Rejects if the port is in use. */
   const assertFree = async (at: number): Promise<void> => {
     const server = createServer().listen(at, '127.0.0.1')
     await once(server, 'listening')
     server.close()
   }
 
-  it('J1: of two changes at once the last one counts', async () => {
+  it('J1: the later of two concurrent updates wins', async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     try {
       const free = await freePort()
@@ -228,7 +228,7 @@ describe('the gateway', function () {
     }
   })
 
-  it('J1: a new listener that cannot be opened yet is told, opens later, and is in the way of no other', async () => {
+  it('J1: a new listener that cannot open yet is reported, opens later, and does not block other listeners', async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     const [later, other] = [join(fleet.directory, 'later', 'socket'), join(fleet.directory, 'other')]
     try {
@@ -246,7 +246,7 @@ describe('the gateway', function () {
     }
   })
 
-  it('a change of the listeners that the end of the peer overtakes opens none', async () => {
+  it("an update that races with the peer's shutdown opens no listener", async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     const free = await freePort()
     const changed = gateway.update({ gateway: [`Value@1=127.0.0.1:${free}`], proxy: [] })

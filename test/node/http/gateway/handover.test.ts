@@ -1,4 +1,4 @@
-/** SPEC Y8, Y9: clients of a service that send requests without a pause while it is upgraded twice (a real peer and its processes). */
+/** Upgrades a service on a real peer while its clients send requests continuously (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { Agent, request } from 'node:http'
@@ -11,7 +11,7 @@ import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 
 const ROOT = join(import.meta.dirname, '../../../..')
 
-/** Writes down the id of each request in its state, then answers. */
+/** This service records the id of each request in its state before it responds. */
 const SERVER = `import { appendFileSync, existsSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 const file = process.env.UPSTART_STATE + '/ids'
@@ -26,10 +26,10 @@ createServer(async (request, response) => {
 }).listen(Number(process.env.PORT), '127.0.0.1')
 `
 
-/** Version 2 takes requests of version 1 unchanged, versions 3 and 4 have simulation objects for them. */
+/** Version 2 accepts the requests of version 1 unchanged. Versions 3 and 4 translate them with adapters. */
 const PAST = ['', "past: 'subtype', ", "past: './past.ts', ", "past: './past.ts', "]
 
-describe('a service that is upgraded under its clients @long', function () {
+describe('a service that is upgraded under load @long', function () {
   this.timeout(180_000)
   let fleet: LiveFleet
   let host: RunningPeer
@@ -77,7 +77,7 @@ export default defineUpgrade({ version: ${version}, description: 'notes', classe
     return await promise
   }
 
-  /** Three requests at once on one connection. */
+  /** Pipelines one request per id on a single connection. */
   async function pipeline(ids: string[]): Promise<string> {
     const lines = ids.map((id, index) => {
       const last = index === ids.length - 1 ? 'Connection: close\r\n' : ''
@@ -112,7 +112,7 @@ export default defineUpgrade({ version: ${version}, description: 'notes', classe
         )
       }
     })
-    // The process of the object answers such clients on their own connections.
+    // These clients keep one connection busy, so the object's process serves them directly.
     const busy = Array.from({ length: 4 }, async (_, client) => {
       const own = new Agent({ keepAlive: true, maxSockets: 1 })
       while (!isOver) {
@@ -131,7 +131,7 @@ export default defineUpgrade({ version: ${version}, description: 'notes', classe
     assert.deepEqual(seen.sort(), sent.sort())
     assert.equal(host.status().objects['Notes']!.cutCalls, 0)
   })
-  it('Y8 a client of a simulation object learns that the process ended before its answer', async () => {
+  it("Y8 an adapter's client is told if the process exits before it responds", async () => {
     const pid = Number(await ask('/pid'))
     const cut = ask('/never', Buffer.from('x'))
     const refused = assert.rejects(cut, /"title":"OutcomeUnknown","status":502/)

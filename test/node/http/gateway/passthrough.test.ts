@@ -1,4 +1,4 @@
-/** SPEC Y8, Y9: requests that pass through a connection to a service, byte by byte, without a peer behind them. */
+/** Tests requests that are passed through to a service byte for byte, using a fake peer (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
@@ -17,7 +17,7 @@ const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'
 
 describe('requests that pass through', () => {
   const closing: (() => unknown)[] = []
-  /** Requests under way, and how each of the others ended. */
+  /** The requests that are in progress. `outcomes` lists the results of the finished requests. */
   let running: Set<PassedRequest>
   let outcomes: string[]
   let route: SettledRoute
@@ -66,7 +66,7 @@ describe('requests that pass through', () => {
     return Number(/127\.0\.0\.1:(\d+)/.exec(said.join())![1])
   }
 
-  /** Answers each whole request, which ends as `isWhole` says, with the next of `answers`. */
+  /** Sends the next item of `answers` whenever `isWhole` reports that a request is complete. */
   const answering = (answers: string[], isWhole = (all: string) => all.endsWith('\r\n\r\n'), seen: string[] = []) => {
     const next = answers.values()
     return (socket: Socket) => {
@@ -86,7 +86,7 @@ describe('requests that pass through', () => {
     client.write(bytes, 'latin1')
     return client
   }
-  /** What arrives until `end` is in it. */
+  /** Reads from the client until the received text contains `end`. */
   async function received(client: Socket, end: string): Promise<string> {
     let all = ''
     for await (const bytes of client.iterator({ destroyOnReturn: false })) {
@@ -96,7 +96,7 @@ describe('requests that pass through', () => {
     return all
   }
 
-  it('Y8 trailers, interim answers and chunks arrive as they were sent, both ways', async () => {
+  it('Y8 trailers, interim responses and chunks arrive unchanged in both directions', async () => {
     const seen: string[] = []
     const answer =
       'HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 Fine By Me\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n2;x=1\r\nok\r\n0\r\nX-Sum: 7\r\n\r\n'
@@ -109,7 +109,7 @@ describe('requests that pass through', () => {
     client.destroy()
   })
 
-  it('Y8 a client that has sent its last byte gets its answer, also with HTTP/1.0 and without a host', async () => {
+  it('Y8 a client that half-closes its connection gets its response, even with HTTP/1.0 and no Host header', async () => {
     const port = await serve((socket) => {
       socket.resume().once('end', () => socket.end('HTTP/1.0 200 OK\r\n\r\nuntil the end'))
     })
@@ -118,7 +118,7 @@ describe('requests that pass through', () => {
     assert.match(await text(client), /^HTTP\/1\.1 200 OK\r\nConnection: close\r\n\r\nuntil the end$/)
   })
 
-  it('Y8 a connection changes its protocol', async () => {
+  it('Y8 a connection can switch protocols', async () => {
     const port = await serve((socket) => {
       socket.once('data', (bytes) => {
         assert.match(String(bytes), /Upgrade: odd\r\nConnection: Upgrade/)
@@ -132,7 +132,7 @@ describe('requests that pass through', () => {
     assert.equal(await text(client), '\0\r\n\r\nback')
   })
 
-  it('Y9 an early refusal arrives while the client still sends, though the service is gone', async () => {
+  it('Y9 an early error response arrives while the client is still sending, although the service has disconnected', async () => {
     const port = await serve((socket) => {
       socket.once('data', () => socket.end('HTTP/1.1 413 Too Much\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno'))
     })
@@ -140,7 +140,7 @@ describe('requests that pass through', () => {
     const client = send(port, `POST / HTTP/1.1\r\n${HOST}Content-Length: ${size}\r\n\r\n`)
     await new Promise((resolve) => client.write(Buffer.alloc(size), resolve))
     assert.match(await received(client, 'no'), /^HTTP\/1\.1 413 Too Much/)
-    // The rest was read, so the connection is good for another request.
+    // The proxy has read the rest of the body, so the connection can be reused.
     client.write(`GET / HTTP/1.1\r\n${HOST}\r\n`)
     assert.match(await received(client, 'no'), /^HTTP\/1\.1 413 Too Much/)
     client.destroy()
@@ -150,11 +150,11 @@ describe('requests that pass through', () => {
     ['closes', 'keep-alive', (socket: Socket) => socket.destroySoon()],
     ['waits for its client to close', 'close', () => undefined]
   ] as const)
-    it(`Y9 so does that of a service that reads no more and ${what}`, async () => {
+    it(`Y9 an early error response arrives from a service that stops reading and ${what}`, async () => {
       const port = await serve((socket) => {
         socket.once('data', async () => {
           socket.pause()
-          // By then nothing between the client and the service takes any more.
+          // Wait until all buffers between the client and the service are full.
           await delay(500)
           socket.write(`HTTP/1.1 413 Too Much\r\nContent-Length: 2\r\nConnection: ${connection}\r\n\r\nno`)
           end(socket)
@@ -167,7 +167,7 @@ describe('requests that pass through', () => {
       client.destroy()
     })
 
-  it('Y8 a service that closes without an answer was perhaps asked, so the request is not repeated', async () => {
+  it('Y8 a request is not retried if the service closes the connection without responding', async () => {
     const seen: string[] = []
     const port = await serve((socket) => {
       socket.once('data', (bytes) => {
@@ -181,9 +181,9 @@ describe('requests that pass through', () => {
     assert.deepEqual(outcomes, ['OutcomeUnknown'])
   })
 
-  it('Y8 a POST uses no connection that the service may be closing', async () => {
+  it('Y8 a POST does not reuse a connection that the service may be closing', async () => {
     const port = await serve((socket) => {
-      // Like a service that limits the requests of a connection, and does not say so.
+      // Behave like a service that limits the requests per connection without announcing the limit.
       socket.once('data', () => {
         socket.write(OK)
         socket.once('data', () => socket.destroy())
@@ -198,7 +198,7 @@ describe('requests that pass through', () => {
     assert.deepEqual(outcomes, ['ok', 'ok', 'ok', 'ok'])
   })
 
-  it('Y8 clients get the answers that the service itself gives them', async () => {
+  it('Y8 loosely formatted responses are normalised', async () => {
     for (const [answer, expected] of [
       [OK.replaceAll('\r', ''), OK],
       ['HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 2\r\n\r\nok', OK],
@@ -213,7 +213,7 @@ describe('requests that pass through', () => {
     }
   })
 
-  it('Y8 foreign names are refused, but for those of --proxy-name', async () => {
+  it('Y8 foreign host names are rejected unless --proxy-name allows them', async () => {
     const port = await serve(answering([]), ['shop.example'])
     const status = async (host: string) =>
       (await text(send(port, `GET / HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`))).slice(9, 12)
@@ -223,7 +223,7 @@ describe('requests that pass through', () => {
     )
   })
 
-  it('Y9 a client that reads nothing holds back the service, in bounded memory', async () => {
+  it('Y9 a client that does not read applies backpressure to the service, in bounded memory', async () => {
     let written = 0
     const port = await serve((socket) => {
       socket.once('data', () => {
@@ -254,7 +254,7 @@ describe('requests that pass through', () => {
     assert.deepEqual(outcomes, ['ok'], 'the service has responded, and is not at fault')
   })
 
-  it('Y9 a request is cut when its object has stopped, an event stream ends between two events', async () => {
+  it('Y9 when an object stops, a request is cut off and an event stream ends between two events', async () => {
     const port = await serve((socket) => {
       socket.once('data', (bytes) => {
         const isStream = bytes.includes('/events')
@@ -275,7 +275,7 @@ describe('requests that pass through', () => {
     assert.deepEqual(outcomes, ['ok', 'OutcomeUnknown'])
   })
 
-  it('Y8 what cannot be served now is refused at once, to come again', async () => {
+  it('Y8 a request that cannot be served now gets status 503 with Retry-After immediately', async () => {
     const port = await serve(answering([]))
     route = { by: 'refusal', refusal: new CallError('Unavailable', 'no version 9', { retryAfterMs: 1000 }) }
     const answer = await text(send(port, `GET / HTTP/1.1\r\n${HOST}\r\n`))

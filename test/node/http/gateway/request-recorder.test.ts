@@ -1,4 +1,4 @@
-/** SPEC Y24, Q34: what is recorded of clients, and how it is sent to another instance of the service, which has sessions of its own. */
+/** Tests how requests are recorded, and how they are replayed against another instance that has its own sessions (SPEC Y24, Q34). */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -17,7 +17,7 @@ import { RequestRecorder } from '../../../../node/http/gateway/request-recorder.
 import { parseRequests } from '../../../../node/http1/recorded-request.ts'
 import { callingPeer } from './calling-peer.ts'
 
-/** Logs clients in by a cookie or a token, which no other instance knows. */
+/** Starts a service that authenticates clients with a cookie or token that no other instance accepts. */
 async function startService(): Promise<{ server: Server; port: number; done: string[] }> {
   const [cookie, token] = [randomUUID(), randomUUID()]
   const done: string[] = []
@@ -50,7 +50,7 @@ describe('recorded requests', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('have no credentials in headers, and get those of another instance', async () => {
+  it('contain no credentials in their headers, and are replayed with the credentials of another instance', async () => {
     const services = [await startService(), await startService()]
     const [first, second] = services as [(typeof services)[0], (typeof services)[0]]
     const connectTo = async (port: number) => {
@@ -117,7 +117,7 @@ describe('recorded requests', () => {
     return await readFile(file, 'utf8')
   }
 
-  it('have no credentials in headers, whatever these are called', async () => {
+  it('contain no credentials, whatever the names of the headers', async () => {
     const headers = [
       'Cookie: theme=of cookie; bare cookie',
       'X-Password: of password',
@@ -131,11 +131,11 @@ describe('recorded requests', () => {
     assert.match(written, /"once"/)
   })
 
-  it('may get any answer, also one of many thousand arrays within each other', async () => {
+  it('may have any response, including deeply nested JSON', async () => {
     assert.match(await record([], '['.repeat(30_000) + ']'.repeat(30_000)), /"status":200/)
   })
 
-  it('are left out while too many bytes of others are on their way', async () => {
+  it('are skipped while other requests occupy too much memory', async () => {
     const file = join(directory, 'many')
     const recorder = new RequestRecorder(file, pino({ level: 'silent' }))
     const begin = (target: string, body: Buffer) => {
@@ -157,7 +157,7 @@ describe('recorded requests', () => {
     assert.deepEqual(targets, ['/room'])
   })
 
-  it('that are no such file are refused, with the line', () => {
+  it('are rejected with the line number if the file is malformed', () => {
     const line = JSON.stringify({ id: '1', class: 'A' })
     assert.throws(() => parseRequests(`${line}\n`, 'file'), { message: /^file, line 1: .*--record-requests/ })
     assert.throws(() => parseRequests('hello\n', 'file'), { message: /^file, line 1: .*JSON/ })

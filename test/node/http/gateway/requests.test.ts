@@ -1,4 +1,4 @@
-/** SPEC Y7 to Y9: how clients behave that nobody has told of the gateway, without a peer behind it. */
+/** Tests the gateway with clients that are not aware of it, using a fake peer (SPEC Y7 to Y9). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
@@ -24,7 +24,7 @@ describe('requests of local programs', () => {
     for (const gateway of gateways.splice(0)) await gateway.close(0)
   })
 
-  /** Answers the port. */
+  /** Opens a listener and returns its port. */
   async function listen(flag: 'gateway' | 'proxy', call: CallingPeer['call'], room?: MemoryBudget): Promise<number> {
     const told = { gateway: [], proxy: [], [flag]: ['Value@1=127.0.0.1:0'] }
     const said: string[] = []
@@ -32,7 +32,7 @@ describe('requests of local programs', () => {
     gateways.push(await openGateway(told, callingPeer(call), log, room))
     return Number(/127\.0\.0\.1:(\d+)/.exec(said.join())![1])
   }
-  /** A client that writes all before it reads, as many do. */
+  /** Connects a client to a service that is implemented by `fetch`. */
   const open = (fetch: (request: Request) => Promise<Response>): Promise<Socket> => openTo(answerOf(fetch))
   async function openTo(answer: Answer): Promise<Socket> {
     const exchanges = new HttpTunnels('me', answer)
@@ -42,7 +42,7 @@ describe('requests of local programs', () => {
   const head = (line: string, length: number): string =>
     `${line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: ${length}\r\n\r\n`
 
-  it('Y7 arguments that are too long are refused to a client that sends them all first', async () => {
+  it('Y7 a client that sends oversized arguments before reading gets status 413', async () => {
     const client = connect(await listen('gateway', async () => null), '127.0.0.1')
     client.write(head('POST /call/Value/set', MUCH))
     await new Promise<void>((resolve, reject) =>
@@ -51,7 +51,7 @@ describe('requests of local programs', () => {
     assert.match(await text(client), /^HTTP\/1\.1 413 /)
   })
 
-  it('Y9 an answer that comes early is heard by a client that sends all first', async () => {
+  it('Y9 an early response reaches a client that sends its whole request before reading', async () => {
     const client = await open(async () => new Response('too much', { status: 413 }))
     client.write(head('POST /', MUCH).replace('connection: close\r\n', ''))
     await new Promise<void>((resolve, reject) =>
@@ -62,7 +62,7 @@ describe('requests of local programs', () => {
     client.destroy()
   })
 
-  it('Y7 what was asked before a peer stops is answered', async () => {
+  it('Y7 a request that arrives before the peer stops still gets its response', async () => {
     const { promise: asked, resolve: ask } = Promise.withResolvers<void>()
     const { promise: result, resolve: answer } = Promise.withResolvers<Value>()
     const port = await listen('gateway', () => {
@@ -78,7 +78,7 @@ describe('requests of local programs', () => {
     await closed
   })
 
-  it('Y7 all requests together hold no more than they may: one more is refused, to come again', async () => {
+  it('Y7 a request that exceeds the shared memory budget gets status 503 with Retry-After', async () => {
     const { promise: result, resolve: answer } = Promise.withResolvers<Value>()
     const { promise: asked, resolve: ask } = Promise.withResolvers<void>()
     const call = ({ method }: CallRequest): Promise<Value> => {
@@ -103,7 +103,7 @@ describe('requests of local programs', () => {
     await until('its room is free again', async () => (await send(raw, '/')).status === 204)
   })
 
-  it('Y8 a service that has not answered yet hears that its client is gone', async () => {
+  it('Y8 a service that has not responded yet learns that its client has disconnected', async () => {
     const { promise: asked, resolve: ask } = Promise.withResolvers<AbortSignal>()
     const client = await open(({ signal }) => {
       ask(signal)
@@ -157,7 +157,7 @@ describe('requests of local programs', () => {
       assert.equal(await cancelled.promise, peer)
     })
 
-  it('Y9 an answer that is cut does not look whole to a client of HTTP/1.0', async () => {
+  it('Y9 a truncated response does not look complete to an HTTP/1.0 client', async () => {
     const { promise: heard, resolve: hear } = Promise.withResolvers<void>()
     const body = new ReadableStream({
       start: (controller) => controller.enqueue(Buffer.from('begin')),

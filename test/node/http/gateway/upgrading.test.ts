@@ -1,4 +1,4 @@
-/** SPEC Y9, D29: requests that are under way when their object stops for an upgrade (real peers). */
+/** Tests requests that are in progress when their object stops for an upgrade, using real peers (SPEC Y9, D29). */
 import assert from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { type IncomingMessage, request } from 'node:http'
@@ -9,14 +9,14 @@ import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
 
 const PROGRAM = join(import.meta.dirname, '../../../fixtures/program')
 const ROOT = join(import.meta.dirname, '../../../..')
-/** More than one call carries. */
+/** This body is too large for a single call. */
 const LONG = 'x'.repeat(3 * 1024 * 1024)
 
 describe('long requests across an upgrade', function () {
   this.timeout(120_000)
   let fleet: LiveFleet
   let host: RunningPeer
-  /** A peer's own door, and that of one that has to ask it. */
+  /** The socket of the peer that hosts the object. `far` is the socket of a peer that forwards requests to it. */
   let near: string
   let far: string
 
@@ -32,7 +32,7 @@ describe('long requests across an upgrade', function () {
   }
   afterEach(async () => await fleet.close())
 
-  /** The same program again, as version 2. */
+  /** Injects the same program as version 2. */
   async function upgrade(): Promise<void> {
     const source = join(fleet.directory, 'v2')
     await cp(PROGRAM, source, { recursive: true })
@@ -67,14 +67,14 @@ describe('long requests across an upgrade', function () {
   const object = () => host.status().objects['Value']!
   const draining = () => until('it drains', () => object().phase === 'draining')
 
-  /** What a client hears whose request was cut before its answer. */
+  /** Returns the name of the error that a client receives when its request is cut off before the response. */
   async function refused(answer: Promise<IncomingMessage>): Promise<string> {
     const cut = await answer
     assert.deepEqual([cut.statusCode, cut.headers['content-type']], [502, 'application/problem+json'])
     return (JSON.parse(await text(cut)) as { title: string }).title
   }
 
-  it('Y9: an upload and a download that have begun are finished by the old object; who stands still is not waited for', async () => {
+  it('Y9: the old object finishes active uploads and downloads, but does not wait for a stalled client', async () => {
     await begin(60_000)
     const answers = [await download(near), await download(far)].map(text)
     const [set, echo, still] = [asked(near, '/set', 'POST'), asked(far, '/echo', 'POST'), asked(near, '/set', 'POST')]
@@ -85,14 +85,14 @@ describe('long requests across an upgrade', function () {
     events.sent.end()
     const heard = text(await events.answer)
     await until('all have begun', () => object().serving)
-    // On a busy machine they would be idle for too long otherwise.
+    // Keep the uploads active, because they would otherwise count as stalled on a busy machine.
     let more = 0
     const sending = setInterval(() => {
       for (const { sent } of [set, echo]) sent.write('x')
       more += 1
     }, 200)
     await upgrade()
-    // Events have no end that could be waited for: whoever reads them asks again.
+    // An event stream never finishes, so the drain ends it and the client is expected to reconnect.
     assert.equal(await heard, 'begin')
     await draining()
     clearInterval(sending)
@@ -110,7 +110,7 @@ describe('long requests across an upgrade', function () {
     assert.equal((value as string).length, 2 * LONG.length + more)
   })
 
-  it('Y9: what takes longer than the drain is cut, and says so @long', async () => {
+  it('Y9: a request that outlasts the drain is cut off with an error @long', async () => {
     await begin(300)
     const answer = text(await download(far))
     const { sent, answer: cut } = asked(near, '/set', 'POST')
@@ -120,7 +120,7 @@ describe('long requests across an upgrade', function () {
     sent.destroy()
     await assert.rejects(answer)
     await until('v2 serves', () => object().version === 2 && object().serving)
-    // Each once, though several calls of one may have been under way.
+    // Each request counts once, even if several of its calls were in progress.
     assert.equal(object().cutCalls, 2)
   })
 })
