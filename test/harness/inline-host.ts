@@ -93,7 +93,7 @@ export class InlineHost implements Host {
       },
       kill: async () => {
         over = true
-        end('the daemon ended it')
+        end('the peer terminated it')
       }
     }
   }
@@ -213,11 +213,11 @@ class InlineObject implements ObjectProcess {
     if (this.#over) return { cut: 0 }
     this.#over = true
     const stopped = await this.#runtime.stop(boundMs)
-    this.#end('the daemon stopped it')
+    this.#end('the peer stopped it')
     return stopped
   }
 
-  async kill(reason = 'the daemon ended it'): Promise<void> {
+  async kill(reason = 'the peer terminated it'): Promise<void> {
     this.#crash(reason)
   }
 

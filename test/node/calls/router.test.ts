@@ -81,7 +81,7 @@ describe('calls: router', () => {
       message: /^Card\.get@1: there is no class Card; classes known here: Kv, Cart, Store; did you mean Cart\?/
     })
     assert.deepEqual(asked, [])
-    assert.match(refusalOf('Kv', 2)!, /^class Kv has no version 2; known here: Kv 1, Store 3$/)
+    assert.match(refusalOf('Kv', 2)!, /Kv .*version 2.*Kv 1, Store 3$/)
     assert.equal(refusalOf('Cart', 1), undefined)
     for (const name of ['Cart', 'Card']) assert.equal(refusalOf(name, 4), undefined, 'upgrade 4 may bring it')
     assert.equal(absence('Kv', 1, []), undefined, 'so may the first one')
@@ -312,15 +312,15 @@ describe('calls: router', () => {
     const call = refusing.router.call({ ...REQUEST, to, timeoutMs: 200 })
     await assert.rejects(call, {
       name: 'Unavailable',
-      message: /roster 3 of group g sends this key to no other member/
+      message: /roster 3 of group g /
     })
     assert.deepEqual([...new Set(refusing.asked)], [owner])
 
     const away = scripted(answers, options(names.filter((name) => name !== owner)))
     for (const [roster, message] of [
-      [3, new RegExp(`no peer ${owner} is known`)],
-      [4, /roster 4 of group g is disputed, [^;]*; [^;]* \(tried for 100ms\)$/],
-      [5, /roster 5 of group g is not known here; if [^;]* \(tried for 100ms\)$/]
+      [3, new RegExp(`peer ${owner} `)],
+      [4, /roster 4 .*disputed.*100ms\)$/],
+      [5, /upstart roster --group g --number 5.*100ms\)$/]
     ] as const)
       await assert.rejects(away.router.call({ ...REQUEST, to: { ...to, roster }, timeoutMs: 100 }), {
         name: 'Unavailable',
@@ -331,7 +331,7 @@ describe('calls: router', () => {
       { ...to, roster: 0 },
       { ...to, roster: 1.5 }
     ])
-      await assert.rejects(away.router.call({ ...REQUEST, to: odd }), { name: 'ApplicationError', message: /not sent/ })
+      await assert.rejects(away.router.call({ ...REQUEST, to: odd }), { name: 'ApplicationError', message: /roster/ })
     assert.deepEqual(away.asked, [])
   })
 

@@ -314,7 +314,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
       await until('it started', () => processes.length === object)
     }
     for (object = 4; object <= 5; object++) await call(2, 'contains', 1)
-    assert.match(await processes[3]!.ended, /the daemon ended it/)
+    assert.match(await processes[3]!.ended, /terminated/)
     object = 5
     slow.push(call(2, 'contains', 'slow'))
     object = 6

@@ -117,7 +117,7 @@ describe("the queue of calls for an object's process (SPEC H14)", () => {
     const controller = new AbortController()
     const turn = load.lane.enter({ timeoutMs: 60_000, args: ARGS, signal: controller.signal })!
     controller.abort()
-    await assert.rejects(turn, { name: 'Cancelled', message: /not executed/ })
+    await assert.rejects(turn, { name: 'Cancelled', executed: 'no' })
     assert.throws(() => load.lane.enter({ timeoutMs: 60_000, args: ARGS, signal: controller.signal }), {
       name: 'Cancelled'
     })

@@ -82,7 +82,7 @@ export default class Hall {
 }`
         })
         const [packed] = await packVersions(directory, [source])
-        assert.match(packed!.warnings.join('\n'), /"context.metrics" .* needs a "help"/)
+        assert.match(packed!.warnings.join('\n'), /"context.metrics" .*"help"/)
       }
     } finally {
       removeDirectory(directory)
@@ -120,9 +120,9 @@ export default class Hall {
 
   it('W20: names that Prometheus would reject are reported', () => {
     assert.equal(metricsFault({ sold: { help: 'Seats', labels: ['zone'] }, calls: { help: 'Calls' } }), undefined)
-    assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /invalid name seats sold/)
-    assert.match(metricsFault({ sold: {} })!, /sold needs a "help"/)
+    assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /name seats sold/)
+    assert.match(metricsFault({ sold: {} })!, /sold .*"help"/)
     assert.match(metricsFault({ sold: { help: 'x', labels: ['version'] } })!, /label version/)
-    assert.match(metricsFault(['sold'])!, /invalid name 0/)
+    assert.match(metricsFault(['sold'])!, /name 0/)
   })
 })

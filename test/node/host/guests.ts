@@ -50,7 +50,7 @@ export function guests(now: () => Surroundings): void {
       ]
     )
     await guest.kill()
-    assert.match(await guest.ended, /the daemon ended it/)
+    assert.match(await guest.ended, /terminated/)
     await assert.rejects(guest.call(visit(6, 'all')), { name: 'Unavailable' })
   })
 

@@ -55,7 +55,7 @@ describe('host, sandbox network', function () {
     process.env['PATH'] = place.directory
     try {
       symlinkSync(bwrap, join(place.directory, 'bwrap'))
-      await assert.rejects(reached('outside-network', 1), { name: 'NotStarted', message: /needs slirp4netns/ })
+      await assert.rejects(reached('outside-network', 1), { name: 'NotStarted', message: /slirp4netns/ })
     } finally {
       process.env['PATH'] = path
     }

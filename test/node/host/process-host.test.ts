@@ -65,7 +65,7 @@ describe('host, child process only', () => {
     const object = await serve()
     await caller(object)(1, 'set', 1)
     await assert.rejects(caller(object)(1, 'exit'), { name: 'OutcomeUnknown' })
-    assert.match(await object.ended, /exited with code 7/)
+    assert.match(await object.ended, /code 7/)
     await assert.rejects(caller(object)(1, 'get'), { name: 'Unavailable' })
     assert.deepEqual(recorded(), [])
     assert.deepEqual(readdirSync(directory()), ['processes'])
@@ -73,7 +73,10 @@ describe('host, child process only', () => {
 
   it('H10 when a process exits on an uncaught error, that error is the reason', async () => {
     const object = await serve()
-    await assert.rejects(caller(object)(1, 'forget'), { message: /exited with code 1: Error: nobody waited for this/ })
+    await assert.rejects(caller(object)(1, 'forget'), {
+      name: 'OutcomeUnknown',
+      message: /code 1: Error: nobody waited for this/
+    })
   })
 
   it('L20 a missing executable fails the start and leaves nothing behind, and the next start succeeds', async () => {
@@ -82,7 +85,7 @@ describe('host, child process only', () => {
       process.execPath = join(place.directory, 'no-node')
       await assert.rejects(serve(), {
         name: 'NotStarted',
-        message: /no-node could not be started: there is no such file/
+        message: /no-node .*no such file/
       })
       assert.deepEqual(readdirSync(directory()), [])
     } finally {
@@ -111,7 +114,7 @@ describe('host, child process only', () => {
     const { answers, stderr } = withFewFiles('at-limit')
     const [first, code, second, third, left] = answers
     assert.deepEqual([first, code, third, left], ['started', 'EMFILE', 'started', '2 running'], stderr)
-    assert.match(second, /^NotStarted: .* could not be started: this process has reached its open file limit/)
+    assert.match(second, /^NotStarted: .*open file limit/)
   })
 
   it('H2 a failed warm-up run does not fail the upgrade', async () => {
@@ -230,7 +233,7 @@ describe('host, child process only', () => {
     host = make({ stopGraceMs: 100 })
     const object = await serve()
     const spinning = assert.rejects(caller(object)(1, 'spin'), { name: 'OutcomeUnknown' })
-    await assert.rejects(object.health(), /no response to health/)
+    await assert.rejects(object.health(), new RegExp(`health.* ${HEALTH_MS / 1000}s`))
     assert.deepEqual(await object.stop(50), { cut: 1 })
     await spinning
   })
@@ -241,10 +244,9 @@ describe('host, child process only', () => {
     const object = await serve()
     await assert.rejects(caller(object)(1, 'hog'), {
       name: 'OutcomeUnknown',
-      crash: 'out-of-memory',
-      message: /MiB of memory/
+      crash: 'out-of-memory'
     })
-    assert.match(await object.ended, /MiB of memory; 300 are allowed/)
+    assert.match(await object.ended, /it used \d+ MiB of memory; the limit is 300 MiB/)
   })
 
   it('H6 the memory limit also applies after an idle period, during which memory is polled less often @long', async () => {
@@ -252,7 +254,7 @@ describe('host, child process only', () => {
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
     await delay(2500)
-    await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', message: /MiB of memory/ })
+    await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', crash: 'out-of-memory' })
   })
 
   it('H12 a process in a busy loop is suspended and resumed repeatedly, and can be killed while suspended @long', async () => {
@@ -338,14 +340,14 @@ describe('host, child process only', () => {
 
   it('H2 a probe that hangs times out', async () => {
     const hasty = make({ warmTimeoutMs: 300 })
-    await assert.rejects(hasty.probe(moduleOf('host/hangs')), /not imported within 300ms/)
+    await assert.rejects(hasty.probe(moduleOf('host/hangs')), / 300ms/)
     assert.deepEqual(recorded(), [])
   })
 
   for (const [mood, message] of [
-    ['never', /no response within 1500ms/],
-    ['loop', /no response within 1500ms/],
-    ['exit', /exited with code 3/],
+    ['never', / 1500ms/],
+    ['loop', / 1500ms/],
+    ['exit', /code 3/],
     ['long', /bytes/],
     ['function', /./]
   ] as const) {
@@ -360,7 +362,7 @@ describe('host, child process only', () => {
 
   it('S62 a custom schedule that uses too much memory is killed', async () => {
     await assert.rejects(host.ask(moduleOf('host/schedule'), scheduleFacts('hoard')), {
-      message: /MiB of memory; 256 are allowed/
+      message: / 256 MiB/
     })
     assert.deepEqual(recorded(), [])
   }).timeout(30_000)

@@ -29,7 +29,7 @@ describe('host, sandbox', () => {
     after(() => place.remove())
 
     it('H9 if it is required but not installed, the error says to install it', async () => {
-      await assert.rejects(make('bwrap').probe(moduleOf('host/register')), { name: 'Usage', message: /install it/ })
+      await assert.rejects(make('bwrap').probe(moduleOf('host/register')), { name: 'Usage', fix: /install bubblewrap/ })
       const sandbox = await sandboxOf('auto')
       assert.ok(sandbox.bwrap === null && !sandbox.isInstalled)
     })
@@ -40,7 +40,8 @@ describe('host, sandbox', () => {
       writeFileSync(join(place.directory, 'bwrap'), `#!/bin/sh\necho '${text}' >&2; exit 1`, { mode: 0o755 })
       const refusal = {
         name: 'Usage',
-        message: /not work here \(bwrap: setting up uid map: Permission denied\); .*namespaces/
+        message: new RegExp(text),
+        fix: /namespaces/
       }
       await assert.rejects(sandboxOf('bwrap'), refusal)
       await assert.rejects(make('bwrap').probe(moduleOf('host/register')), refusal)

@@ -79,7 +79,8 @@ describe('the HTTP listener of a peer', () => {
     const port = Number(new URL((await open()).url).port)
     await assert.rejects(open({ host: '127.0.0.1', port }), {
       name: 'AddressInUse',
-      message: /another program is already listening there; stop that program/
+      message: new RegExp(`:${port}`),
+      fix: /another port/
     })
   })
 

@@ -134,7 +134,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     await shows(
       /^Version 2 is held at 6 peers\s+1 thing needs you · waits for domain ring=erly: no peer with this label/,
       /To decide[\s\S]+\(upstart-peer --label\)/,
-      /Steps to version 2[\s\S]+halted\s+peers with ring=erly\s+0 of 0 run it[\s\S]+next\s+all other peers/
+      /Steps to version 2[\s\S]+Halted\s+Peers with ring=erly\s+0 of 0 run it[\s\S]+Not started\s+All other peers/
     )
     await alerts('UpstartWaitsForOperator')
     // No peer has the misspelt label, so give it to the intended canary.
@@ -143,7 +143,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     daemons.all.shift()
     const listen = ['--listen', first!.addresses[0]!.replace(/\/p2p\/.*/, ''), '--label', 'ring=erly']
     await daemons.spawn({ ...initOf('web-1', ...listen), bootstrap: [environment['UPSTART_PEER']!] })
-    await shows(/now\s+peers with ring=erly\s+1 of 1 run it/)
+    await shows(/In progress\s+Peers with ring=erly\s+1 of 1 run it/)
     await shows(/^All 6 peers run version 2\s+Nothing needs you/)
   })
 
@@ -161,7 +161,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     try {
       await shows(
         /^Cart 2 has a fault on 2 of the 6 peers that run it\s+1 thing needs you · web-[34] …\S+ (?:crashed \d+ times in a row|does not serve): it used \d+ MiB of memory/,
-        /Health by version[\s\S]+\n2\s+6\s+2\s+0\s+/
+        /health by version[\s\S]+Version\s+2\s+Peers\s+6\s[\s\S]+Unhealthy peers\s+2\s/
       )
       await alerts('UpstartVersionUnwell')
       const undo = await offered(/undo/)
@@ -189,7 +189,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
   it('the dashboard shows why a peer is unreachable, and the command that excludes it', async () => {
     const dead = daemons.all.find(({ name }) => name === 'web-6')!
     await daemons.stop(dead)
-    await shows(/^web-6 …\S+ cannot be reached\s+1 thing needs you · .* refuses connections: nothing listens there/)
+    await shows(/^web-6 …\S+ cannot be reached\s+1 thing needs you · .* refuses connections/)
     await alerts('UpstartPeerDown', 'UpstartPeerUnreachable')
     await upstart(`${await offered(/exclude/)} --sign operator`)
     await shows(/^All 5 peers run version 3\s+Nothing needs you/)

@@ -1,6 +1,6 @@
 /** Tests how the end of an HTTP/1 message is found, and which messages are rejected (SPEC Y8). */
 import assert from 'node:assert/strict'
-import { BodyReader, readRequestHead, readResponseHead } from '../../../node/http1/framing.ts'
+import { BodyReader, FramingError, readRequestHead, readResponseHead } from '../../../node/http1/framing.ts'
 
 const request = (lines: string, first = 'POST /a HTTP/1.1') => readRequestHead(`${first}\r\n${lines}\r\n`)
 const HOST = 'Host: x\r\n'
@@ -60,8 +60,8 @@ describe('framing of HTTP/1', () => {
       '0\r\nA : b\r\n\r\n',
       'f'.repeat(14)
     ])
-      assert.throws(() => new BodyReader('chunked').read(Buffer.from(`${text}\r\n`), 0), { message: /./ }, text)
-    assert.throws(() => new BodyReader('chunked').read(Buffer.alloc(10_000, 'a'), 0))
+      assert.throws(() => new BodyReader('chunked').read(Buffer.from(`${text}\r\n`), 0), FramingError, text)
+    assert.throws(() => new BodyReader('chunked').read(Buffer.alloc(10_000, 'a'), 0), FramingError)
   })
 
   it('Y8 the length of a response depends on its request and status', () => {
@@ -120,6 +120,6 @@ describe('framing of HTTP/1', () => {
       'hello',
       `${OK}X-A: ${'a'.repeat(70_000)}`
     ])
-      assert.throws(() => answer(text), { message: /./ }, text.slice(0, 60))
+      assert.throws(() => answer(text), FramingError, text.slice(0, 60))
   })
 })

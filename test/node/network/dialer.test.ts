@@ -45,7 +45,7 @@ class Hosts {
   }
 
   async refuse(number: number): Promise<void> {
-    this.#pending.get(number)!.reject(new Error(`refused at ${number}`))
+    this.#pending.get(number)!.reject(Object.assign(new Error(`refused at ${number}`), { name: 'Refused' }))
     await settle()
   }
 }
@@ -142,10 +142,10 @@ describe('network: dialling (SPEC N22)', () => {
 
   it('if no address answers, each failure is named', async () => {
     const failed = assert.rejects(dial(2), (error: DialError) => {
-      const failures = error.failures.map((one) => [numberOf(one.address), one.error.message])
+      const failures = error.failures.map((one) => [numberOf(one.address), one.error.name])
       assert.deepEqual(failures, [
-        [1, 'refused at 1'],
-        [2, 'no answer']
+        [1, 'Refused'],
+        [2, 'TimeoutError']
       ])
       return error.name === 'DialError'
     })

@@ -189,6 +189,6 @@ describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
     record(network)
     await enter({ network } as Process)
     await until('it withdraws', () => withdrawn.length === 1)
-    assert.match(withdrawn[0]!, /serves in its place/)
+    assert.match(withdrawn[0]!, /identity/)
   })
 })

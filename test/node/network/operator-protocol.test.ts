@@ -248,7 +248,7 @@ describe('network: control', () => {
     const deaf = new DeafWire()
     accept(deaf)
     await until('it is ended', () => !deaf.open)
-    assert.match(deaf.reason!, /no request within/)
+    assert.match(deaf.reason!, /request.* 20ms/)
     await new Promise((resolve) => setImmediate(resolve))
     const next = new DeafWire()
     accept(next)

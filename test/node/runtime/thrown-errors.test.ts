@@ -50,7 +50,7 @@ describe('errors of hosted code', () => {
     writeFileSync(join(directory, path), text)
   }
 
-  it("H13 C32 stack traces name the source line in the peer's log and in \"upstart logs\", and a CallError logs no stack", async () => {
+  it('H13 C32 stack traces name the source line in the peer\'s log and in "upstart logs", and a CallError logs no stack', async () => {
     write('source/cart.ts', CART)
     write('source/lib/prices.ts', PRICES)
     const bundle = `bundles/${'a'.repeat(64)}`
@@ -80,7 +80,7 @@ describe('errors of hosted code', () => {
       const object = await host.warm({ ...plan, links: [{ ...link, intercepts: [] }] }, world)
       await object.start()
       object.serve()
-      await assert.rejects(caller(object)(1, 'refuse'), { message: /not today/ })
+      await assert.rejects(caller(object)(1, 'refuse'), { name: 'ApplicationError', message: /Disallowed: not today/ })
       await assert.rejects(caller(object)(1, 'add', { name: 'pears' }), { name: 'ApplicationError' })
       await object.stop(1000)
     } finally {
@@ -125,7 +125,7 @@ describe('errors of hosted code', () => {
     assert.deepEqual(Object.keys(JSON.parse(machine.out)), ['object', 'lines'])
     assert.doesNotMatch(out + machine.out, /[^\P{Cc}\n]/u)
     const wrong = await runUpstart(['logs', 'Crat', '--data', directory])
-    assert.match(wrong.error, /^upstart: Usage: Crat: .*; there are Cart; did you mean Cart\?$/m)
+    assert.match(wrong.error, /^upstart: Usage: Crat: .*Cart\?$/m)
     for (const [name, why] of [
       ['missing', 'there is no such file or directory'],
       ['attempt/file', 'a part of the path is not a directory']
@@ -133,7 +133,8 @@ describe('errors of hosted code', () => {
       write('attempt/file', '')
       const { error } = await runUpstart(['logs', 'Cart', '--data', join(directory, name)])
       assert.ok(
-        error.startsWith(`upstart: Usage: ${join(directory, name)}: cannot be read: ${why}; name the --data`),
+        error.startsWith(`upstart: Usage: ${join(directory, name)}: cannot be read: ${why}; `) &&
+          error.includes('--data'),
         error
       )
     }

@@ -36,7 +36,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
         (a: number, b: number) => a - b
       )
       const missing = await toy.refused(`init --server --pid ${child.pid}`)
-      assert.match(missing, /overwritten its command line.*--command COMMAND --writes \S+stored/s)
+      assert.match(missing, /--command COMMAND --writes \S+stored/s)
       const line = `init --server --pid ${child.pid} --unit ./toy.service --writes stored --json`
       const { notes, next } = JSON.parse(await toy.upstart(line))
       assert.match(notes.join('\n'), new RegExp(`port ${ports.join(', ')} .*localhost`))
@@ -69,8 +69,8 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     }
     await cluster.allRun(5)
     const parents = toy.parents(6)
-    assert.match(await toy.refused(`init --client lib ${parents}`), /Usage: Toy is a server/)
-    assert.match(await toy.refused(`init --undo ${toy.parents(3)}`), /Usage: Toy is or was a server/)
+    assert.match(await toy.refused(`init --client lib ${parents}`), /Usage: Toy .*server/)
+    assert.match(await toy.refused(`init --undo ${toy.parents(3)}`), /Usage: Toy .*server/)
     await toy.upstart('init --running')
     assert.match(readFileSync(at('v6/service/server.sh'), 'utf8'), /start 1 /)
     assert.deepEqual(findServer((await definitionOf(6)).classes[0]), { kind: 'server', leader: true })

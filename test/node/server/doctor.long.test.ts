@@ -35,7 +35,7 @@ describe('what ready and doctor say of servers (SPEC X; real peers)', function (
       ['good']
     )
     writeFileSync(host.at('unready'), '')
-    await untilFound('bad', /not ready.*"ready" hook exited with 1/)
+    await untilFound('bad', /"ready" .* 1/)
     rmSync(host.at('unready'))
 
     const port = await freePort()

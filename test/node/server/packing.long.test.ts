@@ -63,7 +63,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
       return toy.upstart(toy.packLine(version))
     }
     mkdirSync(join(fleet.directory, 'control'))
-    assert.match(await service(1), /note: Toy may use the network; .* make it a server/)
+    assert.match(await service(1), /note: Toy .*network.* server/)
     await toy.upstart('inject 1.upgrade')
     await cluster.allRun(1)
     const { warnings } = await toy.pack(2, { ports: { [await freePort()]: 1 } })
@@ -71,7 +71,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
       warnings.map((text: string) => /localhost|--proxy|no "undo"/.exec(text)?.[0] ?? text),
       ['localhost', '--proxy', 'no "undo"']
     )
-    assert.match(await toy.upstart('sign 2.upgrade --key key-2'), /Toy is a server.*forwards port \d+ to 1/)
+    assert.match(await toy.upstart('sign 2.upgrade --key key-2'), /Toy .*server.*port \d+ to 1/)
     assert.match(await toy.upstart('inject 2.upgrade'), /Toy is a server/)
     await cluster.allRun(2)
     assert.match(await toy.undo(), /must name Toy@3/)
@@ -119,7 +119,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
       cluster.write(1, recipe)
       return await toy.refused(toy.packLine(1))
     }
-    assert.match(await refusal({ ready: ['./ready.sh'] }), /Usage: .*"ready" runs .* no file service\/ready.sh/)
+    assert.match(await refusal({ ready: ['./ready.sh'] }), /Usage: .*"ready" .* no file service\/ready.sh/)
     put('v1/service/ready.sh', '#!/bin/sh\n', 0o644)
     assert.match(await refusal({ ready: ['./ready.sh'] }), /Usage: .*chmod \+x service\/ready.sh/)
     chmodSync(join(fleet.directory, 'v1/service/ready.sh'), 0o755)

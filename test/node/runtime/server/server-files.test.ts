@@ -64,12 +64,12 @@ describe('the files of a server (SPEC X3)', () => {
     await next.stage()
     rmSync(join(directory, 'conf'))
     writeFileSync(join(directory, 'conf'), 'rewritten')
-    await assert.rejects(next.stage(), /conf was modified by the service/)
+    await assert.rejects(next.stage(), /conf .*"exclude"/)
   })
 
   it('a path that changes between symlink and directory is refused before the commit', async () => {
     await (await version({ 'real/': '', 'real/x': '1', bin: '->real' }))().install()
-    await assert.rejects((await version({ 'bin/': '', 'bin/x': '2' }))().stage(), /only one of the two versions/)
+    await assert.rejects((await version({ 'bin/': '', 'bin/x': '2' }))().stage(), /bin .*directory/)
   })
 
   it('a rollback replaces the files of an installation that was interrupted', async () => {
