@@ -11,7 +11,7 @@ import { Deadlines, InFlight } from '../host-protocol/in-flight.ts'
 import type { Wire } from '../network/wire.ts'
 import {
   costOf,
-  errorOf,
+  decodeErrorFrame,
   type FromCallee,
   MAX_FRAME_BYTES,
   readFromCallee,
@@ -200,7 +200,7 @@ export class CallClient {
     this.#usedCredit -= pending.cost
     if (this.#end(pending)) {
       if (frame.kind === 'reply') pending.resolve(frame.value)
-      else pending.reject(errorOf(frame))
+      else pending.reject(decodeErrorFrame(frame))
     }
     this.#sendWaiting()
   }

@@ -153,5 +153,5 @@ export function errorFrame(id: number, error: unknown): ErrorFrame {
 }
 
 /** Decodes an error frame. The cast is safe because the frame's schema accepts only names of call errors. */
-export const errorOf = ({ name, text, retryAfterMs, serves }: ErrorFrame): CallError =>
+export const decodeErrorFrame = ({ name, text, retryAfterMs, serves }: ErrorFrame): CallError =>
   decodeError({ family: 'call', name, message: text, retryAfterMs, serves }) as CallError

@@ -12,7 +12,7 @@ import type { Check } from '../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback, type Sources } from '../config/settings.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { ProcessHost } from '../host/process-host.ts'
-import { type Sandbox, sandboxOf } from '../host/sandbox.ts'
+import { resolveSandbox, type Sandbox } from '../host/sandbox.ts'
 import type { Host } from '../host-protocol/host.ts'
 import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
@@ -93,7 +93,7 @@ export class CloseStack {
 export async function openResources(options: PeerOptions, opened: CloseStack): Promise<Resources> {
   const { data, labels, classes, log } = options
   // Probe the sandbox concurrently with the rest of startup. Any failure is reported by the `await` below.
-  const probedSandbox = sandboxOf(options.sandbox)
+  const probedSandbox = resolveSandbox(options.sandbox)
   probedSandbox.catch(() => undefined)
 
   const { store, key, trust } = await openPeerStore(options, opened)

@@ -82,7 +82,7 @@ export class IpcChannel {
       try {
         reader.push(chunk)
         for (let frame = reader.next(); frame !== undefined; frame = reader.next())
-          this.#receive(messageOf(frame), frame.byteLength)
+          this.#receive(decodeIpcFrame(frame), frame.byteLength)
       } catch (error) {
         this.end(`the other end violated the protocol: ${(error as Error).message}`, true)
       }
@@ -314,7 +314,7 @@ export class IpcChannel {
   }
 }
 
-function messageOf(frame: Uint8Array): unknown[] {
+function decodeIpcFrame(frame: Uint8Array): unknown[] {
   const { value, end } = decodeFirst(frame)
   const message = Array.isArray(value) ? value : []
   if (end < frame.byteLength) message.push(Encoded.from(frame.subarray(end)))

@@ -27,7 +27,7 @@ import { connectNetwork, NETWORK_PIPES } from './outside-network.ts'
 import { takeTurn } from './pause-turn.ts'
 import { markOfProcess, type ProcessMark, START_FAILED, WORK_PREFIX, withMark } from './process-mark.ts'
 import { MemoryUsage, ProcessFamily, throttle } from './resource-limits.ts'
-import { commandLine, type Reach, sandboxOf } from './sandbox.ts'
+import { commandLine, type Reach, resolveSandbox } from './sandbox.ts'
 
 export type Settings = HostOptions & typeof HOST_DEFAULTS & { compiledDirectory: string }
 
@@ -326,7 +326,7 @@ async function launch(
   const args = [String(maxFrameBytes), String(maxQueuedBytes), compiledDirectory, workDirectory, ...role]
   if (logArguments) args.push(LOG_ARGUMENTS)
   try {
-    const { bwrap } = await sandboxOf(sandbox)
+    const { bwrap } = await resolveSandbox(sandbox)
     const flags = inspector === undefined || role[0] !== 'object' ? [] : [`--inspect=127.0.0.1:${inspector}`]
     const mark = markOfProcess(settings.directory, workDirectory)
     const line = withMark(mark, commandLine(bwrap, { ...confinement, workDirectory }, args, flags))

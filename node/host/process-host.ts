@@ -35,7 +35,7 @@ import { HostedProcess, type Settings } from './hosted-process.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLog } from './output-log.ts'
-import { type Reach, sandboxOf } from './sandbox.ts'
+import { type Reach, resolveSandbox } from './sandbox.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
 
 const RETRY_AFTER_MS = 500
@@ -334,7 +334,7 @@ export class ProcessHost implements ServerHost {
   }
 
   async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
-    const confined = (await sandboxOf(settings.sandbox)).bwrap !== null
+    const confined = (await resolveSandbox(settings.sandbox)).bwrap !== null
     // The first word of the role selects the entry point of the process.
     if (confined) await cached(this.#compiled, role[0] === 'server' ? 'server' : 'compile', (one) => this.#compile(one))
     const { network, files } = grantedNeeds(places.needs, settings.allowed)

@@ -76,7 +76,7 @@ const withoutCapabilities = new Set<string>()
  * Node in bubblewrap once as a test.
  * @throws Refusal `Usage` if the setting is `bwrap` and bubblewrap does not work
  */
-export async function sandboxOf(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {
+export async function resolveSandbox(setting: 'none' | 'bwrap' | 'auto'): Promise<Sandbox> {
   if (setting === 'none')
     return {
       bwrap: null,

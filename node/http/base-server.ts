@@ -2,7 +2,7 @@
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import type { Logger } from 'pino'
 import type { Place } from '../config/http-address.ts'
-import { bodyText, HttpError, headersOf, INTERNAL_ERROR, problemOf } from '../http1/problem.ts'
+import { bodyText, HttpError, INTERNAL_ERROR, problemHeaders, problemOf } from '../http1/problem.ts'
 import { originProblem } from './request-origin.ts'
 
 export interface ApplicationInit {
@@ -27,7 +27,7 @@ export function createApplication({ place, flag, log, headersMs, requestMs }: Ap
     // Do not log an error if the client has disconnected.
     if (problem === INTERNAL_ERROR && !reply.raw.destroyed)
       log.error({ error, url: request.url }, 'could not handle a request')
-    const { connection, ...headers } = headersOf(problem)
+    const { connection, ...headers } = problemHeaders(problem)
     // Send a buffer. For a string, Fastify would add a charset parameter, and this content type does not allow that parameter.
     reply
       .code(problem.status)

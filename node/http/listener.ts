@@ -46,7 +46,7 @@ export async function listen(
   if (!isOwnHost(place))
     log.warn({ http: place }, 'every program that can reach this address can read the status of the fleet')
   return {
-    url: urlOf(listener, place),
+    url: formatListenerUrl(listener, place),
     address: 'path' in place ? undefined : (listener.address() as AddressInfo).address,
     async close() {
       // Close the listeners first, because a connection accepted during shutdown would keep the server open.
@@ -131,7 +131,7 @@ async function removeStaleSocket(path: string): Promise<void> {
   if (isStale) removeFile(path)
 }
 
-export function urlOf(server: Server, place: Place): string {
+export function formatListenerUrl(server: Server, place: Place): string {
   if ('path' in place) return `unix:${place.path}`
   const { port } = server.address() as AddressInfo
   return `http://${place.host.includes(':') ? `[${place.host}]` : place.host}:${port}/`

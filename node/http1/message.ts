@@ -136,7 +136,7 @@ export const bytesOf = (body: Body): Uint8Array | undefined =>
  * Returns the `Content-Length` header for a request. If there is no body, the header is omitted for the methods listed below.
  * Services expect the header for all other methods.
  */
-export function lengthOf(method: string, body: Body | null): Headers {
+export function lengthHeaders(method: string, body: Body | null): Headers {
   if (body === null && ['GET', 'HEAD', 'DELETE', 'OPTIONS'].includes(method)) return []
   return [['Content-Length', String(body?.length ?? 0)]]
 }

@@ -28,7 +28,7 @@ export class HttpError extends Error {
 /** The retry delay suggested to the client if the error does not specify a delay. */
 const RETRY_MS = 1_000
 
-export const headersOf = ({
+export const problemHeaders = ({
   status,
   retryAfterMs = status === 503 ? RETRY_MS : undefined
 }: Problem): Record<string, string> => ({
@@ -55,7 +55,7 @@ export function bodyText({ title, ...rest }: Problem): string {
 export function problemResponse(problem: Problem, method: string, more: Record<string, string> = {}): Buffer {
   const body = bodyText(problem)
   const own = { date: new Date().toUTCString(), 'content-length': Buffer.byteLength(body) }
-  const lines = Object.entries({ ...headersOf(problem), ...more, ...own }).map(
+  const lines = Object.entries({ ...problemHeaders(problem), ...more, ...own }).map(
     ([name, value]) => `${name}: ${value}\r\n`
   )
   const first = `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status] ?? ''}\r\n`
@@ -64,7 +64,7 @@ export function problemResponse(problem: Problem, method: string, more: Record<s
 
 export function sendProblem(response: ServerResponse, problem: Problem, headers: Record<string, string> = {}): void {
   if (response.headersSent) response.destroy()
-  else response.writeHead(problem.status, { ...headersOf(problem), ...headers }).end(bodyText(problem))
+  else response.writeHead(problem.status, { ...problemHeaders(problem), ...headers }).end(bodyText(problem))
 }
 
 /** The status for each call error. 503 is used only if the call was not executed, because clients and proxies retry on that status. */

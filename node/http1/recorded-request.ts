@@ -35,7 +35,7 @@ export type CredentialSource = z.infer<typeof sourceSchema>
 
 const PLACEHOLDER = /\{\{(\w+)\}\}/g
 
-export const placeholderOf = (name: string): string => `{{${name}}}`
+export const formatPlaceholder = (name: string): string => `{{${name}}}`
 
 /** Replaces the placeholders in a string. Returns undefined if `valueFor` has no value for any one of them. */
 export function filledIn(text: string, valueFor: (name: string) => string | undefined): string | undefined {

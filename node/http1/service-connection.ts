@@ -13,7 +13,7 @@ import {
   type Headers,
   type HttpRequest,
   type HttpResponse,
-  lengthOf,
+  lengthHeaders,
   signalOf,
   withoutTrailer
 } from './message.ts'
@@ -87,7 +87,7 @@ export class ServiceConnection {
     const { method, target, headers, body } = request
     const isChunked = body !== null && (body.length === undefined || body.trailers !== undefined)
     const head = formatHead(method, target, isChunked ? headers : withoutTrailer(headers))
-    const framing: Headers = isChunked ? [['Transfer-Encoding', 'chunked']] : lengthOf(method, body)
+    const framing: Headers = isChunked ? [['Transfer-Encoding', 'chunked']] : lengthHeaders(method, body)
     const own = framing.map(([name, value]) => `${name}: ${value}\r\n`).join('')
     const text = `${head}${own}Connection: ${keepsOpen ? 'keep-alive' : 'close'}\r\n\r\n`
     const ending = keepsOpen ? request.signal : signalOf(request)

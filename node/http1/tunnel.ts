@@ -71,7 +71,8 @@ const READ_MS = 20_000
 const IDLE_MS = 60_000
 const MAX_EXCHANGES = 1024
 
-const lengthOf = (body: Body | null): { length?: number } => (body?.length === undefined ? {} : { length: body.length })
+const lengthField = (body: Body | null): { length?: number } =>
+  body?.length === undefined ? {} : { length: body.length }
 
 /** Sends a request over calls. The body of the response is read on demand. */
 export async function forward(request: HttpRequest, call: Caller, origin: Origin = {}): Promise<HttpResponse> {
@@ -94,7 +95,7 @@ export async function forward(request: HttpRequest, call: Caller, origin: Origin
   const { peer } = first.more
     ? ((await call({ step: 'begin', id, ...origin }, null).catch(failed)) as { peer: string })
     : { peer: null }
-  const head = { method, path: target, headers: endToEndHeaders(headers), ...lengthOf(body) }
+  const head = { method, path: target, headers: endToEndHeaders(headers), ...lengthField(body) }
   const opening = call({ step: 'open', id, ...origin, ...head, ...first }, peer) as Promise<unknown> as Promise<Opened>
   // Write concurrently, because a service may respond before it has read the whole body, for example to reject it.
   const writing = first.more ? writeRest(sent, (piece) => call({ step: 'write', id, ...piece }, peer)) : undefined

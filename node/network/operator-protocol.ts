@@ -215,7 +215,7 @@ async function handleRequest(
   client: ControlClient
 ): Promise<Uint8Array> {
   try {
-    return frameOf(await answerTo(requestOf(payload), handlers, client), MAX_REPLY_BYTES)
+    return frameOf(await answerTo(decodeControlRequest(payload), handlers, client), MAX_REPLY_BYTES)
   } catch (error) {
     const { family, name, message } = encodeError(error, MAX_TEXT)
     if (family === 'refusal') return frameOf({ answer: 'refused', name, text: message }, MAX_REPLY_BYTES)
@@ -225,7 +225,7 @@ async function handleRequest(
 }
 
 /** @throws Refusal Malformed */
-export const requestOf = (payload: Uint8Array): ControlRequest =>
+export const decodeControlRequest = (payload: Uint8Array): ControlRequest =>
   validated(requestSchema, decode(payload), 'request', OTHER_RELEASE)
 
 async function answerTo(request: ControlRequest, handlers: ControlHandlers, client: ControlClient): Promise<Reply> {

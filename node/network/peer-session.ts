@@ -9,7 +9,7 @@ import { validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
 import { FrameReader, frameAround, frameOf, isUnshared, type Parts, sizeOf } from '../encoding/frames.ts'
 import { inVersion, OVERLAY_VERSIONS, type OverlayVersion, sendsWholePieces } from './earlier-releases.ts'
-import { IncomingPiece, OutgoingPiece, type PartMessage, partOf, RECEIVED } from './piece-parts.ts'
+import { IncomingPiece, OutgoingPiece, type PartMessage, parsePart, RECEIVED } from './piece-parts.ts'
 import { SendWindow } from './send-window.ts'
 import type { Wire } from './wire.ts'
 
@@ -266,7 +266,7 @@ export class Inbound {
 
   /** Parses a decoded frame. Returns undefined for acknowledgements and for parts that do not complete a piece. */
   #receive(value: unknown): Message | undefined {
-    const part = partOf(value)
+    const part = parsePart(value)
     if (part === undefined) return parsedMessage(value)
     this.#handlers.part(part.kind)
     return part.kind === 'part' ? this.#piece.add(part) : undefined
@@ -274,6 +274,6 @@ export class Inbound {
 }
 
 /** @throws Refusal Malformed */
-export const messageOf = (payload: Uint8Array): Message => parsedMessage(decode(payload))
+export const decodeMessage = (payload: Uint8Array): Message => parsedMessage(decode(payload))
 
 const parsedMessage = (value: unknown): Message => validated(messageSchema, value, 'message')

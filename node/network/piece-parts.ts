@@ -32,7 +32,7 @@ export type PartMessage = z.infer<typeof partSchema>
 type Part = Extract<PartMessage, { kind: 'part' }>
 
 /** Validates a part or an acknowledgement. Returns undefined for any other message. @throws Refusal Malformed */
-export function partOf(value: unknown): PartMessage | undefined {
+export function parsePart(value: unknown): PartMessage | undefined {
   const kind = (value as { kind?: unknown } | null)?.kind
   return kind === 'part' || kind === 'received' ? validated(partSchema, value, 'message') : undefined
 }

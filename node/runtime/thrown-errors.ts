@@ -55,7 +55,7 @@ export class ThrownErrors {
     if (thrown === undefined || !this.#limit.allows()) return
     const { refused } = this.#limit
     if (refused > 0) this.#log('some errors were not logged because of the rate limit', { count: refused })
-    this.#log(what, { ...this.#fieldsOf(call), stack: stackOf(thrown, this.#modules()) })
+    this.#log(what, { ...this.#fieldsOf(call), stack: formatStack(thrown, this.#modules()) })
   }
 
   #fieldsOf(call: FailedCall | undefined): Record<string, Value> {
@@ -110,7 +110,7 @@ function redactError(error: unknown, causes: number = MAX_CAUSES): unknown {
  * Formats an error and its causes as Node would, with positions in the author's sources. The frames of Node and
  * upstart-peer are omitted.
  */
-export function stackOf(error: unknown, modules: readonly string[]): string {
+export function formatStack(error: unknown, modules: readonly string[]): string {
   const found = positionOf(error, modules)
   const lines = inspect(redactError(error), SHOWN)
     .split('\n')

@@ -380,8 +380,8 @@ const symlinkMoves = (oldDirectory: string, to: string): Move[] =>
 
 /** Returns the source location and stack trace of an error, for this peer's log. */
 async function describeError(error: unknown, module: string): Promise<Record<string, Value>> {
-  const { positionOf, stackOf } = await import('./thrown-errors.ts')
+  const { formatStack, positionOf } = await import('./thrown-errors.ts')
   const found = positionOf(error, [module])
   const place = found === undefined ? {} : { at: `${basename(found.file)}:${found.line}`, code: found.text }
-  return { ...place, stack: stackOf(error, [module]) }
+  return { ...place, stack: formatStack(error, [module]) }
 }

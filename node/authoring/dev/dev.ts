@@ -17,7 +17,7 @@ import { createApplication } from '../../http/base-server.ts'
 import { addCalls } from '../../http/gateway/calls.ts'
 import type { Gateway } from '../../http/gateway/gateway.ts'
 import { MemoryBudget } from '../../http/gateway/memory-budget.ts'
-import { openPort, urlOf } from '../../http/listener.ts'
+import { formatListenerUrl, openPort } from '../../http/listener.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import { probePort } from '../../os/listening-ports.ts'
 import { type BuiltClass, buildClasses } from './built-classes.ts'
@@ -260,7 +260,7 @@ class Session {
     await app.ready()
     await openPort(app.server, place, 'gateway')
     this.#servers.push(app.server)
-    return urlOf(app.server, place).replace(/\/$/, '')
+    return formatListenerUrl(app.server, place).replace(/\/$/, '')
   }
 
   async #call(request: CallRequest): Promise<Value> {

@@ -9,7 +9,7 @@ import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
 import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
 import { ProcessHost } from '../../host/process-host.ts'
-import { sandboxOf } from '../../host/sandbox.ts'
+import { resolveSandbox } from '../../host/sandbox.ts'
 import type { Outward } from '../../host-protocol/host.ts'
 import { writeModules } from './author-modules.ts'
 import { type ClassInForce, formerCode, isProgram } from './former-code.ts'
@@ -52,7 +52,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     await unpackUpgrade(path, join(work, 'back'))
     // Programs are only started in a sandbox. Without a sandbox, a second copy of the author's service could have side effects,
     // such as sending mail.
-    const { bwrap } = await sandboxOf('auto')
+    const { bwrap } = await resolveSandbox('auto')
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)
       if (former === undefined || (bwrap === null && isProgram(upgrade))) continue

@@ -28,7 +28,7 @@ import { withProcesses, withTemporaryDirectory } from '../../files/temporary-dir
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import { residentBytesOf } from '../../host/resource-limits.ts'
-import { sandboxOf } from '../../host/sandbox.ts'
+import { resolveSandbox } from '../../host/sandbox.ts'
 import type { LinkPlan, ObjectPlan, ObjectProcess, Outward } from '../../host-protocol/host.ts'
 import type { RecordedRequest } from '../../http1/recorded-request.ts'
 import type { RehearsedForm } from '../../library/forms/rehearsal.ts'
@@ -471,7 +471,7 @@ class ObjectRehearsal {
   /** Returns a hint for each missing permission that may have caused the sandboxed code to fail. */
   async #lackingNeeds(needs: Needs | undefined): Promise<string[]> {
     const { sandbox, allowed } = this.#plan.init
-    if ((await sandboxOf(sandbox)).bwrap === null) return []
+    if ((await resolveSandbox(sandbox)).bwrap === null) return []
     const refused = missingPermissions(needs ?? {}, allowed)
     const undeclared = unseenBy(this.#said, needs)
     const flags = [...refused, ...undeclared].map((one) => `--allow ${one}`).join(' ')

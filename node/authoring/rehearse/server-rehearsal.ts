@@ -10,7 +10,7 @@ import { findServer } from '../../../src/upgrade/server.ts'
 import { sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import type { ProcessHost } from '../../host/process-host.ts'
-import { sandboxOf } from '../../host/sandbox.ts'
+import { resolveSandbox } from '../../host/sandbox.ts'
 import type { LinkPlan, TransformPlan } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
 import { openInspection, ServerChannel, type ServerVersion } from '../../server/server-channel.ts'
@@ -48,7 +48,7 @@ const IDENTITY = { peer: 'rehearsal', group: null }
 /** @throws Refusal if a migration or `check` hook would run without a sandbox and the operator has not explicitly allowed that */
 export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
   const server = classes.find((one) => findServer(one) !== undefined)
-  if (server === undefined || sandbox !== 'auto' || (await sandboxOf(sandbox)).bwrap !== null) return
+  if (server === undefined || sandbox !== 'auto' || (await resolveSandbox(sandbox)).bwrap !== null) return
   throw new Refusal(
     'Usage',
     `this host has no sandbox, so the migration and the check hook of ${server.to} could reach its cluster`,

@@ -8,7 +8,7 @@ import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Refusal } from '../../../src/errors.ts'
 import { isOwnHost, type Pinned, pinnedOf } from '../../config/http-address.ts'
-import { isAddressMissing, openPort, urlOf } from '../listener.ts'
+import { formatListenerUrl, isAddressMissing, openPort } from '../listener.ts'
 import { limitConnections } from '../request-origin.ts'
 import type { CallingPeer } from './calls.ts'
 import { MemoryBudget } from './memory-budget.ts'
@@ -197,7 +197,7 @@ class PinnedListener implements Listed {
     this.refusal = null
     // close() may have been called meanwhile.
     if (this.#isClosed) for (const one of [server, ...this.#others]) one.close()
-    const fields = { [this.flag]: urlOf(server, place), class: className, version }
+    const fields = { [this.flag]: formatListenerUrl(server, place), class: className, version }
     this.#log.info(fields, 'local programs can connect')
     if (!isOwnHost(place))
       this.#log.warn(

@@ -14,7 +14,7 @@ import { endToEndHeaders, type Headers } from '../../http1/message.ts'
 import {
   type CredentialSource,
   cookiesIn,
-  placeholderOf,
+  formatPlaceholder,
   type RecordedRequest,
   writtenBody
 } from '../../http1/recorded-request.ts'
@@ -120,7 +120,7 @@ export class RequestRecorder {
       const name = `${header.replaceAll(/\W/g, '_')}_${digest}`
       const source = this.#given.get(value)
       if (source !== undefined) given[name] = source
-      return placeholderOf(name)
+      return formatPlaceholder(name)
     }
     return headers.map(([name, value]) => {
       if (/^cookie$/i.test(name))

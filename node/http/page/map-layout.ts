@@ -49,7 +49,7 @@ const byName = (a: Member, b: Member): number =>
   (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
 /** Computes the layout. The same members always get the same positions, regardless of their order. */
-export function placesOf(members: readonly Member[], width: number, height: number): Places {
+export function layOutMap(members: readonly Member[], width: number, height: number): Places {
   const groups = [...Map.groupBy(members, (one) => one.group)].sort(([a], [b]) => (a < b ? -1 : 1))
   const root = hierarchy<{ name: string; keys: string[]; children?: { name: string; keys: string[] }[] }>({
     name: '',

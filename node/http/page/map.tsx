@@ -4,7 +4,7 @@ import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { formatCount, shortPeer } from '../../../src/format.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
-import { type Places, placesOf, type Spot } from './map-layout.ts'
+import { layOutMap, type Places, type Spot } from './map-layout.ts'
 import { Card } from './parts.tsx'
 import { peers, type Row } from './status-summary.ts'
 
@@ -28,7 +28,7 @@ export function FleetMap({ rows, neighbours, all }: MapProps) {
   const members = living.map(({ key, peer }) => ({ key, group: peer.group ?? '', name: peer.name ?? '' }))
   // Positions depend only on the members, so no peer moves during an upgrade.
   const membersKey = JSON.stringify(members)
-  const places = useMemo(() => placesOf(members, Math.max(1, width), HEIGHT_PX), [membersKey, width])
+  const places = useMemo(() => layOutMap(members, Math.max(1, width), HEIGHT_PX), [membersKey, width])
   const now = new Map(living.map((row) => [row.key, row]))
 
   useEffect(() => {

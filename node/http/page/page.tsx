@@ -16,7 +16,7 @@ import { Matrix } from './matrix.tsx'
 import { sentence } from './parts.tsx'
 import { Peers } from './peers.tsx'
 import { OverTime } from './rollout-chart.tsx'
-import { rowsOf, shortHash } from './status-summary.ts'
+import { buildPeerRows, shortHash } from './status-summary.ts'
 import { Steps } from './steps.tsx'
 import { Versions } from './versions.tsx'
 
@@ -55,7 +55,7 @@ function Page() {
 function Fleet({ live: { history, samples }, status }: { live: Live; status: Status }) {
   const now = useNow(status)
   const [chosen, choose] = useState('')
-  const rows = rowsOf(status)
+  const rows = buildPeerRows(status)
   const { tally, neighbours, calls, answered, head, alarms, pauses, concerns } = status
   const services = byUrgency(tally.objects, concerns)
   const objects = services.map((one) => one.object)

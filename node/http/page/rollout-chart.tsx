@@ -100,7 +100,7 @@ const stacked = (counts: readonly Counts[], versions: readonly number[]): number
   )
 
 /** Formats the time axis with seconds, minutes or days, depending on the spacing of the ticks. */
-function timesOf(_: uPlot, ticks: number[]): string[] {
+function formatTicks(_: uPlot, ticks: number[]): string[] {
   const apart = (ticks[1] ?? 0) - (ticks[0] ?? 0)
   const format: Intl.DateTimeFormatOptions =
     apart < 60
@@ -126,7 +126,7 @@ function options(width: number, height: number, hasTimes: boolean, series: uPlot
     cursor: { sync: { key: 'time' }, y: false, points: { show: false } },
     scales: { y: { range: (_, __, most) => [0, Math.max(1, most)] } },
     axes: [
-      { ...axis, grid: { show: false }, size: hasTimes ? 24 : 8, space: 70, values: hasTimes ? timesOf : () => [] },
+      { ...axis, grid: { show: false }, size: hasTimes ? 24 : 8, space: 70, values: hasTimes ? formatTicks : () => [] },
       {
         ...axis,
         size: 44,

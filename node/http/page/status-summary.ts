@@ -41,7 +41,7 @@ const NO_OBJECT: PeerStatus['objects'][string] = {
 export const shortHash = (hash: string): string => hash.slice(0, 8)
 export const peers = (count: number): string => formatCount(count, 'peer')
 
-export function rowsOf(status: Status): Row[] {
+export function buildPeerRows(status: Status): Row[] {
   // Failures of aborted versions no longer matter.
   const aborted = new Set(status.log.filter((one) => one.aborted).map((one) => one.version))
   const rows = status.peers.flatMap((peer) =>
@@ -69,7 +69,7 @@ export function rowsOf(status: Status): Row[] {
           sinceMs: since === undefined ? null : since * 1000,
           mends: isGone(peer)
             ? []
-            : mendsOf(peer, { ...record, failed, statement, faulty: faultyNext(status, object, record) })
+            : listFixes(peer, { ...record, failed, statement, faulty: faultyNext(status, object, record) })
         }
       }
     )
@@ -80,7 +80,7 @@ export function rowsOf(status: Status): Row[] {
 const byName = (a: Row, b: Row): number =>
   (a.peer.name ?? '').localeCompare(b.peer.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
-const mendsOf = (peer: PeerStatus, about: Parameters<typeof remediesOf>[1]): string[] => [
+const listFixes = (peer: PeerStatus, about: Parameters<typeof remediesOf>[1]): string[] => [
   ...remediesOf(peer, about),
   ...(peer.faults ?? []).map(({ text, fix }) => `${text}: ${fix}`)
 ]

@@ -6,8 +6,8 @@ import { createArchive, unpackBundle } from '../../../node/bundles/archive.ts'
 import { readFromCallee, readFromCaller } from '../../../node/calls/messages.ts'
 import { decode, encode } from '../../../node/encoding/cbor.ts'
 import { FrameReader, frame } from '../../../node/encoding/frames.ts'
-import { requestOf } from '../../../node/network/operator-protocol.ts'
-import { messageOf } from '../../../node/network/peer-session.ts'
+import { decodeControlRequest } from '../../../node/network/operator-protocol.ts'
+import { decodeMessage } from '../../../node/network/peer-session.ts'
 import { encode as encodeJson, sha256 } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { Peer } from '../../../src/overlay/peer.ts'
@@ -236,8 +236,8 @@ export async function targets(): Promise<Target[]> {
       ...{ name: 'frames', inputs: [whole(messages.slice(0, 4)), whole(messages.slice(4))], form: undefined },
       take: (input) => void [...new FrameReader(MAX_MESSAGE_BYTES).read(input)]
     },
-    { name: 'messages', inputs: messages, form: CBOR, take: (input) => void messageOf(input) },
-    { name: 'a core', inputs: messages, form: CBOR, take: (input) => core.take(messageOf(input)) },
+    { name: 'messages', inputs: messages, form: CBOR, take: (input) => void decodeMessage(input) },
+    { name: 'a core', inputs: messages, form: CBOR, take: (input) => core.take(decodeMessage(input)) },
     {
       ...{ name: 'sealed records', inputs: [sealed], form: undefined },
       take: (input) => void authority(trust, new Uint8Array(32).fill(50)).openRecord(input),
@@ -292,7 +292,7 @@ export async function targets(): Promise<Target[]> {
       form: CBOR,
       take: (input) => void readFromCaller(input)
     },
-    { name: 'operators', inputs: REQUESTS.map(encode), form: CBOR, take: (input) => void requestOf(input) },
+    { name: 'operators', inputs: REQUESTS.map(encode), form: CBOR, take: (input) => void decodeControlRequest(input) },
     {
       name: 'answers',
       inputs: [...FROM_CALLEE.map(encode), RESULT],

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from '
 import { networkInterfaces, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ProcessHost } from '../../../node/host/process-host.ts'
-import { commandLine, sandboxOf, trySandbox } from '../../../node/host/sandbox.ts'
+import { commandLine, resolveSandbox, trySandbox } from '../../../node/host/sandbox.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { caller, links, moduleOf, Place, until, World } from './fixture.ts'
 
@@ -30,7 +30,7 @@ describe('host, sandbox', () => {
 
     it('H9 if it is required but not installed, the error says to install it', async () => {
       await assert.rejects(make('bwrap').probe(moduleOf('host/register')), { name: 'Usage', fix: /install bubblewrap/ })
-      const sandbox = await sandboxOf('auto')
+      const sandbox = await resolveSandbox('auto')
       assert.ok(sandbox.bwrap === null && !sandbox.isInstalled)
     })
 
@@ -43,9 +43,9 @@ describe('host, sandbox', () => {
         message: new RegExp(text),
         fix: /namespaces/
       }
-      await assert.rejects(sandboxOf('bwrap'), refusal)
+      await assert.rejects(resolveSandbox('bwrap'), refusal)
       await assert.rejects(make('bwrap').probe(moduleOf('host/register')), refusal)
-      const sandbox = await sandboxOf('auto')
+      const sandbox = await resolveSandbox('auto')
       assert.ok(sandbox.bwrap === null && sandbox.isInstalled)
       await make('auto').probe(moduleOf('host/register'))
     })
@@ -57,7 +57,7 @@ describe('host, sandbox', () => {
       const refusal = `case "$*" in *--cap-add*) echo 'bwrap: only root can use that' >&2; exit 1; esac`
       writeFileSync(file, `#!/bin/sh\n${refusal}\nexec ${bwrap} "$@"`, { mode: 0o755 })
       process.env['PATH'] = join(place.directory, 'setuid')
-      assert.deepEqual(await sandboxOf('auto'), { bwrap: file })
+      assert.deepEqual(await resolveSandbox('auto'), { bwrap: file })
       await make('bwrap').probe(moduleOf('host/register'))
       const outside = { network: 'outside', workDirectory: place.directory } as const
       assert.throws(() => commandLine(file, { ...outside, readable: [], writable: [] }, []), /not setuid/)
@@ -75,7 +75,7 @@ describe('host, sandbox', () => {
           mkdirSync(directory)
           writeFileSync(join(directory, 'bwrap'), `#!/bin/sh\necho "bwrap: ${text}" >&2; exit 1`, { mode: 0o755 })
           process.env['PATH'] = directory
-          await assert.rejects(sandboxOf('bwrap'), { name: 'Usage', fix: /systemd unit/ }, text)
+          await assert.rejects(resolveSandbox('bwrap'), { name: 'Usage', fix: /systemd unit/ }, text)
         }
       } finally {
         if (before === undefined) delete process.env['INVOCATION_ID']

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import { placesOf } from '../../../node/http/page/map-layout.ts'
-import { rowsOf } from '../../../node/http/page/status-summary.ts'
+import { layOutMap } from '../../../node/http/page/map-layout.ts'
+import { buildPeerRows } from '../../../node/http/page/status-summary.ts'
 import type { Tally } from '../../../node/operator/rollout-timeline.ts'
 import { RolloutTimeline } from '../../../node/operator/rollout-timeline.ts'
 import type { PeerStatus, Status } from '../../../node/operator/status.ts'
@@ -50,7 +50,7 @@ describe('how the dashboard presents a status', () => {
     const failed = [{ version: 2, reason: 'no health' }]
     const waiting = { phase: 'waiting', target: 2, reason: 'permit' } as const
     const status = fleetOf([{}, waiting, { failed }, { phase: 'draining', target: 2 }, { failed }])
-    const rows = rowsOf(status)
+    const rows = buildPeerRows(status)
     assert.deepEqual(
       rows.map((row) => row.standing),
       ['trouble', 'trouble', 'moving', 'waiting', 'through']
@@ -63,13 +63,13 @@ describe('how the dashboard presents a status', () => {
     const status = fleetOf([{ phase: 'transforming', target: 2 }])
     status.peers[0]!.self = true
     Object.assign(status.objects, { KV: { progress: 0.425 } })
-    assert.equal(rowsOf(status)[0]!.why, '42 % done')
+    assert.equal(buildPeerRows(status)[0]!.why, '42 % done')
   })
 
   it('W10: an unreachable peer needs an operator, whatever it last reported', () => {
     const status = fleetOf([{}, {}])
     status.peers[0]!.missed = true
-    const rows = rowsOf(status)
+    const rows = buildPeerRows(status)
     assert.deepEqual(
       rows.map(({ standing, why }) => [standing, why]),
       [
@@ -85,7 +85,7 @@ describe('how the dashboard presents a status', () => {
   it('W10: a failure of an aborted version no longer needs an operator', () => {
     const status = fleetOf([{ failed: [{ version: 2, reason: 'no health' }] }], true)
     assert.deepEqual(
-      rowsOf(status).map(({ standing }) => standing),
+      buildPeerRows(status).map(({ standing }) => standing),
       ['through']
     )
   })
@@ -94,7 +94,7 @@ describe('how the dashboard presents a status', () => {
     const status = fleetOf([{ version: 2, crashes: 4, reason: 'out of memory' }, { version: 2 }])
     status.peers[1]!.faults = [{ kind: 'disk', grade: 'bad', text: 'the disk is full', fix: 'free some' }]
     assert.deepEqual(
-      rowsOf(status).map(({ standing, why }) => [standing, why]),
+      buildPeerRows(status).map(({ standing, why }) => [standing, why]),
       [
         ['trouble', 'crashed 4 times in a row: out of memory'],
         ['trouble', 'the disk is full']
@@ -110,7 +110,7 @@ describe('how the dashboard presents a status', () => {
       [3000, 97]
     ] as const) {
       const members = Array.from({ length: count }, (_, i) => ({ key: `p${i}`, group: `g${i % groups}` }))
-      const { spots, fields, radius } = placesOf(members, 500, 300)
+      const { spots, fields, radius } = layOutMap(members, 500, 300)
       assert.equal(new Set(spots.map(({ x, y }) => `${x.toFixed(2)} ${y.toFixed(2)}`)).size, count)
       const groupOf = new Map(members.map(({ key, group }) => [key, group]))
       for (const { key, x, y } of spots) {
@@ -118,7 +118,7 @@ describe('how the dashboard presents a status', () => {
         assert.ok(x - radius >= field.left && x + radius <= field.left + field.width, `${count}: ${key}`)
         assert.ok(y - radius >= field.top && y + radius <= field.top + field.height, `${count}: ${key}`)
       }
-      assert.deepEqual(placesOf([...members].reverse(), 500, 300).spots, spots)
+      assert.deepEqual(layOutMap([...members].reverse(), 500, 300).spots, spots)
     }
   })
 

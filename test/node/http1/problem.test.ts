@@ -5,7 +5,7 @@ import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
-import { bodyText, headersOf, refusedProblem } from '../../../node/http1/problem.ts'
+import { bodyText, problemHeaders, refusedProblem } from '../../../node/http1/problem.ts'
 import { performCall } from '../../../node/library/program/http-call.ts'
 import { OutgoingCalls } from '../../../node/library/program/outgoing-calls.ts'
 import { CallError, type ObjectContext, type Value } from '../../../src/index.ts'
@@ -24,12 +24,12 @@ describe('problem details', () => {
   })
 
   it('Y7 a retryable error has a Retry-After header', () => {
-    assert.equal(headersOf({ status: 503, detail: '' })['retry-after'], '1')
+    assert.equal(problemHeaders({ status: 503, detail: '' })['retry-after'], '1')
     assert.equal(
-      headersOf(refusedProblem(new CallError('Unavailable', '', { retryAfterMs: 2500 }))!)['retry-after'],
+      problemHeaders(refusedProblem(new CallError('Unavailable', '', { retryAfterMs: 2500 }))!)['retry-after'],
       '3'
     )
-    assert.equal(headersOf({ status: 500, detail: '' })['retry-after'], undefined)
+    assert.equal(problemHeaders({ status: 500, detail: '' })['retry-after'], undefined)
   })
 
   it('Y7 the response has the media type that the client prefers', async () => {

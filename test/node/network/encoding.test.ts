@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { decodeFields, encodeFields } from '../../../node/encoding/call-fields.ts'
 import { check, decode, decodeFirst, encode, MAX_DEPTH, MAX_OBJECTS } from '../../../node/encoding/cbor.ts'
 import { FrameReader, frame, frameAround, frameOf, isUnshared } from '../../../node/encoding/frames.ts'
-import { messageOf } from '../../../node/network/peer-session.ts'
+import { decodeMessage } from '../../../node/network/peer-session.ts'
 
 const malformed = { name: 'Malformed' }
 
@@ -99,7 +99,7 @@ describe('network: encodings', () => {
       addresses: new Uint8Array(9),
       ageMs: 1
     }
-    assert.throws(() => messageOf(encode({ kind: 'shuffle', contacts: [contact], answer: true })), {
+    assert.throws(() => decodeMessage(encode({ kind: 'shuffle', contacts: [contact], answer: true })), {
       name: 'Malformed'
     })
   })

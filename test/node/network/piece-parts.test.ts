@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { decode } from '../../../node/encoding/cbor.ts'
 import { FrameReader } from '../../../node/encoding/frames.ts'
 import { Outbound } from '../../../node/network/peer-session.ts'
-import { IncomingPiece, partOf } from '../../../node/network/piece-parts.ts'
+import { IncomingPiece, parsePart } from '../../../node/network/piece-parts.ts'
 import { SendWindow } from '../../../node/network/send-window.ts'
 import type { Wire } from '../../../node/network/wire.ts'
 
@@ -76,7 +76,7 @@ describe('pieces in parts (SPEC N6)', () => {
     assert.ok(place === before - 1 && place < sent.length - 1, `message ${place} of ${sent.length}`)
     const incoming = new IncomingPiece()
     const pieces = sent.flatMap((one) => {
-      const part = partOf(one)
+      const part = parsePart(one)
       return part?.kind === 'part' ? (incoming.add(part) ?? []) : []
     })
     assert.deepEqual(pieces, [{ kind: 'piece', bundle: BUNDLE, index: 7, bytes }])
@@ -87,7 +87,7 @@ describe('pieces in parts (SPEC N6)', () => {
     const first = { kind: 'part', piece: [BUNDLE, 0], left: 20, bytes } as const
     const refused = (...parts: object[]) => {
       const incoming = new IncomingPiece()
-      const add = (one: object) => incoming.add(partOf(one) as Parameters<typeof incoming.add>[0])
+      const add = (one: object) => incoming.add(parsePart(one) as Parameters<typeof incoming.add>[0])
       for (const part of parts.slice(0, -1)) add(part)
       assert.throws(() => add(parts.at(-1)!), { name: 'Malformed' })
     }

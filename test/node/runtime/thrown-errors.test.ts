@@ -7,7 +7,7 @@ import { PACKAGE_JSON } from '../../../node/authoring/pack/author-modules.ts'
 import { buildModules } from '../../../node/authoring/pack/build.ts'
 import { logs } from '../../../node/cli/logs.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
-import { stackOf, ThrownErrors } from '../../../node/runtime/thrown-errors.ts'
+import { formatStack, ThrownErrors } from '../../../node/runtime/thrown-errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
@@ -164,14 +164,14 @@ describe('errors of hosted code', () => {
     }
     const inner = new HttpError('the token has expired', { cause: { message: 'of a library', password: 'secret' } })
     const error = new AggregateError([inner], 'all failed', { cause: inner })
-    const shown = stackOf(Object.assign(error, { request: 'secret' }), [])
+    const shown = formatStack(Object.assign(error, { request: 'secret' }), [])
     assert.match(shown, /^AggregateError: all failed\n +at .*thrown-errors\.test\.ts:/)
     assert.match(shown, /\[cause\]: HttpError: the token has expired\n +at [\s\S]*code: 'ERR_BAD_REQUEST'/)
     assert.match(shown, /\[errors\]: \[\n +HttpError: /)
     assert.match(shown, /of a library/)
     assert.doesNotMatch(shown, /Bearer|password|request:/)
-    assert.equal(stackOf({ code: 7, token: 'secret' }, []), '{ code: 7 }')
-    assert.equal(stackOf('a text', []), "'a text'")
-    assert.match(stackOf(new DOMException('too late', 'TimeoutError'), []), /too late/)
+    assert.equal(formatStack({ code: 7, token: 'secret' }, []), '{ code: 7 }')
+    assert.equal(formatStack('a text', []), "'a text'")
+    assert.match(formatStack(new DOMException('too late', 'TimeoutError'), []), /too late/)
   })
 })
