@@ -1,12 +1,10 @@
 /**
- * `scripts/bench restart [--rounds N]` measures how long a service is down when its peer restarts, and how much memory the peer and
- * the service use afterwards. The downtime lasts from the signal until the gateway responds to a call again. The baseline is the
- * start of a bare Node process, which is measured before each restart.
+ * `scripts/bench restart [--rounds N]` measures how long a service is down when its peer restarts. The downtime lasts from the signal
+ * until the gateway responds to a call again. The baseline is the start of a bare Node process, which is measured before each restart.
  */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { familyOf, residentOf } from '../../../node/os/processes.ts'
 import { errorCode } from '../../../src/error-codes.ts'
 import { freePort } from '../../../test/harness/daemons.ts'
 import { FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
@@ -55,9 +53,6 @@ try {
     }
     console.log(`| ${signal} | ${format(downMs)} | ${format(ratios, 1)} |`)
   }
-  const pid = daemon.process.pid!
-  const sizes = familyOf(pid).map((one) => `${one === pid ? 'peer' : 'child'} ${Math.round(residentOf(one) / 2 ** 20)}`)
-  console.log(`\nResident memory, MiB: ${sizes.join(', ')}`)
 } finally {
   await fleet.close()
 }
