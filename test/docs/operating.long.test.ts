@@ -41,8 +41,11 @@ describe('commands for operators', function () {
 
   it('the commands for an incident pause a fleet and roll it back', async () => {
     reader = await Reader.begin(PAGE, { awaited: AWAITED, ports: [] })
-    await run('upstart fleet new shop --local 1 && upstart init shop --class Cart && upstart deploy shop')
-    await run('upstart init shop --running && upstart deploy shop')
+    await run('upstart fleet new shop --local 1')
+    for (const options of ['--class Cart', '--running']) {
+      await run(`upstart init shop ${options}`)
+      await run('upstart deploy shop')
+    }
     const [pause, , undo] = [...page.matchAll(/^\| .+ \| `(upstart (?:pause|abort|undo)\b[^`]*)` \| /gm)]
     await run(pause![1]!)
     await run(undo![1]!)
