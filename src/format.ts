@@ -22,3 +22,9 @@ export const shortPeer = (peer: string): string => `…${peer.slice(-8)}`
  */
 export const peersInReason = (...peers: readonly string[]): string =>
   peers.map((peer) => `…${peer.slice(-6)}`).join(', ')
+
+/** Lists the first `most` names, followed by the number of the others, for example "a, b, c and 2 more". */
+export function formatSome(names: readonly string[], most = 3): string {
+  const listed = names.slice(0, most).join(', ')
+  return names.length > most ? `${listed} and ${names.length - most} more` : listed
+}

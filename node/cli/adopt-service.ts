@@ -28,7 +28,7 @@ import { type Commands, hiddenProcesses, processesOfUnit } from '../relocation/a
 import { askPeer, type View } from '../relocation/adoption/peer-requests.ts'
 import { checkPort } from '../relocation/adoption/preconditions.ts'
 import { planUnit } from '../relocation/adoption/systemd.ts'
-import { type Answer, printable, type Terminal } from './command-output.ts'
+import { type Answer, noteLines, printMessage, type Terminal } from './command-output.ts'
 
 export interface AdoptOptions extends Partial<Commands> {
   data: string
@@ -212,13 +212,13 @@ function planText(
     ...last
   ]
   const back = `if a step fails, and with --undo: ${enable}; ${start}`
-  return [...steps.map((step, at) => `${at + 1}. ${step}`), back, ...notes.map((note) => `note: ${note}`)].join('\n')
+  return [...steps.map((step, at) => `${at + 1}. ${step}`), back, ...noteLines(notes)].join('\n')
 }
 
 function outcomeText(done: string, { pauseMs, bytes, changedBytes, notes, server }: Outcome): string {
   const pause = `the pause took ${formatDuration(Math.round(pauseMs / 100) * 100)}${server === undefined ? '' : ' until the start of the server'}`
   const text = `${done}; ${pause}, with ${sayBytes(changedBytes)} of ${sayBytes(bytes)} to copy`
-  return [text, ...notes.map((note) => `note: ${note}`)].join('\n')
+  return [text, ...noteLines(notes)].join('\n')
 }
 
 /** The context of one run of the command. */
@@ -248,7 +248,7 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
           fix: 'omit --trial'
         }
       )
-    const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
+    const say = (text: string): void => printMessage(terminal, text)
     hold = await prepareHold(name, options, view, journal)
     const init = { data, name, atMostMs: atMost, trial: options.trial, isServer, hold, say }
     const begin = (plan: Plan) => new ServiceAdoption({ ...init, plan })

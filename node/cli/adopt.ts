@@ -16,11 +16,10 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       )
       .argument('<class>', 'the class; start its peer with --adopt CLASS')
       .addOption(dataOption().makeOptionMandatory())
-      .addOption(
-        new Option(
-          '--from <dir>',
-          'directory with the data of the service; or PATH=NAME, repeated, for data in several places'
-        ).argParser(collect)
+      .option(
+        '--from <dir>',
+        'directory with the data of the service; or PATH=NAME, repeated, for data in several places',
+        collect
       )
       .option('--unit <name>', 'systemd unit of the service, in place of the next four options')
       .option('--stop <command>', 'stops the service')

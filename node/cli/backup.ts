@@ -16,9 +16,8 @@ import { backUp } from '../relocation/backup/backup.ts'
 import { type About, readAbout } from '../relocation/backup/contents.ts'
 import { type RestoredObject, restore } from '../relocation/backup/restore.ts'
 import { RELEASE } from '../startup/package.ts'
-import type { Answer, Terminal } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
-import { readRoot } from './options.ts'
+import { type Answer, noteLines, type Terminal } from './command-output.ts'
+import { type Connect, type ConnectionOptions, canConnect, fetchStatus, toUnreachable } from './connection.ts'
 
 export interface BackupOptions {
   data: string
@@ -67,7 +66,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
       ? []
       : [`bundles omitted because this peer does not need them and another peer has them: ${spareBundles.length}`]),
     ...leftOut.map((path) => `note: ${path} is not a regular file, so it was not copied`),
-    ...[...unkept, ...notes].map((text) => `note: ${text}`),
+    ...noteLines([...unkept, ...notes]),
     "note: the backup contains the peer's private key, so store it securely"
   ]
   const json = {
@@ -90,14 +89,12 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
 const serversIn = ({ objects }: Pick<About, 'objects'>): string[] =>
   Object.keys(objects).filter((name) => objects[name]!.server === true)
 
-export interface RestoreOptions {
+export interface RestoreOptions extends Partial<ConnectionOptions> {
   data: string
   replace?: boolean
   owner?: string
   configuration?: string
   wholeGroup?: string[]
-  root?: string
-  peer?: string[]
 }
 
 export async function restoreCommand(
@@ -128,7 +125,7 @@ export async function restoreCommand(
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values are from the backups of other members`]),
-    ...notes.map((note) => `note: ${note}`)
+    ...noteLines(notes)
   ]
   return {
     json: { data: options.data, peer, at, owner, objects, merged, configuration, notes },
@@ -193,24 +190,16 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  * Refuses the restore if the peer is still running elsewhere, and returns a warning if that cannot be checked. When two
  * processes share an identity, one of them stops serving (SPEC I).
  */
-async function checkNotRunning(
-  connect: Connect,
-  { peer: id }: About,
-  { root, peer }: RestoreOptions
-): Promise<string[]> {
+async function checkNotRunning(connect: Connect, { peer: id }: About, options: RestoreOptions): Promise<string[]> {
   const warning =
     'if the peer still runs elsewhere, stop it before you start this one: when two peers share an identity, only one of them serves'
-  if (root === undefined || peer === undefined || peer.every((address) => address === '')) return [warning]
-  try {
-    const status = await connected(connect, await readRoot(root), peer, (connection) => connection.status())
-    const running = status.peers.find((one) => one.peer === id && (one.self || one.connected) && !one.left)
-    if (running === undefined) return []
-    const where = running.addresses[0] ?? 'an address that is not known'
-    throw new Refusal('Locked', `peer ${id} still runs, at ${where}`, {
-      fix: 'stop it first, or if it has just stopped, try again in a minute'
-    })
-  } catch (error) {
-    if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-    return [`no peer could be asked whether it still runs elsewhere; ${warning}`]
-  }
+  if (!canConnect(options)) return [warning]
+  const status = await fetchStatus(connect, options).catch(toUnreachable)
+  if (status instanceof Refusal) return [`no peer could be asked whether it still runs elsewhere; ${warning}`]
+  const running = status.peers.find((one) => one.peer === id && (one.self || one.connected) && !one.left)
+  if (running === undefined) return []
+  const where = running.addresses[0] ?? 'an address that is not known'
+  throw new Refusal('Locked', `peer ${id} still runs, at ${where}`, {
+    fix: 'stop it first, or if it has just stopped, try again in a minute'
+  })
 }

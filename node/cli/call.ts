@@ -1,14 +1,14 @@
 /** Implements `call` (SPEC C9), which calls one method in the same way as a client outside the fleet. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, InvalidArgumentError } from 'commander'
 import { findPhrase } from '../../src/earlier-releases.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../src/versions/author-api.ts'
 import { fromJson, readableJson, withAllDigits } from '../library/program/json-values.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
-import { type Connect, type ConnectionOptions, connected } from './connection.ts'
-import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'
-import { findPeer } from './statement.ts'
+import { type Connect, type ConnectionOptions, withConnection } from './connection.ts'
+import { findPeer } from './named-peer.ts'
+import { conflict, durationOption, wholeNumber, withFleet } from './options.ts'
 
 interface CallOptions extends ConnectionOptions {
   at: number
@@ -64,8 +64,7 @@ function toRawOutput(value: Value): string | Uint8Array {
 }
 
 function chooseTarget({ to, group, key, roster }: CallOptions): CallTarget['to'] {
-  if (to !== undefined && roster !== undefined)
-    throw new Refusal('Usage', '--to and --roster both select the peer to call', { fix: 'pass only one of them' })
+  if (to !== undefined && roster !== undefined) throw conflict('--to and --roster both select the peer to call')
   if (roster !== undefined && (group === undefined || key === undefined))
     throw new Refusal('Usage', '--roster needs --group, and --key, which chooses one of its members')
   if (to !== undefined) return { peer: to }
@@ -103,7 +102,7 @@ async function call(
     timeoutMs: options.timeout,
     ...(options.id === undefined ? {} : { id: options.id })
   }
-  const result = await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+  const result = await withConnection(connect, options, async (connection) => {
     // This request fails immediately if the peer is down or belongs to another fleet. A call would retry until its timeout.
     const status = await connection.status()
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
@@ -140,11 +139,7 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
       .option('--key <key>', 'prefer the member of the group that this key selects')
       .option('--roster <n>', 'call only the member that the key selects in this roster of the group', wholeNumber)
       .option('--id <id>', 'id of the call, by which the object can recognise a retry')
-      .addOption(
-        new Option('--timeout <time>', 'time limit for the call, including all retries')
-          .argParser(milliseconds)
-          .default(10_000, '10s')
-      ),
+      .addOption(durationOption('--timeout <time>', 'time limit for the call, including all retries', '10s')),
     terminal,
     (options, args) => call(connect, args, options, terminal)
   )

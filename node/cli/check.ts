@@ -1,18 +1,25 @@
 /**
- * Implements `upstart check` (SPEC Q11, Q39), which tests the code of an upgrade, and `upstart dev` (SPEC C34), which runs that
- * code locally.
+ * Implements `upstart check` (SPEC Q11, Q39). It tests the code of an upgrade and of its rollback against their specifications, and
+ * then tests that callers do not notice the packed upgrade.
  */
 import { dirname } from 'node:path'
-import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Effort } from '../../src/spec/check.ts'
-import type { ChainEffort, ChainReport } from '../authoring/check/chain-check.ts'
-import type { CheckPlan } from '../authoring/check/check-input.ts'
+import { type ChainEffort, type ChainReport, checkChains } from '../authoring/check/chain-check.ts'
+import { chainLines, failuresOf, verdictText } from '../authoring/check/chain-text.ts'
+import { type CheckPlan, withPlan } from '../authoring/check/check-input.ts'
+import { replay, runChecks } from '../authoring/check/check-process.ts'
+import { reportPage } from '../authoring/check/html.ts'
+import { KeptHistories } from '../authoring/check/kept-histories.ts'
 import type { ClassReport } from '../authoring/check/report.ts'
-import { type Answer, Exit, jsonLine, printable, type Terminal, withAction } from './command-output.ts'
-import { collect, wholeNumber, writeWhole } from './options.ts'
+import { extentText, replayText, reportText } from '../authoring/check/text.ts'
+import { withTrialPack } from '../authoring/check/trial-pack.ts'
+import { findUpgrade } from '../authoring/pack/author-modules.ts'
+import { withRollback } from '../authoring/pack/pack-rollback.ts'
+import type { Answer, Terminal } from './command-output.ts'
+import { writeWhole } from './options.ts'
 
-interface CheckOptions {
+export interface CheckOptions {
   parent?: string[]
   effort: string
   steps?: number
@@ -23,15 +30,6 @@ interface CheckOptions {
   strict?: boolean
   retired?: number | undefined
 }
-
-export const STRICT_OPTION = [
-  '--strict',
-  'also fail if callers can notice a change that upgrade.ts does not list under "changes"'
-] as const
-export const RETIRED_OPTION = [
-  '--retired <version>',
-  'the fleet has retired this version and all older ones, so they are not called'
-] as const
 
 /** The number of histories per effort level for the check that needs no specification. Each history runs on three or four peers. */
 const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 50, normal: 500, long: 10_000 }
@@ -69,8 +67,7 @@ export async function checkSource(
   if (!/^\d{1,9}$/.test(seed)) throw new Refusal('Usage', `--seed ${seed}: write a number from 0 to 999999999`)
   if (steps !== undefined && !(steps >= 1 && steps <= MAX_STEPS))
     throw new Refusal('Usage', `--steps ${steps}: write a number from 1 to ${MAX_STEPS}`)
-  const { withPlan, runChecks, keptBeside } = await loadChecks()
-  const histories = await keptBeside(source)
+  const histories = await openKeptHistories(source)
   const known = await histories.all()
   return await withPlan(
     source,
@@ -91,17 +88,7 @@ export async function checkSource(
 
 const MAX_STEPS = 100_000
 
-/** Loads the checker on demand. It imports the object runtime, which other commands do not need. */
-async function loadChecks() {
-  const [{ withPlan }, { runChecks, replay }, { KeptHistories }, { findUpgrade }] = await Promise.all([
-    import('../authoring/check/check-input.ts'),
-    import('../authoring/check/check-process.ts'),
-    import('../authoring/check/kept-histories.ts'),
-    import('../authoring/pack/pack.ts')
-  ])
-  const keptBeside = async (source: string) => new KeptHistories(dirname(await findUpgrade(source)))
-  return { withPlan, runChecks, replay, keptBeside }
-}
+const openKeptHistories = async (source: string) => new KeptHistories(dirname(await findUpgrade(source)))
 
 /** Returns whether callers would see a failure: either a history violates the specification, or a simulation object lacks a method. */
 export const isFailing = ({ matrix, check }: ClassReport): boolean =>
@@ -116,7 +103,6 @@ export async function checkRollback(
   options: CheckOptions,
   progress: (text: string, share: number) => void
 ): Promise<ClassReport[]> {
-  const { withRollback } = await import('../authoring/pack/pack-rollback.ts')
   const { parent = [] } = options
   const reports = await withRollback(
     source,
@@ -139,8 +125,6 @@ async function checkPacked(
   { parent = [], retired, effort, seed }: CheckOptions,
   progress: (text: string, share: number) => void
 ): Promise<ChainReport[] | Refusal> {
-  const { checkChains } = await import('../authoring/check/chain-check.ts')
-  const { withTrialPack } = await import('../authoring/check/trial-pack.ts')
   return await withTrialPack(source, parent, retired, (finished) =>
     checkChains({ ...finished, parents: parent, retired: retired ?? 0 }, chainEffort(effort, Number(seed)), progress)
   )
@@ -148,7 +132,6 @@ async function checkPacked(
 
 /** Summarizes the check of the packed upgrade. `verdict` is undefined if the checks against the specifications decide the result. */
 async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly ClassReport[], isStrict: boolean) {
-  const { chainLines, failuresOf, verdictText } = await import('../authoring/check/chain-text.ts')
   const specified = (name: string) => there.some((one) => one.becomes === name && one.check !== null)
   if (packed instanceof Refusal) {
     const names = there.map((one) => one.becomes)
@@ -164,7 +147,7 @@ async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly Cla
   return { chains: packed, lines: packed.flatMap(chainLines), wrong, verdict: verdictText(packed, specified) }
 }
 
-async function checkCommand(source: string, options: CheckOptions, terminal: Terminal): Promise<Answer> {
+export async function checkCommand(source: string, options: CheckOptions, terminal: Terminal): Promise<Answer> {
   if (options.replay !== undefined) return await replayCommand(source, options, options.replay)
   const progress = (text: string, share: number) => terminal.progress?.(text, share)
   const { plan, reports: there, kept } = await checkSource(source, options, progress)
@@ -180,10 +163,6 @@ async function checkCommand(source: string, options: CheckOptions, terminal: Ter
   const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)
   const wrong = [...new Set([...reports.filter(isWrong).map((one) => one.becomes), ...packed.wrong])]
   const added = plan.added.map((name) => `${name} is new in version ${plan.version}: nothing to compare it with`)
-  const [{ reportPage }, { reportText, extentText }] = await Promise.all([
-    import('../authoring/check/html.ts'),
-    import('../authoring/check/text.ts')
-  ])
   const extent = extentText(reports)
   const verdict =
     wrong.length === 0
@@ -211,9 +190,7 @@ async function checkCommand(source: string, options: CheckOptions, terminal: Ter
 }
 
 async function replayCommand(source: string, { parent = [], retired }: CheckOptions, id: string): Promise<Answer> {
-  const { withPlan, replay, keptBeside } = await loadChecks()
-  const { replayText } = await import('../authoring/check/text.ts')
-  const kept = await (await keptBeside(source)).one(id)
+  const kept = await (await openKeptHistories(source)).one(id)
   return await withPlan(
     source,
     parent,
@@ -235,106 +212,4 @@ function jsonOnly(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || value instanceof Date) return value
   if (Array.isArray(value)) return value.map(jsonOnly)
   return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, jsonOnly(one)]))
-}
-
-interface DevOptions {
-  data?: string
-  state?: string
-  parent?: string[]
-  port?: number
-  inspector?: number
-}
-
-async function devCommand(
-  source: string,
-  { json, ...options }: DevOptions & { json?: boolean },
-  terminal: Terminal
-): Promise<never> {
-  // This is loaded on demand. It imports the object runtime, which other commands do not need.
-  const { dev } = await import('../authoring/dev/dev.ts')
-  const say = (line: string) => terminal.error(printable(terminal, `${line}\n`))
-  await dev({
-    source,
-    data: options.data,
-    state: options.state,
-    parents: options.parent ?? [],
-    port: options.port,
-    inspector: options.inspector,
-    say,
-    ready: (listener) => {
-      if (json === true) return terminal.out(jsonLine(listener))
-      const { class: className, version, url, methods, inspector } = listener
-      terminal.out(
-        printable(
-          terminal,
-          [
-            `${className} ${version}: ${methods.length === 0 ? url : methods.join(', ')}`,
-            ...methods
-              .slice(0, 1)
-              .map((name) => `  call it: curl -d '[]' ${url}/call/${className}/${name}    (arguments as a JSON array)`),
-            ...(inspector === null
-              ? []
-              : [`  debug it: 127.0.0.1:${inspector} (chrome://inspect, or "attach" in an editor)`]),
-            ''
-          ].join('\n')
-        )
-      )
-    }
-  })
-  // With `--json`, one line per class has already been printed, so there is no final result.
-  throw new Exit(0)
-}
-
-export function checkCommands(program: Command, terminal: Terminal): void {
-  withAction<DevOptions>(
-    program
-      .command('dev')
-      .description('run the classes of a directory on this host without a fleet, and restart them after each change')
-      .argument('<source>', 'directory of upgrade.ts, or the file itself')
-      .option('--data <dir>', 'keep the state of the objects in this directory (default: discard it on exit)')
-      .option(
-        '--state <dir>',
-        "start from a copy of a stopped peer's data directory or of a backup, upgraded to this version"
-      )
-      .option(
-        '--parent <file>',
-        'upgrade file of an earlier version, which is then served on its own port; required by --state (repeatable)',
-        collect
-      )
-      .option(
-        '--port <n>',
-        'port of the first class; further classes use the following ports (default: 4400, or free ones)',
-        wholeNumber
-      )
-      .option(
-        '--inspector <n>',
-        'debugger port of the first class, usually 9229; further classes use the following ports. Any user on this host can connect (default: none)',
-        wholeNumber
-      ),
-    terminal,
-    (options, [source]) => devCommand(source!, options, terminal)
-  )
-  withAction<CheckOptions>(
-    program
-      .command('check')
-      .description(
-        'test that callers do not notice an upgrade or its rollback, and test the code against its specification if it has one'
-      )
-      .argument('<source>', 'directory of upgrade.ts, or the file itself')
-      .option('--parent <file>', 'upgrade file of an earlier version, which has the old code (repeatable)', collect)
-      .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
-      .option(
-        '--steps <n>',
-        'maximum number of steps in a random history (default: 60, 300 or 1000, depending on --effort)',
-        wholeNumber
-      )
-      .option('--seed <n>', 'seed of the random histories', '1')
-      .option(...STRICT_OPTION)
-      .option(...RETIRED_OPTION, wholeNumber)
-      .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')
-      .option('--replay <id>', 'replay one history that failed, and show each step')
-      .option('--html <file>', 'also write a report as a web page'),
-    terminal,
-    (options, [source]) => checkCommand(source!, options, terminal)
-  )
 }

@@ -3,9 +3,9 @@ import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Credentials } from '../client.ts'
 import { adoptCommands } from './adopt.ts'
+import { checkCommands, initCommands, packCommands } from './authoring-commands.ts'
 import { callCommands } from './call.ts'
-import { checkCommands } from './check.ts'
-import { Exit, exitCodeOf, printable, processTerminal, type Terminal, writeFailure } from './command-output.ts'
+import { Exit, exitCodeOf, printMessage, processTerminal, type Terminal, writeFailure } from './command-output.ts'
 import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { doctorCommands } from './doctor.ts'
@@ -13,11 +13,10 @@ import { finishCommand } from './finish-command.ts'
 import { fleetCommands } from './fleet-commands.ts'
 import { contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
-import { initCommands } from './init.ts'
 import { injectCommands } from './inject.ts'
 import { localPeerCommands } from './locks.ts'
 import { membershipCommands } from './membership.ts'
-import { packCommands } from './pack.ts'
+import { hasOption } from './options.ts'
 import { pauseCommands } from './pauses.ts'
 import { rehearseCommands } from './rehearse.ts'
 import { rootCommands } from './root.ts'
@@ -115,7 +114,7 @@ async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptio
     const exposure = await exposureOf(path)
     if (exposure === undefined) continue
     if (strictKeys === true) throw new Refusal('Usage', exposure)
-    terminal.error(printable(terminal, `upstart: ${exposure}\n`))
+    printMessage(terminal, `upstart: ${exposure}`)
   }
 }
 
@@ -145,9 +144,6 @@ function findCommand(args: readonly string[], program: Command): { name: string;
   }
   return name === '' ? undefined : { name, command }
 }
-
-const hasOption = (command: Command | undefined, long: string): boolean =>
-  command?.options.some((one) => one.long === long) === true
 
 /** For an option that was written before its command, returns the name of that command. */
 function commandOfOption(program: Command, args: readonly string[], long: string | undefined): string | undefined {

@@ -16,6 +16,8 @@ export interface Answer {
   json: Record<string, unknown>
   /** The human-readable result, which may span several lines. */
   text: string
+  /** The commands to run next. They are printed after `text`, unless the command runs as a step of another command. */
+  next?: readonly string[]
   /** Raw output that replaces `text` when stdout is not a terminal. If it is empty, `text` is written to stderr instead. */
   content?: string | Uint8Array
   /** Whether the command found a problem, in which case it exits with 1. */
@@ -82,6 +84,20 @@ const sanitized = (text: string): string => text.replace(CONTROLLING, '\u{fffd}'
 export const printable = (terminal: Terminal, text: string): string =>
   terminal.colours?.() === true ? coloured(sanitized(text)) : sanitized(text)
 
+/** Prints a line for the user on stderr, where it does not mix with the result of the command. */
+export const printMessage = (terminal: Terminal, text: string): void => terminal.error(printable(terminal, `${text}\n`))
+
+export const noteLines = (notes: readonly string[]): string[] => notes.map((note) => `note: ${note}`)
+
+/** Adds notes to a result, both as lines of its text and as the JSON field `notes`. The field is omitted if there are no notes. */
+export function withNotes(answer: Answer, notes: readonly string[]): Answer {
+  if (notes.length === 0) return answer
+  return { ...answer, json: { ...answer.json, notes }, text: [answer.text, ...noteLines(notes)].join('\n') }
+}
+
+/** The exit code for each outcome of a command that waits. Codes 1 and 2 are reserved for failures and usage errors. */
+export const EXIT_CODES = { done: 0, 'rolled back': 3, aborted: 4, 'waits for you': 5, 'time is over': 6 } as const
+
 /** Serializes a value as exactly one line of JSON. Characters that could be read as line breaks are escaped. */
 export const jsonLine = (value: unknown): string => `${escaped(JSON.stringify(value))}\n`
 
@@ -103,7 +119,7 @@ export function exitCodeOf(thrown: unknown): number {
 export function writeFailure(terminal: Terminal, json: boolean, error: unknown): void {
   const failure = failureOf(error)
   if (json) terminal.out(jsonLine({ error: failure }))
-  else terminal.error(printable(terminal, `upstart: ${failure.name}: ${failure.message}\n`))
+  else printMessage(terminal, `upstart: ${failure.name}: ${failure.message}`)
 }
 
 /** Registers `run` as the action of `command`, and prints its result as text, or as JSON with `--json`. */
@@ -114,13 +130,15 @@ export function withAction<Options extends object>(
 ): Command {
   return command.action(async () => {
     const options = command.optsWithGlobals<Options & { json?: boolean }>()
-    const { json, text, content, failed, code = failed === true ? 1 : 0 } = await run(options, command.args)
-    terminal.onAnswer?.({ json, text, code })
+    const answer = await run(options, command.args)
+    const { json, next = [], content, failed, code = failed === true ? 1 : 0 } = answer
+    terminal.onAnswer?.({ json, text: answer.text, code })
+    const text = [answer.text, ...next.map((line) => `next: ${line}`)].join('\n')
     terminal.progress?.('')
     if (options.json) terminal.out(jsonLine(json))
     else if (content === undefined || terminal.columns?.() !== undefined) terminal.out(printable(terminal, `${text}\n`))
     else if (content.length > 0) terminal.out(content)
-    else if (text !== '') terminal.error(printable(terminal, `${text}\n`))
+    else if (text !== '') printMessage(terminal, text)
     if (code !== 0) throw new Exit(code)
   })
 }

@@ -1,8 +1,10 @@
 /** Helpers that connect commands to a fleet (SPEC C6). The real connections come from `node/client.ts`, and tests supply their own. */
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
-import type { PeerStatus } from '../operator/status.ts'
+import { within } from '../host-protocol/deadlines.ts'
+import type { PeerStatus, Status } from '../operator/status.ts'
+import { readRoot } from './options.ts'
 
 export type Connection = Pick<
   Client,
@@ -21,7 +23,7 @@ export type Connection = Pick<
 
 export interface ConnectionOptions {
   root: string
-  peer?: string[]
+  peer?: readonly string[] | undefined
 }
 
 export type Connect = (
@@ -52,6 +54,26 @@ export async function connected<Result>(
   }
 }
 
+/** Runs `use` with a connection to the fleet that `--root` and `--peer` select. */
+export const withConnection = async <Result>(
+  connect: Connect,
+  { root, peer }: ConnectionOptions,
+  use: (connection: Connection) => Promise<Result>
+): Promise<Result> => await connected(connect, await readRoot(root), peer, use)
+
+export const fetchStatus = (connect: Connect, options: ConnectionOptions): Promise<Status> =>
+  withConnection(connect, options, (connection) => connection.status())
+
+/** Returns whether a command that can also work offline was given a root and a peer to ask. */
+export const canConnect = (options: Partial<ConnectionOptions>): options is ConnectionOptions =>
+  options.root !== undefined && options.peer?.some((address) => address !== '') === true
+
+/** A handler for a promise's `catch` that returns an `Unreachable` refusal as a value, and rethrows any other error. */
+export function toUnreachable(error: unknown): Refusal {
+  if (error instanceof Refusal && error.code === 'Unreachable') return error
+  throw error
+}
+
 /** The maximum number of peers that `askEach` queries. */
 const MAX_ASKED = 8
 /** How long each peer has to respond. */
@@ -71,30 +93,20 @@ export async function askEach<Result>(
 ): Promise<Result[]> {
   const reachable = peers.filter(({ addresses }) => addresses.length > 0).slice(0, MAX_ASKED)
   const results = await Promise.all(
-    reachable.map(async ({ peer, addresses }) => {
-      const connection = await connect(
-        root,
-        addresses.map((address) => withPeer(address, peer))
+    reachable.map((peer) =>
+      connected(connect, root, dialAddresses(peer), (connection) =>
+        within(ask(connection), ANSWER_TIMEOUT_MS, () => new Refusal('Unreachable', 'the peer did not respond')).catch(
+          toRefusal
+        )
       )
-      const timeout = Promise.withResolvers<undefined>()
-      const timer = setTimeout(() => timeout.resolve(undefined), ANSWER_TIMEOUT_MS)
-      try {
-        return await Promise.race([ask(connection), timeout.promise])
-      } catch (error) {
-        if (error instanceof Refusal) return undefined
-        throw error
-      } finally {
-        clearTimeout(timer)
-        await connection.close()
-      }
-    })
+    )
   )
-  return results.filter((result) => result !== undefined)
+  return results.filter((result): result is Awaited<Result> => !(result instanceof Refusal))
 }
 
-/** Appends the peer ID to an address that lacks it. A connection needs the ID to authenticate the peer. */
-export const withPeer = (address: string, peer: string): string =>
-  address.includes('/p2p/') ? address : `${address}/p2p/${peer}`
+/** Returns the addresses of a peer, each ending in the peer's ID. A connection needs the ID to authenticate the peer. */
+export const dialAddresses = ({ peer, addresses }: Contact): string[] =>
+  addresses.map((address) => (address.includes('/p2p/') ? address : `${address}/p2p/${peer}`))
 
 /** Refuses a document that is valid only under an earlier root (SPEC T14). Every peer would reject it, so it is not sent at all. */
 export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement', bytes: Uint8Array): void {

@@ -15,16 +15,16 @@ import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
-import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { moveDurably } from '../files/directories.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { quoteWords } from '../fleet/ssh.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { unreadable } from '../os/system-errors.ts'
-import type { Answer } from './command-output.ts'
-import { withPeer } from './connection.ts'
+import { type Answer, EXIT_CODES } from './command-output.ts'
+import { dialAddresses } from './connection.ts'
 import type { FleetOptions } from './fleet-selection.ts'
-import { fetchUpgrade } from './inject.ts'
+import { fetchUpgrade, verifyUpgradeFile } from './inject.ts'
+import { conflict } from './options.ts'
 import { type Invocation, Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions {
@@ -34,8 +34,6 @@ export interface DeployOptions extends FleetOptions {
   undoOnFailure?: boolean
 }
 
-/** These exit codes have the same meaning as in `wait`. */
-const [ROLLED_BACK, WAITS_FOR_YOU] = [3, 5]
 /** The maximum number of other peers to ask for a bundle if the first peer has deleted that bundle. */
 const MAX_ASKED = 8
 
@@ -63,16 +61,10 @@ async function findSources(path: string): Promise<Sources> {
 }
 
 /** Reads the signed manifest of an upgrade file. Returns undefined if the file is missing or damaged. */
-async function readEntry(path: string): Promise<Envelope<Manifest> | undefined> {
+async function readIntactEntry(path: string): Promise<Envelope<Manifest> | undefined> {
   if (!existsSync(path)) return undefined
-  try {
-    const file = await openUpgradeFile(path)
-    await file.verify().finally(() => file.close())
-    return file.envelope
-  } catch (error) {
-    if (error instanceof Refusal) return undefined
-    throw error
-  }
+  const entry = await verifyUpgradeFile(path).catch(toRefusal)
+  return entry instanceof Refusal ? undefined : entry
 }
 
 /**
@@ -166,7 +158,7 @@ class Deployment {
   /** Fetches one upgrade file unless it already exists. @returns A refusal if no peer can provide it. */
   async #fetch({ version, hash }: LoggedUpgrade): Promise<Refusal | undefined> {
     const path = this.#fileOf(version)
-    if ((await readEntry(path))?.hash === hash) return undefined
+    if ((await readIntactEntry(path))?.hash === hash) return undefined
     if (existsSync(path)) {
       this.#steps.say(`note: ${path} is not the fleet's version ${version}, so it is renamed to ${path}.unused`)
       moveDurably(path, `${path}.unused`)
@@ -175,20 +167,14 @@ class Deployment {
     const others = this.#status.peers.filter(
       ({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0
     )
-    const candidates = others
-      .slice(0, MAX_ASKED)
-      .map(({ peer, addresses }) => addresses.map((one) => withPeer(one, peer)))
+    const candidates = others.slice(0, MAX_ASKED).map(dialAddresses)
     let first: Refusal | undefined
     for (const addresses of [this.#options.peer, ...candidates]) {
-      try {
-        await this.#steps.connected(addresses, (connection) =>
-          fetchUpgrade(connection, hash, path, this.#steps.terminal)
-        )
-        return undefined
-      } catch (error) {
-        if (!(error instanceof Refusal)) throw error
-        first ??= error
-      }
+      const failure = await this.#steps
+        .connected(addresses, (connection) => fetchUpgrade(connection, hash, path, this.#steps.terminal))
+        .catch(toRefusal)
+      if (!(failure instanceof Refusal)) return undefined
+      first ??= failure
     }
     return new Refusal(first!.code, `version ${version} cannot be fetched from the fleet: ${first!.problem}`, {
       fix: `copy its upgrade file to ${path}`
@@ -206,7 +192,7 @@ class Deployment {
     const flags = [...(await this.#fetchParents()), '--no-check', ...(this.#options.undo ? [] : ['--no-undo'])]
     try {
       await this.#steps.runSilently(['pack', directory, ...flags, '-o', draft])
-      if (isSameUpgrade((await readEntry(draft))!.content, envelope.content))
+      if (isSameUpgrade((await readIntactEntry(draft))!.content, envelope.content))
         return this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
     } finally {
       removeFile(draft)
@@ -232,10 +218,9 @@ class Deployment {
       const { text } = await this.#steps
         .runSilently(['pack', directory, ...flags, '-o', draft])
         .catch(adviseDeployFlags)
-      const lines = text.replaceAll(draft, this.#file).split('\n')
-      this.#steps.say(lines.flatMap((line) => (line.startsWith('next: ') ? [] : `  ${line}`)).join('\n'))
-      const packed = (await readEntry(draft))!.content
-      const existing = await readEntry(this.#file)
+      this.#steps.say(text.replaceAll(draft, this.#file).replaceAll(/^/gm, '  '))
+      const packed = (await readIntactEntry(draft))!.content
+      const existing = await readIntactEntry(this.#file)
       if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, packed))
         return this.#steps.say(`  ${this.#file} already has this code, so it is kept with its signatures`)
       moveDurably(draft, this.#file)
@@ -251,7 +236,7 @@ class Deployment {
 
   /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
   async #sign(): Promise<Answer | undefined> {
-    const count = async () => this.#trust.signatures('targets', (await readEntry(this.#file))!)
+    const count = async () => this.#trust.signatures('targets', (await readIntactEntry(this.#file))!)
     const { sign, signWith } = this.#options
     const before = await count()
     // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
@@ -272,8 +257,9 @@ class Deployment {
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
     return {
       json: { outcome: 'needs signatures', version, path: this.#file, reason, next },
-      text: [reason, ...next.map((command) => `next: ${command}`)].join('\n'),
-      code: WAITS_FOR_YOU
+      text: reason,
+      next,
+      code: EXIT_CODES['waits for you']
     }
   }
 
@@ -310,9 +296,8 @@ class Deployment {
     const notUndone = (why: string, next: string[]): Answer => ({
       ...failed,
       json: { ...json, next },
-      text: [failed.text, `version ${version} was not rolled back: ${why}`, ...next.map((one) => `next: ${one}`)].join(
-        '\n'
-      )
+      text: `${failed.text}\nversion ${version} was not rolled back: ${why}`,
+      next
     })
     // `undo` acts on the newest version, which may be somebody else's by now.
     const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
@@ -339,17 +324,16 @@ class Deployment {
     const next = [isComplete ? `upstart init ${service} --again ${version}` : `upstart wait ${version + 1}`]
     return {
       json: { ...json, outcome: isComplete ? 'undone' : 'undoing', rollback: waited.json, next },
-      text: [failed.text, `${state}: ${waited.text}`, `next: ${next[0]}`].join('\n'),
-      code: isComplete ? ROLLED_BACK : WAITS_FOR_YOU
+      text: `${failed.text}\n${state}: ${waited.text}`,
+      next,
+      code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
     }
   }
 }
 
 export async function deploy(invocation: Invocation, path: string, options: DeployOptions): Promise<Answer> {
   if (options.undoOnFailure === true && !options.undo)
-    throw new Refusal('Usage', '--undo-on-failure needs the rollback that --no-undo leaves out', {
-      fix: 'pass only one of them'
-    })
+    throw conflict('--undo-on-failure needs the rollback that --no-undo leaves out')
   const steps = new Steps(invocation, options)
   const sources = await findSources(path)
   const fleet = await steps.connected(options.peer, async (connection) => ({

@@ -45,9 +45,6 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
   return { own, neighbours, found, release }
 }
 
-const findingsOfHost = async (data: string, asked: string | undefined): Promise<Finding[]> =>
-  (await import('../operator/doctor/host-checks.ts')).hostFindings(data, asked)
-
 /** Examines a running peer. @returns The findings, and the ID of the peer if it responded. */
 async function findingsOfPeer(
   connect: Connect,
@@ -105,7 +102,10 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
           'no peer to examine: give --data DIR of a peer on this host, --peer ADDRESS, or both'
         )
       const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
-      const ofHost = data === undefined ? [] : await findingsOfHost(data, ofPeer?.peer)
+      const ofHost =
+        data === undefined
+          ? []
+          : await (await import('../operator/doctor/host-checks.ts')).hostFindings(data, ofPeer?.peer)
       const found = [...ofHost, ...(ofPeer?.findings ?? [])]
       // The peer and its data directory report the same settings, so duplicate findings are removed.
       const findings = [...new Map(found.map((one) => [`${one.about} ${one.text}`, one])).values()]

@@ -3,16 +3,16 @@
  * an operator can do.
  */
 
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, toRefusal } from '../../src/errors.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import { unreachedMembers } from '../operator/doctor/reachability.ts'
 import { caseOf } from '../operator/fleet-health.ts'
-import { isGone, nameOf, namer } from '../operator/peer-status.ts'
+import { isGone, nameIn, namer } from '../operator/peer-status.ts'
 import { faultyNext, remediesOf, type Unreachable } from '../operator/remedies.ts'
 import type { PauseStatus, PeerStatus, Status } from '../operator/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../os/text-layout.ts'
 import type { Answer } from './command-output.ts'
-import { askEach, type Connect, type ConnectionOptions, connected, withPeer } from './connection.ts'
+import { askEach, type Connect, type ConnectionOptions, dialAddresses, fetchStatus } from './connection.ts'
 import { findNamed, LEAST_END, refuseFormer, similarPeer } from './named-peer.ts'
 import { readRoot } from './options.ts'
 import { pausedText } from './status-text.ts'
@@ -29,23 +29,17 @@ async function findStatus(
   options: ConnectionOptions,
   name: string | undefined
 ): Promise<[Status, PeerStatus]> {
-  const rootBytes = await readRoot(options.root)
-  const ask = (peers: readonly string[] | undefined) =>
-    connected(connect, rootBytes, peers, (connection) => connection.status())
-  const first = await ask(options.peer)
+  const first = await fetchStatus(connect, options)
   const found = findNamed(first, name)
   if (found !== undefined) return [first, found]
   const asked: string[] = [first.peer]
   for (const neighbour of first.neighbours.slice(0, MAX_ASKED)) {
     const addresses = first.peers.find((one) => one.peer === neighbour)?.addresses ?? []
-    const [address] = addresses
+    const [address] = dialAddresses({ peer: neighbour, addresses })
     if (address === undefined) continue
     // A neighbour that fails is skipped. The refusal below lists only the peers that responded.
-    const status = await ask([withPeer(address, neighbour)]).catch((error: unknown) => {
-      if (error instanceof Refusal) return undefined
-      throw error
-    })
-    if (status === undefined) continue
+    const status = await fetchStatus(connect, { ...options, peer: [address] }).catch(toRefusal)
+    if (status instanceof Refusal) continue
     asked.push(status.peer)
     const known = findNamed(status, name)
     if (known !== undefined) return [status, known]
@@ -66,8 +60,6 @@ async function findStatus(
     { fix: `give the address of that peer, or of a member of its group, with --peer${similarPeer(name ?? '', first)}` }
   )
 }
-
-const nameIn = ({ peers }: Status, peer: string): string => nameOf(peers.find((one) => one.peer === peer) ?? { peer })
 
 interface Explained {
   object: string

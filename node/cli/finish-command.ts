@@ -1,9 +1,9 @@
 /** Defines the options of `finish` (SPEC X12). The implementation in `finish.ts` is loaded only when the command runs. */
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'
 import type { FinishOptions } from './finish.ts'
-import { milliseconds } from './options.ts'
+import { intervalOption, waitOption } from './options.ts'
 import { statementCommand } from './statement.ts'
 
 const DESCRIPTION =
@@ -14,13 +14,8 @@ export function finishCommand(program: Command, terminal: Terminal, connect: Con
     statementCommand(program, 'finish', DESCRIPTION)
       .argument('[upgrade]', 'version or entry hash (default: the version that waits to be finished)')
       .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
-      .addOption(
-        new Option('--for <duration>', 'maximum time to wait')
-          .argParser(milliseconds)
-          .default(1_800_000, '30m')
-          .implies({ wait: true })
-      )
-      .addOption(new Option('--interval <time>', 'polling interval').argParser(milliseconds).default(1000, '1s')),
+      .addOption(waitOption().implies({ wait: true }))
+      .addOption(intervalOption()),
     terminal,
     async (options, [upgrade]) => (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
   )

@@ -1,24 +1,17 @@
-/**
- * Implements `finish` (SPEC X12). It gives up the ability to roll back a version of a server, after which every member runs its
- * `finish` hook.
- */
-import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
-import { formatDuration } from '../../src/schedule/duration.ts'
+import { formatCount, formatSome } from '../../src/format.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import { nameOf } from '../operator/peer-status.ts'
 import { findMembers } from '../operator/server-rollback.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
-import type { Answer, Terminal } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
-import { readRoot } from './options.ts'
-import { type AskStatus, findUpgrade, makeStatement, type StatementOptions } from './statement.ts'
-import { Settling } from './wait.ts'
+import { type Answer, EXIT_CODES, type Terminal } from './command-output.ts'
+import type { Connect } from './connection.ts'
+import { conflict } from './options.ts'
+import { type AskStatus, findEntryHash, makeStatement, type StatementOptions } from './statement.ts'
+import { pollOutcome, type WaitOptions } from './wait.ts'
 
-export interface FinishOptions extends StatementOptions {
+export interface FinishOptions extends StatementOptions, WaitOptions {
   wait?: boolean
-  for: number
-  interval: number
 }
 
 /** A server object together with the peer that runs it. */
@@ -26,11 +19,6 @@ interface Member {
   peer: PeerStatus
   object: string
 }
-
-/** The maximum number of peers that a message lists by name. */
-const MAX_NAMED = 3
-/** These exit codes have the same meaning as in `upstart wait`. */
-const CODES = { done: 0, 'waits for you': 5, 'time is over': 6 } as const
 
 const listObjects = ({ servers = [] }: LoggedUpgrade): string[] =>
   servers.filter(({ finish }) => finish).map(({ object }) => object)
@@ -40,11 +28,8 @@ const listMembers = (status: Status, upgrade: LoggedUpgrade): Member[] =>
 
 const recordOf = ({ peer, object }: Member) => peer.objects[object]!
 
-function namePeers(peers: readonly Pick<PeerStatus, 'peer' | 'name'>[]): string {
-  const names = [...new Set(peers.map(nameOf))]
-  const more = names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''
-  return `${names.slice(0, MAX_NAMED).join(', ')}${more}`
-}
+const namePeers = (peers: readonly Pick<PeerStatus, 'peer' | 'name'>[]): string =>
+  formatSome([...new Set(peers.map(nameOf))])
 
 /**
  * Selects the upgrade to finish. The default is the oldest unfinished version, because members do not upgrade past a version
@@ -58,7 +43,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
       fix: 'give --peer with the address of a member of the cluster'
     })
   if (name !== undefined) {
-    const hash = await findUpgrade(name, ask)
+    const hash = await findEntryHash(name, ask)
     const named = log.find((one) => one.hash === hash)
     if (named !== undefined) return named
     throw new Refusal('Usage', `${name} is not in the upgrade log of the peer`, { fix: 'see "upstart history"' })
@@ -122,7 +107,7 @@ interface Reading {
  * Reports how many members have run the `finish` hook. A member on a later version counts as finished, because it could not
  * have upgraded without finishing. This inference does not apply if this version was replaced.
  */
-export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
+function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)
   const successor = status.log.find(({ replaces }) => replaces.includes(hash))
@@ -132,7 +117,7 @@ export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
     return !isDone && (recordOf(one).version <= version || successor !== undefined)
   })
   const counts = { done: members.length - pending.length, of: members.length }
-  const share = `version ${version} is finished on ${counts.done} of ${counts.of} member${counts.of === 1 ? '' : 's'}`
+  const share = `version ${version} is finished on ${counts.done} of ${formatCount(counts.of, 'member')}`
   if (members.length === 0) return { ...counts, outcome: undefined, text: `no known peer runs version ${version}` }
   if (pending.length === 0) return { ...counts, outcome: 'done', text: share }
   if (successor !== undefined)
@@ -144,30 +129,6 @@ export function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   return { ...counts, outcome: failing === undefined ? undefined : 'waits for you', text }
 }
 
-async function waitUntilFinished(connect: Connect, upgrade: LoggedUpgrade, options: FinishOptions, terminal: Terminal) {
-  const end = performance.now() + options.for
-  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
-    const settling = new Settling()
-    for (let status = await connection.status(), unreachable = ''; ; ) {
-      const reading = readFinish(status, upgrade)
-      if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
-        return { ...reading, outcome: reading.outcome! }
-      if (performance.now() >= end) {
-        const text = `after ${formatDuration(options.for)} ${reading.text}${unreachable}`
-        return { ...reading, outcome: 'time is over' as const, text }
-      }
-      terminal.progress?.(reading.text, reading.done / reading.of)
-      await delay(Math.min(options.interval, Math.max(0, end - performance.now())))
-      unreachable = ''
-      status = await connection.status().catch((error: unknown) => {
-        if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-        unreachable = `; no peer responds now: ${error.message}`
-        return status
-      })
-    }
-  })
-}
-
 export async function finish(
   connect: Connect,
   name: string | undefined,
@@ -175,9 +136,7 @@ export async function finish(
   terminal: Terminal
 ): Promise<Answer> {
   if (options.wait === true && options.out !== undefined)
-    throw new Refusal('Usage', '--wait has nothing to wait for, because --out only writes the statement to a file', {
-      fix: 'pass only one of them'
-    })
+    throw conflict('--wait has nothing to wait for, because --out only writes the statement to a file')
   let upgrade!: LoggedUpgrade
   const answer = await makeStatement(connect, options, async (ask, { note, follows }) => {
     upgrade = await chooseUpgrade(name, ask)
@@ -193,10 +152,12 @@ export async function finish(
   })
   const json = { ...answer.json, version: upgrade.version }
   if (options.wait !== true) return { ...answer, json }
-  const { outcome, text, done, of } = await waitUntilFinished(connect, upgrade, options, terminal)
+  const { outcome, text, done, of } = await pollOutcome(connect, options, terminal, (status) =>
+    readFinish(status, upgrade)
+  )
   return {
     json: { ...json, outcome, done, of, reason: text },
     text: `${answer.text}\n${outcome === 'done' ? text : `${outcome}: ${text}`}`,
-    code: CODES[outcome]
+    code: EXIT_CODES[outcome]
   }
 }

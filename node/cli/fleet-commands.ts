@@ -12,15 +12,10 @@ import { CONTEXT_FILE } from './fleet-selection.ts'
 import type { AddOptions } from './host-add.ts'
 import type { RemoveOptions } from './host-remove.ts'
 import type { ReplaceOptions } from './host-replace.ts'
-import type { UpdateOptions } from './host-update.ts'
-import { collect, milliseconds, outOption, rootOption, wholeNumber, withFleet, withSigning } from './options.ts'
+import type { HostOptions } from './host-setup.ts'
+import { collect, outOption, rootOption, waitOption, wholeNumber, withFleet, withSigning } from './options.ts'
 import type { RenewOptions } from './renew.ts'
 import type { Invocation } from './steps.ts'
-
-const MINUTE_MS = 60_000
-
-const waitOption = (description: string, minutes: number): Option =>
-  new Option('--for <duration>', description).argParser(milliseconds).default(minutes * MINUTE_MS, `${minutes}m`)
 
 export function fleetCommands(program: Command, invocation: Invocation): void {
   const { terminal } = invocation
@@ -70,7 +65,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       )
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if the roll-out halts because of it')
-      .addOption(waitOption('wait at most this long for the outcome', 30)),
+      .addOption(waitOption('30m', 'maximum time to wait for the outcome')),
     terminal,
     async (options, [directory = '.']) => (await import('./deploy.ts')).deploy(invocation, directory, options)
   )
@@ -97,9 +92,9 @@ function hostCommands(program: Command, invocation: Invocation): void {
     .command('host')
     .summary('manage hosts over ssh')
     .description('install and manage the peers of hosts with systemd, over ssh')
-  const hostCommand = (name: string, description: string, minutes: number): Command =>
+  const hostCommand = (name: string, description: string, usualWait?: string): Command =>
     withFleet(host.command(name).description(description))
-      .addOption(waitOption('wait at most this long for each peer', minutes))
+      .addOption(waitOption(usualWait, 'maximum time to wait for each peer'))
       .option('--force', 'stop or restart a peer without waiting until it and the other members of its group serve')
   const archive = () =>
     new Option('--archive <file>', 'install this archive of "upstart host archive" instead of building one')
@@ -117,7 +112,9 @@ function hostCommands(program: Command, invocation: Invocation): void {
       )
   withAction<AddOptions>(
     withPlacement(
-      withSigning(hostCommand('add', 'install, admit and start peers, sign the roster, and enable nightly backups', 2))
+      withSigning(
+        hostCommand('add', 'install, admit and start peers, sign the roster, and enable nightly backups', '2m')
+      )
     )
       .argument('<destination...>', 'ssh destinations; a user other than root needs passwordless sudo')
       .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
@@ -126,7 +123,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
   )
   withAction<RemoveOptions>(
     withSigning(
-      hostCommand('remove', 'take a peer out of the fleet, revoke its ticket, and disable it; its data stays', 30)
+      hostCommand('remove', 'take a peer out of the fleet, revoke its ticket, and disable it; its data stays')
     )
       .argument('<host>', 'name of the host')
       .option('--failed', 'the peer will never serve again: exclude it without waiting for it to leave'),
@@ -135,7 +132,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
   )
   withAction<ReplaceOptions>(
     withPlacement(
-      hostCommand('replace', 'move a peer with its id and its data to another host, or restore it from a backup', 30)
+      hostCommand('replace', 'move a peer with its id and its data to another host, or restore it from a backup')
     )
       .argument('<host>', 'name of the old host')
       .argument('<destination>', 'ssh destination of the new host')
@@ -147,8 +144,8 @@ function hostCommands(program: Command, invocation: Invocation): void {
     async (options, [name, destination]) =>
       (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
   )
-  withAction<UpdateOptions>(
-    hostCommand('update', 'install this release of upstart-peer on one host at a time', 30)
+  withAction<HostOptions>(
+    hostCommand('update', 'install this release of upstart-peer on one host at a time')
       .argument('[host...]', 'names of hosts (default: all)')
       .addOption(archive()),
     terminal,

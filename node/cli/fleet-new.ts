@@ -14,7 +14,7 @@ import { LocalPeer } from '../fleet/local-peer.ts'
 import { loadPeerKey } from '../keys/peer-key.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { ownDirectory } from '../store/data-directory.ts'
-import type { Answer } from './command-output.ts'
+import { type Answer, noteLines } from './command-output.ts'
 import { CONTEXT_FILE } from './fleet-selection.ts'
 import { readTrust } from './options.ts'
 import { type Invocation, Steps } from './steps.ts'
@@ -66,7 +66,7 @@ export async function createFleet(invocation: Invocation, name: string, options:
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}${state}`
   return {
     json: { name, fleet, path: file, peers, notes },
-    text: [headline, ...notes.map((note) => `note: ${note}`), ...next].join('\n')
+    text: [headline, ...noteLines(notes), ...next].join('\n')
   }
 }
 

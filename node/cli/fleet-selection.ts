@@ -11,16 +11,14 @@ import { shortHash } from '../../src/names.ts'
 import { encodeRoots } from '../../src/trust/trust.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
-import { printable, type Terminal } from './command-output.ts'
-import type { Connection } from './connection.ts'
-import { readTrust, type SigningOptions } from './options.ts'
+import { printMessage, type Terminal } from './command-output.ts'
+import type { Connection, ConnectionOptions } from './connection.ts'
+import { hasOption, readTrust, type SigningOptions } from './options.ts'
 
 export const CONTEXT_FILE = 'upstart-fleet.yaml'
 
 /** The options that select the fleet and identify the operator. */
-export interface FleetOptions extends SigningOptions {
-  root: string
-  peer?: string[] | undefined
+export interface FleetOptions extends ConnectionOptions, SigningOptions {
   ticket?: string | undefined
   identity?: string | undefined
 }
@@ -36,7 +34,6 @@ const ROLES: Readonly<Record<string, SigningRole>> = {
   renew: 'admission'
 }
 
-const hasOption = (command: Command, long: string): boolean => command.options.some((option) => option.long === long)
 /**
  * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead. That option is
  * recognized by the fact that it has no environment variable.
@@ -50,11 +47,11 @@ const changesFleet = (command: Command): boolean =>
   ['inject', 'lock', 'unlock', 'rotate'].includes(command.name()) ||
   command.parent?.name() === 'host'
 
-/** Finds the nearest context file in the working directory or one of its parents. */
-function findContextFile(): string | undefined {
-  for (let directory = resolve('.'); ; directory = dirname(directory)) {
-    const file = join(directory, CONTEXT_FILE)
-    if (existsSync(file)) return checkOwner(file)
+/** Returns the path of the nearest file with this name in a directory or one of its parents. */
+export function findUpwards(name: string, from: string): string | undefined {
+  for (let directory = resolve(from); ; directory = dirname(directory)) {
+    const file = join(directory, name)
+    if (existsSync(file)) return file
     if (directory === dirname(directory)) return undefined
   }
 }
@@ -64,8 +61,8 @@ function findContextFile(): string | undefined {
  * directory such as /tmp, and the file decides which hosts receive signed commands. The owner of a symlink is checked too,
  * because the fleet's root file and the archive for hosts are looked up next to the symlink.
  */
-function checkOwner(file: string): string {
-  if ([lstatSync(file), statSync(file)].every(({ uid }) => uid === 0 || uid === process.getuid?.())) return file
+function checkOwner(file: string): void {
+  if ([lstatSync(file), statSync(file)].every(({ uid }) => uid === 0 || uid === process.getuid?.())) return
   throw new Refusal('Usage', `${file} belongs to another user, so it is not used automatically`, {
     fix: `use it with --context ${file}, or ignore it with --context none`
   })
@@ -100,8 +97,9 @@ export class FleetSelection {
     const takers = commands.filter(takesRoot)
     if (takers.length === 0) return
     const named = this.#program.getOptionValue('context') as string | undefined
-    const file = named === 'none' ? undefined : named || findContextFile()
+    const file = named === 'none' ? undefined : named || findUpwards(CONTEXT_FILE, '.')
     if (file === undefined) return
+    if (!named) checkOwner(file)
     // The YAML parser is loaded only if there is a file to read.
     const { FleetContext } = await import('../fleet/context-file.ts')
     this.#found = await FleetContext.read(file)
@@ -125,7 +123,7 @@ export class FleetSelection {
     const text = isOfContext
       ? `fleet ${found.name} (${shortHash(fleet)})`
       : `fleet ${shortHash(fleet)} of ${root}${other}`
-    this.#terminal.error(printable(this.#terminal, `${text}\n`))
+    printMessage(this.#terminal, text)
   }
 
   /**
@@ -142,7 +140,7 @@ export class FleetSelection {
       const isNewer = trust.fleet === stored.fleet && trust.root.version > stored.root.version
       // A failed write, for example in a read-only checkout, is not fatal, because this command already has the newer root.
       const refusal = isNewer ? await writeWhole(file, encodeRoots(trust)).catch(toRefusal) : undefined
-      if (refusal !== undefined) this.#terminal.error(printable(this.#terminal, `note: ${refusal.problem}\n`))
+      if (refusal !== undefined) printMessage(this.#terminal, `note: ${refusal.problem}`)
       return trust
     }
     connection.injectRoot = async (bytes) => {

@@ -8,18 +8,15 @@ import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { type HostState, RemoteHost } from '../fleet/remote-host.ts'
 import type { Status } from '../operator/status.ts'
-import type { Answer } from './command-output.ts'
+import { type Answer, EXIT_CODES } from './command-output.ts'
 import { type HostOptions, HostSetup, isElsewhere } from './host-setup.ts'
 import { readTrust } from './options.ts'
 import type { Invocation } from './steps.ts'
 
 export interface AddOptions extends HostOptions {
   group?: string
-  force?: boolean
 }
 
-/** This exit code has the same meaning as in `wait`. */
-const WAITS_FOR_YOU = 5
 export const NEXT_ROSTER = 'the log of every member has "the next roster may come" (upstart logs CLASS --data DIR)'
 
 interface Candidate {
@@ -68,7 +65,7 @@ export async function addHosts(
   const done = `fleet ${context.name}: peers run on ${names(hosts)}, with nightly backups`
   if (waiting.length === 0) return { json, text: setup.withNotes([done]) }
   const next = `the roster does not name ${names(waiting)} yet, because a replicated class takes one new member at a time; run this command again when ${NEXT_ROSTER}`
-  return { json, text: setup.withNotes([done, next]), code: WAITS_FOR_YOU }
+  return { json, text: setup.withNotes([done, next]), code: EXIT_CODES['waits for you'] }
 }
 
 async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string | undefined): Promise<Candidate> {

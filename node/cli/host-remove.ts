@@ -14,7 +14,6 @@ import type { Invocation } from './steps.ts'
 
 export interface RemoveOptions extends HostOptions {
   failed?: boolean
-  force?: boolean
 }
 
 export async function removeHost(invocation: Invocation, name: string, options: RemoveOptions): Promise<Answer> {

@@ -19,7 +19,6 @@ import type { Invocation } from './steps.ts'
 
 export interface ReplaceOptions extends HostOptions {
   backup?: string
-  force?: boolean
 }
 
 export async function replaceHost(

@@ -6,12 +6,14 @@ import { peerNameSchema, shortHash } from '../../src/names.ts'
 import { parseTicket } from '../../src/trust/signed-metadata.ts'
 import { isLater } from '../../src/trust/ticket.ts'
 import { openTrust } from '../../src/trust/trust.ts'
+import { sha256OfFile } from '../files/file-contents.ts'
 import { type FleetContext, type FleetHost, peerOfHost } from '../fleet/context-file.ts'
-import { type Architecture, buildHostArchive, checksumOf } from '../fleet/host-archive.ts'
+import { type Architecture, buildHostArchive } from '../fleet/host-archive.ts'
 import { type HostState, RemoteHost } from '../fleet/remote-host.ts'
-import { isGone, nameOf } from '../operator/peer-status.ts'
+import { isGone, isSwitching, nameOf } from '../operator/peer-status.ts'
 import type { Status } from '../operator/status.ts'
 import { unreadable } from '../os/system-errors.ts'
+import { noteLines } from './command-output.ts'
 import type { FleetOptions } from './fleet-selection.ts'
 import { readRoot, readTrust } from './options.ts'
 import { type Invocation, Steps } from './steps.ts'
@@ -20,6 +22,7 @@ export interface HostOptions extends FleetOptions {
   archive?: string
   address?: string
   set?: string[]
+  force?: boolean
   /** The timeout for each wait, in milliseconds. */
   for: number
 }
@@ -28,9 +31,8 @@ const PORT = 4001
 /** A peer joins through any one of its bootstrap addresses, so a few are enough. */
 const BOOTSTRAP_PEERS = 3
 const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch64: 'arm64' }
-/** The phases in which an object is not actively switching to another version. */
-const SETTLED_PHASES = new Set(['idle', 'waiting', 'fetching'])
 
+const readChecksum = async (path: string): Promise<string> => sha256OfFile(path)
 const withoutPeer = (address: string): string => address.replace(/\/p2p\/.*/, '')
 
 /**
@@ -117,12 +119,12 @@ export class HostSetup {
       throw new Refusal('Usage', `${destination} does not run systemd`, {
         fix: 'see docs/deploying.md for other ways to run a peer'
       })
-    const [{ fleet }, { root }] = [await readTrust(this.options.root), state]
-    const other = root === undefined ? undefined : attempt(() => openTrust(Buffer.from(root)))
-    if (state.hasStore && other !== undefined && !(other instanceof Refusal) && other.fleet !== fleet)
+    const { fleet } = await readTrust(this.options.root)
+    const other = findFleet(state)
+    if (state.hasStore && other !== undefined && other !== fleet)
       throw new Refusal(
         'WrongFleet',
-        `${destination} has a peer of another fleet (${shortHash(other.fleet)}), and was not changed`,
+        `${destination} has a peer of another fleet (${shortHash(other)}), and was not changed`,
         {
           fix: `stop that peer and move ${state.configuration!.data} away, or use another host`
         }
@@ -144,7 +146,7 @@ export class HostSetup {
   ): Promise<boolean> {
     const archive = this.options.archive ?? (await this.#provideArchive(remote, state, isRebuilt))
     const fix = 'give the file that "upstart host archive" wrote'
-    const checksum = this.#checksums.get(archive) ?? (await checksumOf(archive).catch(unreadable(archive, fix)))
+    const checksum = this.#checksums.get(archive) ?? (await readChecksum(archive).catch(unreadable(archive, fix)))
     this.#checksums.set(archive, checksum)
     if (state.checksum === checksum && state.configuration !== undefined) return false
     this.say(host, `installing ${archive}`)
@@ -174,11 +176,9 @@ export class HostSetup {
   }
 
   /** Writes the root, unless the host already has a root of this fleet. Peers learn later roots from each other. */
-  async provideRoot(remote: RemoteHost, { root, configuration }: HostState): Promise<void> {
+  async provideRoot(remote: RemoteHost, state: HostState): Promise<void> {
     const bytes = await readRoot(this.options.root)
-    const present = root === undefined ? undefined : attempt(() => openTrust(Buffer.from(root)))
-    if (present === undefined || present instanceof Refusal || present.fleet !== openTrust(bytes).fleet)
-      await remote.writeFile(configuration!.root, bytes)
+    if (findFleet(state) !== openTrust(bytes).fleet) await remote.writeFile(state.configuration!.root, bytes)
   }
 
   /** Returns the newest ticket on a host that matches both its peer and this fleet. */
@@ -272,7 +272,7 @@ export class HostSetup {
   }
 
   withNotes(lines: readonly string[]): string {
-    return [...lines, ...this.notes.map((note) => `note: ${note}`)].join('\n')
+    return [...lines, ...noteLines(this.notes)].join('\n')
   }
 }
 
@@ -284,11 +284,17 @@ export function findUnsettledMember({ peer: own, peers, rosters }: Status, group
     if (member !== undefined && isGone(member)) continue
     if (member === undefined || member.missed) return `${nameOf(member ?? { peer: id })} cannot be reached`
     for (const [name, { version, serving, phase }] of Object.entries(member.objects)) {
-      if (!SETTLED_PHASES.has(phase)) return `${name} is being upgraded on ${nameOf(member)}`
+      if (isSwitching({ phase })) return `${name} is being upgraded on ${nameOf(member)}`
       if (id !== own && version > 0 && !serving) return `${name} does not serve on ${nameOf(member)}`
     }
   }
   return undefined
+}
+
+/** Returns the fleet whose root is on the host, or undefined if the host has no valid root. */
+function findFleet({ root }: HostState): string | undefined {
+  const trust = root === undefined ? undefined : attempt(() => openTrust(Buffer.from(root)))
+  return trust instanceof Refusal ? undefined : trust?.fleet
 }
 
 export const remoteOf = ({ ssh }: FleetHost): RemoteHost => new RemoteHost(ssh!)
@@ -302,6 +308,6 @@ export async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState
 export async function writeArchive(invocation: Invocation, { out, arch }: { out: string; arch: Architecture }) {
   const steps = new Steps(invocation, { root: '' })
   await buildHostArchive({ out, architecture: arch, say: (step) => steps.say(`  ${step}`) })
-  const sha256 = await checksumOf(out)
+  const sha256 = sha256OfFile(out)
   return { json: { path: out, sha256 }, text: `${out} written for linux-${arch}; SHA-256 ${sha256}` }
 }

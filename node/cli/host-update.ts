@@ -6,10 +6,6 @@ import type { Answer } from './command-output.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import type { Invocation } from './steps.ts'
 
-export interface UpdateOptions extends HostOptions {
-  force?: boolean
-}
-
 interface Updated {
   name: string
   release: string
@@ -19,7 +15,7 @@ interface Updated {
 export async function updateHosts(
   invocation: Invocation,
   names: readonly string[],
-  options: UpdateOptions
+  options: HostOptions
 ): Promise<Answer> {
   const setup = new HostSetup(invocation, options)
   const { context, notes } = setup

@@ -26,17 +26,13 @@ import { unpackBundle } from '../bundles/archive.ts'
 import { openUpgradeFile, type UpgradeFile } from '../bundles/upgrade-file.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { unwritable } from '../os/system-errors.ts'
-import type { Answer, Terminal } from './command-output.ts'
+import { type Answer, noteLines, type Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
-import { historyOfFleet } from './init-history.ts'
+import { type HistoryOptions, historyOfFleet } from './init-history.ts'
 
-export interface ClientOptions {
+export interface ClientOptions extends HistoryOptions {
   client: string
   class?: string[]
-  parent?: string[]
-  running?: boolean
-  root?: string
-  peer?: string[]
 }
 
 export async function initClient(connect: Connect, options: ClientOptions, terminal: Terminal): Promise<Answer> {
@@ -65,7 +61,7 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
   const texts = new Map<string, string>()
   const notes: string[] = []
   const plans: ClientPlan[] = []
-  const names = chosen(options.class, [...classes.keys()])
+  const names = selectClasses(options.class, [...classes.keys()])
   const servers = names.filter((name) => findServer(classes.get(name)!.upgrade) !== undefined)
   if (servers.length === names.length || (options.class !== undefined && servers.length > 0))
     throw new Refusal(
@@ -91,12 +87,11 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
   const lines = [
     `${directory}: ${plans.map(({ className, version }) => `${className} ${version}`).join(', ')}`,
     ...written.map((file) => `  ${file}`),
-    ...notes.map((note) => `note: ${note}`),
-    'programs call a peer that serves the classes over HTTP:',
-    ...next.map((command) => `next: ${command}`)
+    ...noteLines(notes),
+    'programs call a peer that serves the classes over HTTP:'
   ]
   const json = { directory, classes: plans.map(({ className }) => className), files: written, next, notes }
-  return { json, text: lines.join('\n') }
+  return { json, text: lines.join('\n'), next }
 }
 
 /**
@@ -128,7 +123,8 @@ function addModules(plan: ClientPlan, texts: Map<string, string>, directory: str
   ]
 }
 
-function chosen(wanted: readonly string[] | undefined, known: readonly string[]): readonly string[] {
+/** Returns the classes that `--class` selects, or all known classes without that option. */
+export function selectClasses(wanted: readonly string[] | undefined, known: readonly string[]): readonly string[] {
   const unknown = wanted?.find((name) => !known.includes(name))
   if (unknown === undefined) return wanted ?? known
   throw new Refusal(

@@ -4,14 +4,13 @@
  */
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { attempt, Refusal } from '../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import type { HostSetup } from '../authoring/scaffold/running-service.ts'
 import { quoted } from '../authoring/scaffold/service-command.ts'
 import { readFile } from '../config/configuration-file.ts'
 import type { Terminal } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
-import { type History, historyOfFiles, historyOfFleet } from './init-history.ts'
-import { readRoot } from './options.ts'
+import { type Connect, canConnect, fetchStatus } from './connection.ts'
+import { type History, type HistoryOptions, historyOfFiles, historyOfFleet } from './init-history.ts'
 
 const INSTALLED = '/etc/upstart-peer/peer.yaml'
 
@@ -33,21 +32,14 @@ export function findInstalledPeer(): InstalledPeer | undefined {
   return existsSync(root!) ? { file, root: root!, data: data!, values } : undefined
 }
 
-interface FleetOptions {
-  root?: string
-  peer?: string[]
-  parent?: string[]
-  running?: boolean
-}
-
 /** Finds the existing versions of the fleet. The result has no history if the service becomes version 1. */
 export async function findHistory(
   connect: Connect,
   upgrades: string,
-  options: FleetOptions,
+  options: HistoryOptions,
   terminal: Terminal
 ): Promise<{ history?: History; notes: string[] }> {
-  const { root, peer = [], parent, running } = options
+  const { root, parent, running } = options
   if (running === true) return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
   if (parent !== undefined) return { history: await historyOfFiles(connect, parent, options), notes: [] }
   const unknown = (why: string) => ({
@@ -55,15 +47,11 @@ export async function findHistory(
       `${why}. If the fleet already has a version, delete the generated files and run this command again with --running or --parent`
     ]
   })
-  if (root === undefined || peer.every((address) => address === ''))
+  if (!canConnect(options))
     return root === undefined && findInstalledPeer() === undefined ? { notes: [] } : unknown('no peer was asked')
-  try {
-    const { log } = await connected(connect, await readRoot(root), peer, (connection) => connection.status())
-    if (log.length === 0) return { notes: [] }
-  } catch (error) {
-    if (!(error instanceof Refusal)) throw error
-    return unknown(`the fleet could not be asked (${error.problem})`)
-  }
+  const status = await fetchStatus(connect, options).catch(toRefusal)
+  if (status instanceof Refusal) return unknown(`the fleet could not be asked (${status.problem})`)
+  if (status.log.length === 0) return { notes: [] }
   return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
 }
 

@@ -4,13 +4,12 @@ import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { findPhrase } from '../../src/earlier-releases.ts'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { Status } from '../operator/status.ts'
 import { unwritable } from '../os/system-errors.ts'
 import type { Terminal } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
+import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from './connection.ts'
 import { fetchUpgrade } from './inject.ts'
-import { readRoot } from './options.ts'
 
 /** The versions that the new version has to replace, and why. */
 export interface Replacement {
@@ -21,9 +20,10 @@ export interface Replacement {
   isAdopted: boolean
 }
 
-interface FleetOptions {
-  root?: string
-  peer?: string[]
+/** The options that say where the earlier versions come from. */
+export interface HistoryOptions extends Partial<ConnectionOptions> {
+  parent?: string[]
+  running?: boolean
 }
 
 /** The versions that precede the new version. */
@@ -84,7 +84,7 @@ function failureNotes(status: Known): string[] {
 export async function historyOfFleet(
   connect: Connect,
   service: string,
-  { root, peer }: FleetOptions,
+  { root, peer }: HistoryOptions,
   terminal: Terminal
 ): Promise<History> {
   if (root === undefined)
@@ -92,7 +92,7 @@ export async function historyOfFleet(
       'Usage',
       '--running needs a fleet: give --root FILE and --peer ADDRESS (or set UPSTART_ROOT and UPSTART_PEER)'
     )
-  return await connected(connect, await readRoot(root), peer, async (connection) => {
+  return await withConnection(connect, { root, peer }, async (connection) => {
     const status = await connection.status()
     const { log, fork } = status
     if (fork.length > 0) throw forkRefusal(fork)
@@ -130,16 +130,13 @@ function forkNotes(fork: Status['fork']): string[] {
 export async function historyOfFiles(
   connect: Connect,
   paths: readonly string[],
-  { root, peer }: FleetOptions
+  options: HistoryOptions
 ): Promise<History> {
-  if (root === undefined || !(peer ?? []).some((address) => address !== ''))
-    return { paths, replacement: NONE, notes: [] }
-  try {
-    const status = await connected(connect, await readRoot(root), peer, (connection) => connection.status())
-    return { paths, replacement: replacementFor(status), notes: [...forkNotes(status.fork), ...failureNotes(status)] }
-  } catch (error) {
-    if (!(error instanceof Refusal)) throw error
-    const note = `could not check whether any of these versions was aborted: ${error.message}`
+  if (!canConnect(options)) return { paths, replacement: NONE, notes: [] }
+  const status = await fetchStatus(connect, options).catch(toRefusal)
+  if (status instanceof Refusal) {
+    const note = `could not check whether any of these versions was aborted: ${status.message}`
     return { paths, replacement: NONE, notes: [note] }
   }
+  return { paths, replacement: replacementFor(status), notes: [...forkNotes(status.fork), ...failureNotes(status)] }
 }

@@ -1,18 +1,12 @@
-/**
- * Implements `upstart init --running` and `--parent` for servers (SPEC X14). The new version starts as a copy of the previous
- * version's recipe and files.
- */
-import { existsSync } from 'node:fs'
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { placesOf } from '../../src/schedule/schedule.ts'
 import { findServer } from '../../src/upgrade/server.ts'
-import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
 import type { Sources } from '../authoring/scaffold/scaffold.ts'
 import { type NextServer, wayScript, writeNextServers } from '../authoring/scaffold/server-scaffold.ts'
 import { unwritable } from '../os/system-errors.ts'
-import type { RunningClass } from './previous-sources.ts'
+import { type RunningClass, readSourceDefinition } from './previous-sources.ts'
 
 export interface NextServers {
   sources: Sources
@@ -74,7 +68,7 @@ export async function beginNextServers(
 
 async function readServer({ upgrade, version, steps }: RunningClass, service: string) {
   const source = join(service, `v${version}`)
-  const definition = existsSync(source) ? await readDefinition(await findUpgrade(source)) : undefined
+  const definition = await readSourceDefinition(service, version)
   const recipe = definition?.programs[`./${upgrade.object}`]
   if (recipe?.role !== 'server')
     throw new Refusal('Usage', `class ${upgrade.to} is a server, and its sources are not in ${source}`, {

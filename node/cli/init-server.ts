@@ -37,7 +37,7 @@ import { readStop } from '../authoring/scaffold/stop-settings.ts'
 import { factsOfUnit } from '../authoring/scaffold/unit-facts.ts'
 import { unlessUnreadable } from '../os/processes.ts'
 import type { Terminal } from './command-output.ts'
-import { checkService, givenValues, NOTHING, type ServiceOptions } from './init-service.ts'
+import { checkService, createPrompt, givenValues, NOTHING, type ServiceOptions } from './init-service.ts'
 
 export interface DescribedServer {
   service: RunningService
@@ -89,12 +89,7 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
  * @throws Refusal without a terminal. It lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, facts: ServiceFacts, terminal: Terminal) {
-  const missing: string[] = []
-  const ask = async (question: string, guess: string, flags: string): Promise<string> => {
-    const answer = await terminal.ask?.(question, guess)
-    if (answer === undefined) missing.push(flags)
-    return answer ?? guess
-  }
+  const { ask, missing } = createPrompt(terminal)
   const command =
     options.command ?? facts.command ?? (await ask('command that starts it', 'COMMAND', '--command COMMAND'))
   const port = options.port ?? facts.port ?? Number(await ask('port on which it listens', 'PORT', '--port PORT'))
@@ -112,7 +107,7 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
     (isRunning ? (await ask('files and directories with its data', guesses.join(', '), flags)).split(/\s*,\s*/) : [])
   if (missing.length === 0) return { command, port, program, own, writes: writes.filter((path) => path !== NOTHING) }
   const why =
-    facts.isRetitled === true && missing[0]!.startsWith('--command')
+    facts.isRetitled === true && (options.command ?? facts.command) === undefined
       ? ' (the process has overwritten its command line)'
       : ''
   throw new Refusal('Usage', `some required options are missing${why}`, {

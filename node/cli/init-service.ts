@@ -3,13 +3,24 @@ import { existsSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { parseEnv } from 'node:util'
-import { type Command, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { nameSchema } from '../../src/names.ts'
-import type { RunningService } from '../authoring/scaffold/running-service.ts'
-import type { ServiceFacts } from '../authoring/scaffold/service-facts.ts'
+import { isInside } from '../authoring/pack/file-trees.ts'
+import { DIRECT_CLIENTS } from '../authoring/pack/server-checks.ts'
+import { bundleProgram, findSystemProgram } from '../authoring/scaffold/bundled-program.ts'
+import { outermost, type RunningService } from '../authoring/scaffold/running-service.ts'
+import { quoted } from '../authoring/scaffold/service-command.ts'
+import {
+  classNameOf,
+  factsOfProcess,
+  guessData,
+  guessFacts,
+  NO_FACTS,
+  type ServiceFacts,
+  withoutNpm
+} from '../authoring/scaffold/service-facts.ts'
+import { factsOfUnit } from '../authoring/scaffold/unit-facts.ts'
 import type { Terminal } from './command-output.ts'
-import { collect, wholeNumber } from './options.ts'
 
 export interface ServiceOptions {
   class?: string[]
@@ -26,36 +37,8 @@ export interface ServiceOptions {
   include?: string[]
 }
 
-const HEADING = 'An existing service:'
 export const NOTHING = 'nothing'
 const MAX_PORT = 65_535
-
-export function withServiceOptions(command: Command): Command {
-  const options = [
-    new Option('--service <dir>', 'directory that contains the code of the service'),
-    new Option('--command <command>', 'shell command that starts the service in that directory'),
-    new Option('--port <number>', 'port on which the service listens').argParser(wholeNumber),
-    new Option(
-      '--writes <path>',
-      `file or directory that holds its data (repeatable; "${NOTHING}" if it has none)`
-    ).argParser(collect),
-    new Option('--one', 'run a single instance in the fleet, hosted by one peer'),
-    new Option('--each-host', 'run one instance on each host, each with its own data'),
-    new Option('--network', 'allow the service to connect to other hosts'),
-    new Option('--pid <number>', 'detect these settings from a running process').argParser(wholeNumber),
-    new Option('--unit <name>', 'detect these settings from a systemd unit or a unit file'),
-    new Option(
-      '--env <name>',
-      'put the value of this variable into the bundle, which every peer gets (repeatable; by default, values stay in a file on each host)'
-    ).argParser(collect),
-    new Option(
-      '--include <file>',
-      'include this file in the bundle even though it may hold secrets (repeatable; relative to the service directory)'
-    ).argParser(collect)
-  ]
-  for (const option of options) command.addOption(option.helpGroup(HEADING))
-  return command
-}
 
 /** Returns whether any option describes an existing service. */
 export const isOfService = (options: ServiceOptions): boolean =>
@@ -75,10 +58,6 @@ interface Known {
 type Ask = NonNullable<Terminal['ask']>
 
 async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
-  const [{ factsOfProcess, guessFacts, NO_FACTS }, { factsOfUnit }] = await Promise.all([
-    import('../authoring/scaffold/service-facts.ts'),
-    import('../authoring/scaffold/unit-facts.ts')
-  ])
   if (service !== undefined && resolve(service) === '/')
     throw new Refusal('Usage', '--service /: the root directory cannot be packed', {
       fix: 'name the directory with the code of the service'
@@ -95,7 +74,6 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
     writes: [...ofUnit.writes, ...ofProcess.writes],
     notes: [...ofUnit.notes, ...ofProcess.notes]
   }
-  const { findSystemProgram } = await import('../authoring/scaffold/bundled-program.ts')
   const isInstalled = (pid ?? unit) !== undefined && findSystemProgram(command ?? facts.command ?? '') !== undefined
   // A service from a system package runs in the root directory or in its data directory, so there is no code directory to copy.
   if (
@@ -140,6 +118,17 @@ export interface Described {
   notes: readonly string[]
 }
 
+/** Returns a function that prompts for a value. Without a terminal, it adds the flags to `missing` and continues with the guess. */
+export function createPrompt(terminal: Terminal) {
+  const missing: string[] = []
+  const ask = async (question: string, guess: string, flags: string): Promise<string> => {
+    const answer = await terminal.ask?.(question, guess)
+    if (answer === undefined) missing.push(flags)
+    return answer ?? guess
+  }
+  return { ask, missing }
+}
+
 const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; give --writes ${NOTHING} only if it has no data`
 
 /**
@@ -147,19 +136,7 @@ const NO_DATA_FOUND = `. No data was found, but a service may open its files onl
  * @throws Refusal without a terminal. It lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Known, terminal: Terminal) {
-  const [{ guessData }, { isInside }, { quoted }, { outermost }] = await Promise.all([
-    import('../authoring/scaffold/service-facts.ts'),
-    import('../authoring/pack/file-trees.ts'),
-    import('../authoring/scaffold/service-command.ts'),
-    import('../authoring/scaffold/running-service.ts')
-  ])
-  const missing: string[] = []
-  /** Without a terminal, this records the flags as missing and continues with the guess. */
-  const ask = async (question: string, guess: string, flags: string): Promise<string> => {
-    const answer = await terminal.ask?.(question, guess)
-    if (answer === undefined) missing.push(flags)
-    return answer ?? guess
-  }
+  const { ask, missing } = createPrompt(terminal)
   const { command: start = 'COMMAND', port: usual = 'PORT' } = guessed
   const command =
     options.command ??
@@ -200,11 +177,6 @@ export async function readService(options: ServiceOptions, files: string, termin
   const { own, facts } = known
   const directory = own ?? resolve(files)
   const { command, unnamed, ...answers } = await readAnswers(options, known, terminal)
-  const [{ classNameOf, withoutNpm }, { bundleProgram, findSystemProgram }, { DIRECT_CLIENTS }] = await Promise.all([
-    import('../authoring/scaffold/service-facts.ts'),
-    import('../authoring/scaffold/bundled-program.ts'),
-    import('../authoring/pack/server-checks.ts')
-  ])
   const { class: [name = classNameOf(own ?? findSystemProgram(command) ?? '')] = [], network: needsNetwork = false } =
     options
   const described = checkService({
@@ -247,10 +219,14 @@ async function readDotenv(directory: string, { include = [] }: ServiceOptions): 
   return parseEnv(await readFile(file, 'utf8')) as Record<string, string>
 }
 
-export function checkService(service: RunningService): RunningService {
-  const { name, command, port, writes } = service
+export function checkClassName(name: string): void {
   if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
     throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)
+}
+
+export function checkService(service: RunningService): RunningService {
+  const { name, command, port, writes } = service
+  checkClassName(name)
   if (command.trim() === '')
     throw new Refusal('Usage', '--command is empty', { fix: 'give the command that starts the service' })
   if (!Number.isInteger(port) || port < 1 || port > MAX_PORT)

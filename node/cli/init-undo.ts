@@ -11,7 +11,7 @@ import {
   type Sources,
   simulation
 } from '../authoring/scaffold/scaffold.ts'
-import { isProgram, moduleFor, programOf, type RunningClass, runningOf } from './previous-sources.ts'
+import { describeClass, describeProgram, isProgram, moduleFor, type RunningClass } from './previous-sources.ts'
 
 export interface Undone {
   /** The service directory, which contains the sources of all versions. */
@@ -49,8 +49,8 @@ export async function undoSources(
         past: await provideSimulation(undone, upgrade, old.upgrade, 'past', shipped)
       }
     }
-    if (isProgram(old)) programs.push({ ...(await programOf(old, service, shipped)), ...former })
-    else running.push({ ...(await runningOf(old, service, shipped)), ...former })
+    if (isProgram(old)) programs.push({ ...(await describeProgram(old, service, shipped)), ...former })
+    else running.push({ ...(await describeClass(old, service, shipped)), ...former })
   }
   return { sources: { ...formerSources(version, running, programs), ...shipped }, classes: [...running, ...programs] }
 }

@@ -1,37 +1,49 @@
 /**
  * Implements `upstart init` (SPEC C27), which generates the sources of a first or next version. The generated sources pass
- * `check` and `pack` unchanged. This file also registers `undo` (SPEC C37).
+ * `check` and `pack` unchanged.
  */
 import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
-import { basename, dirname, join, relative, resolve } from 'node:path'
-import type { Command } from 'commander'
-import { didYouMean } from '../../src/did-you-mean.ts'
+import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
-import { nameSchema } from '../../src/names.ts'
 import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
-import type { ServiceData } from '../authoring/scaffold/running-service.ts'
-import type { Running, RunningProgram, Sources } from '../authoring/scaffold/scaffold.ts'
-import type { HostVariables } from '../authoring/scaffold/service-variables.ts'
-import { openUpgradeFile } from '../bundles/upgrade-file.ts'
+import { canHaveForms, formedVersion, repackedVersion } from '../authoring/scaffold/form-scaffold.ts'
+import { firstReplicated, isReplicated, nextReplicated } from '../authoring/scaffold/replicated-scaffold.ts'
+import { dataOf, type ServiceData } from '../authoring/scaffold/running-service.ts'
+import {
+  firstVersion,
+  nextVersion,
+  type Running,
+  type RunningProgram,
+  type Sources,
+  stepsOn
+} from '../authoring/scaffold/scaffold.ts'
+import { READY_HOOK } from '../authoring/scaffold/server-scaffold.ts'
+import { copyService, FILES } from '../authoring/scaffold/service-copy.ts'
+import { describeSetup, serviceSources } from '../authoring/scaffold/service-scaffold.ts'
+import { type HostVariables, variablesOf } from '../authoring/scaffold/service-variables.ts'
+import { readEntry } from '../bundles/upgrade-file.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { unwritable } from '../os/system-errors.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
+import { type Answer, noteLines, type Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import { findUpwards } from './fleet-selection.ts'
 import { adviseDeploy } from './init-advice.ts'
-import { type History, historyOfFiles, historyOfFleet, type Replacement } from './init-history.ts'
-import type { DescribedServer } from './init-server.ts'
-import { isOfService, readService, type ServiceOptions, withServiceOptions } from './init-service.ts'
-import { collect, outOption, peerOption, rootOption, wholeNumber, withFleet, withSigning } from './options.ts'
-import type { RunningClass } from './previous-sources.ts'
-import type { UndoOptions } from './undo.ts'
+import { beginAgain } from './init-again.ts'
+import { initClient, selectClasses } from './init-client.ts'
+import { findHistory, findInstalledPeer, listHostCommands } from './init-fleet.ts'
+import { type History, type HistoryOptions, historyOfFiles, historyOfFleet, type Replacement } from './init-history.ts'
+import { beginNextServers } from './init-next-server.ts'
+import { type DescribedServer, describeServer } from './init-server.ts'
+import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
+import { undoSources } from './init-undo.ts'
+import { conflict } from './options.ts'
+import { copyFiles, describeClass, describeProgram, isProgram, type RunningClass } from './previous-sources.ts'
 
-interface InitOptions extends ServiceOptions {
-  parent?: string[]
-  running?: boolean
+export interface InitOptions extends HistoryOptions, ServiceOptions {
   undo?: boolean
   again?: number
   repack?: boolean
@@ -40,17 +52,10 @@ interface InitOptions extends ServiceOptions {
   client?: string
   replicated?: boolean
   server?: boolean
-  root?: string
-  peer?: string[]
 }
 
 const FIRST_CLASS = 'Notes'
 const NO_SERVICE = 'none'
-
-function checkName(name: string): void {
-  if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
-    throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)
-}
 
 /** Writes the sources to a new directory, and refuses if the directory exists. */
 async function writeSources(directory: string, sources: Sources): Promise<string[]> {
@@ -68,10 +73,7 @@ async function writeSources(directory: string, sources: Sources): Promise<string
 
 /** Compilers and editors need a package.json to treat the sources as ES modules. */
 async function ensurePackage(directory: string): Promise<void> {
-  for (let at = resolve(directory); ; at = dirname(at)) {
-    if (existsSync(join(at, 'package.json'))) return
-    if (at === dirname(at)) break
-  }
+  if (findUpwards('package.json', directory) !== undefined) return
   await writeFile(join(directory, 'package.json'), '{ "private": true, "type": "module" }\n')
 }
 
@@ -81,22 +83,18 @@ interface LocatedUpgrade {
 }
 
 async function openAll(paths: readonly string[]): Promise<LocatedUpgrade[]> {
-  const files = await Promise.all(
-    paths.map(async (path) => {
-      const file = await openUpgradeFile(path)
-      await file.close()
-      return { path, envelope: file.envelope }
-    })
-  )
+  const files = await Promise.all(paths.map(async (path) => ({ path, envelope: await readEntry(path) })))
   return files.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
 }
 
 /** Returns the classes that are current after these upgrades, keyed by name. */
-async function classesAfter(
+function classesAfter(
   files: readonly LocatedUpgrade[],
   replaced: readonly LocatedUpgrade[]
-): Promise<ReadonlyMap<string, RunningClass>> {
-  const steps = replaced.length === 0 ? undefined : await stepsFrom(files, replaced)
+): ReadonlyMap<string, RunningClass> {
+  const envelopes = files.map(({ envelope }) => envelope)
+  const hashes = new Set(replaced.map(({ envelope }) => envelope.hash))
+  const steps = replaced.length === 0 ? undefined : stepsOn(envelopes, hashes)
   const classes = new Map<string, RunningClass>()
   for (const { path, envelope } of files) {
     const { version, classes: upgrades } = envelope.content
@@ -130,15 +128,6 @@ function findRestoredClass(
   return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
 }
 
-async function stepsFrom(files: readonly LocatedUpgrade[], replaced: readonly LocatedUpgrade[]) {
-  const { stepsOn } = await import('../authoring/scaffold/scaffold.ts')
-  const hashes = new Set(replaced.map(({ envelope }) => envelope.hash))
-  return stepsOn(
-    files.map(({ envelope }) => envelope),
-    hashes
-  )
-}
-
 /** Returns the versions that the new version must replace (SPEC R2). Replacing a version requires the upgrade files of all versions. */
 function versionsToReplace(files: readonly LocatedUpgrade[], { replacement }: History): LocatedUpgrade[] {
   const replaced = files.filter(({ envelope }) => replacement.hashes.has(envelope.hash))
@@ -156,15 +145,9 @@ function chooseClasses(
   classes: ReadonlyMap<string, RunningClass>,
   replaced: readonly LocatedUpgrade[],
   { cause }: Replacement
-): string[] {
+): readonly string[] {
   const known = [...classes.keys()]
-  const wanted = options.class ?? known
-  const unknown = wanted.find((name) => !classes.has(name))
-  if (unknown !== undefined)
-    throw new Refusal(
-      'UnknownClass',
-      `--class ${unknown}: the versions given have ${known.join(', ')}${didYouMean(unknown, known)}`
-    )
+  const wanted = selectClasses(options.class, known)
   const versions = replaced.map(({ envelope }) => envelope.content.version)
   const missing = known.find((name) => !wanted.includes(name) && versions.includes(classes.get(name)!.version))
   if (missing === undefined) return wanted
@@ -175,13 +158,17 @@ function chooseClasses(
   )
 }
 
+const parentFlags = (paths: readonly string[]): string =>
+  paths.map((path) => ` --parent ${relative('.', path)}`).join('')
+const formatCheckCommand = (directory: string, parents: readonly string[]): string =>
+  `upstart check ${directory}${parentFlags(parents)}`
+const formatPackCommand = ({ directory, version }: VersionPlace, parents: readonly string[], key = 'KEYFILE'): string =>
+  `upstart pack ${directory}${parentFlags(parents)} --sign ${key} -o v${version}.upgrade`
+
 async function writeNext(service: string, history: History, options: InitOptions): Promise<Answer> {
-  // These modules are loaded on demand. They import the compiler, which other commands do not need.
-  const { copyFiles, isProgram, programOf, runningOf } = await import('./previous-sources.ts')
-  const { canHaveForms } = await import('../authoring/scaffold/form-scaffold.ts')
   const files = await openAll(history.paths)
   const replaced = versionsToReplace(files, history)
-  const classes = await classesAfter(files, replaced)
+  const classes = classesAfter(files, replaced)
   const wanted = chooseClasses(options, classes, replaced, history.replacement)
   const version = files.at(-1)!.envelope.content.version + 1
   const replaces = replaced.map(({ envelope }) => envelope.content.version)
@@ -192,22 +179,21 @@ async function writeNext(service: string, history: History, options: InitOptions
   const running: Running[] = []
   const programs: RunningProgram[] = []
   for (const one of chosen) {
-    if (isProgram(one)) programs.push(await programOf(one, service, shipped))
-    else running.push(await runningOf(one, service, shipped))
+    if (isProgram(one)) programs.push(await describeProgram(one, service, shipped))
+    else running.push(await describeClass(one, service, shipped))
   }
   const directory = join(service, `v${version}`)
   const since = (name: string): number => classes.get(name)!.version
   const hasForms = programs.length === 0 && canHaveForms(running)
   const next = { version, running, programs, replaces }
-  const sources = await generateSources(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
+  const sources = generateSources(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
   const written = await writeSources(directory, { ...sources, ...shipped })
   for (const one of [...running, ...programs])
     written.push(...(await copyFiles(one, join(service, `v${since(one.name)}`), directory)))
   await ensurePackage(service)
-  const parents = history.paths.map((path) => ` --parent ${relative('.', path)}`).join('')
   const commands = [
-    `upstart check ${directory}${parents}`,
-    `upstart pack ${directory}${parents} --sign KEYFILE -o v${version}.upgrade`
+    formatCheckCommand(directory, history.paths),
+    formatPackCommand({ directory, version }, history.paths)
   ]
   const notes = [
     ...history.notes,
@@ -227,13 +213,11 @@ async function writeNextServers(
   { version, replaces }: Pick<NextClasses, 'version' | 'replaces'>,
   servers: readonly RunningClass[]
 ): Promise<Answer> {
-  const { beginNextServers } = await import('./init-next-server.ts')
   const begun = await beginNextServers(service, version, servers, replaces)
   const directory = join(service, `v${version}`)
   const files = [...(await writeSources(directory, begun.sources)), ...(await begun.copyFiles(directory))]
   await ensurePackage(service)
-  const parents = history.paths.map((path) => ` --parent ${relative('.', path)}`).join('')
-  const next = [`upstart pack ${directory}${parents} --sign KEYFILE -o v${version}.upgrade`]
+  const next = [formatPackCommand({ directory, version }, history.paths)]
   const replacing = replaces.length === 0 ? [] : [replacementNote(version, replaces, history.replacement)]
   const notes = [...history.notes, ...replacing, ...begun.notes]
   return buildAnswer({
@@ -259,25 +243,18 @@ interface NextClasses {
  * @param how `repacked` packs the same classes again, `formed` describes their changes with forms, and `simulated` uses
  * hand-written simulation objects.
  */
-async function generateSources(
+function generateSources(
   { version, running, programs, replaces }: NextClasses,
   how: 'repacked' | 'formed' | 'simulated'
-): Promise<Sources> {
-  const { canHaveForms, formedVersion, repackedVersion } = await import('../authoring/scaffold/form-scaffold.ts')
+): Sources {
   if (how === 'repacked') return repackedVersion(version, running)
   if (how === 'formed' && canHaveForms(running)) return formedVersion(version, running, replaces)
-  const { isReplicated, nextReplicated } = await import('../authoring/scaffold/replicated-scaffold.ts')
   if (running.some((one) => isReplicated(one.interface))) return nextReplicated(version, running, programs, replaces)
-  const { nextVersion } = await import('../authoring/scaffold/scaffold.ts')
   return nextVersion(version, running, programs, replaces)
 }
 
 /** Writes a new version that rolls back the newest version. */
 async function writeUndo(service: string, history: History): Promise<Answer> {
-  const [{ copyFiles }, { undoSources }] = await Promise.all([
-    import('./previous-sources.ts'),
-    import('./init-undo.ts')
-  ])
   const files = await openAll(history.paths)
   const { path, envelope } = files.at(-1)!
   const { version, classes, replaces } = envelope.content
@@ -294,7 +271,7 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
       'StaleParent',
       'the rollback replaces a version, so all versions are needed: give their upgrade files as --parent, from version 1, or use --running'
     )
-  const before = await classesAfter(files.slice(0, -1), [])
+  const before = classesAfter(files.slice(0, -1), [])
   const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
   if (server !== undefined)
     throw new Refusal(
@@ -310,15 +287,14 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
   for (const one of found.classes)
     written.push(...(await copyFiles(one, join(service, `v${before.get(one.name)!.version}`), directory)))
   await ensurePackage(service)
-  const parents = history.paths.map((file) => ` --parent ${relative('.', file)}`).join('')
   return buildAnswer({
     directory,
     version: version + 1,
     classes: found.classes.map(({ name }) => name),
     files: written,
     next: [
-      `upstart check ${directory}${parents}`,
-      `upstart pack ${directory}${parents} --sign KEYFILE -o v${version + 1}.upgrade`,
+      formatCheckCommand(directory, history.paths),
+      formatPackCommand({ directory, version: version + 1 }, history.paths),
       `upstart inject v${version + 1}.upgrade`
     ],
     replaces: [version],
@@ -333,16 +309,18 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
 
 /** Writes a copy of a rolled-back version as the next version (`--again`). */
 async function writeAgain(service: string, { paths, notes }: History, { again }: InitOptions): Promise<Answer> {
-  const { beginAgain } = await import('./init-again.ts')
   const files = await openAll(paths)
   const begun = await beginAgain(
     service,
     files.map(({ envelope }) => envelope),
     again!
   )
-  const parents = paths.map((path) => ` --parent ${relative('.', path)}`).join('')
-  const commands = [`upstart pack ${begun.directory}${parents} --sign KEYFILE -o v${begun.version}.upgrade`]
-  return buildAnswer({ ...begun, next: commands, replaces: [], notes: [...notes, ...begun.notes] })
+  return buildAnswer({
+    ...begun,
+    next: [formatPackCommand(begun, paths)],
+    replaces: [],
+    notes: [...notes, ...begun.notes]
+  })
 }
 
 /** The phrase that explains each reason for replacing a version. */
@@ -377,15 +355,14 @@ interface Written {
 }
 
 function buildAnswer(written: Written): Answer {
-  const { directory, version, classes, files, next: commands, notes } = written
+  const { directory, version, classes, files, next, notes } = written
   const lines = [
     `${directory}: version ${version}, ${classes.join(', ')}`,
     ...files.map((name) => `  ${name}`),
-    ...notes.map((note) => `note: ${note}`),
-    'edit the sources, then run:',
-    ...commands.map((command) => `next: ${command}`)
+    ...noteLines(notes),
+    'edit the sources, then run:'
   ]
-  return { json: { data: [], ...written }, text: lines.join('\n') }
+  return { json: { data: [], ...written }, text: lines.join('\n'), next }
 }
 
 async function writeFirst(
@@ -401,39 +378,36 @@ async function writeFirst(
   }
   const directory = join(service, 'v1')
   const names = options.class ?? [(await terminal.ask?.('name of the first class', FIRST_CLASS)) ?? FIRST_CLASS]
-  for (const name of names) checkName(name)
-  const files = await writeSources(directory, await firstSources(names, options))
+  for (const name of names) checkClassName(name)
+  const files = await writeSources(
+    directory,
+    options.replicated === true ? firstReplicated(names) : firstVersion(names)
+  )
   await ensurePackage(service)
   return buildAnswer({
     directory,
     version: 1,
     classes: names,
     files,
-    next: await firstCommands(directory, options),
+    next: firstCommands(directory, options),
     replaces: [],
     notes: []
   })
 }
 
-async function firstSources(names: readonly string[], { replicated }: InitOptions): Promise<Sources> {
-  if (replicated === true) return (await import('../authoring/scaffold/replicated-scaffold.ts')).firstReplicated(names)
-  return (await import('../authoring/scaffold/scaffold.ts')).firstVersion(names)
-}
-
 /** Returns the commands that pack and inject a version. They include creating a root only if no fleet is known. */
-async function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
-  const installed = root === undefined ? (await import('./init-fleet.ts')).findInstalledPeer()?.root : undefined
+function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
+  const installed = root === undefined ? findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
   const trust = [
     'upstart keygen me',
     'upstart root new --open --root me.pub --sign me',
     'export UPSTART_ROOT=root.json'
   ]
-  const flags = parents.map((path) => ` --parent ${relative('.', path)}`).join('')
   return [
     ...(hasFleet ? [] : trust),
     ...(installed === undefined ? [] : [`export UPSTART_ROOT=${installed}`]),
-    `upstart pack ${directory}${flags} --sign ${hasFleet ? 'KEYFILE' : 'me'} -o v${version}.upgrade`,
+    formatPackCommand({ directory, version }, parents, hasFleet ? 'KEYFILE' : 'me'),
     `upstart inject v${version}.upgrade`
   ]
 }
@@ -445,7 +419,6 @@ async function writeRunning(
   options: InitOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  const { findHistory } = await import('./init-fleet.ts')
   const { history, notes: unknown } = await findHistory(connect, upgrades, options, terminal)
   const files = await openAll(history?.paths ?? [])
   const [replaced] = files.filter(({ envelope }) => history?.replacement.hashes.has(envelope.hash))
@@ -457,7 +430,7 @@ async function writeRunning(
   const place = { directory: join(upgrades, `v${version}`), version }
   const described =
     options.server === true
-      ? await (await import('./init-server.ts')).describeServer(options, place, terminal)
+      ? await describeServer(options, place, terminal)
       : await describeService(options, place, terminal)
   const { name, isOne } = described.service
   if (files.some(({ envelope }) => envelope.content.classes.some(({ to }) => to === name)))
@@ -471,7 +444,7 @@ async function writeRunning(
     ...(history?.notes ?? []),
     ...(version > 1 && !isOne ? [everywhere] : [])
   ]
-  const commands = await firstCommands(place.directory, options, version, history?.paths)
+  const commands = firstCommands(place.directory, options, version, history?.paths)
   return await writeService(upgrades, place, { ...described, notes }, commands)
 }
 
@@ -482,9 +455,7 @@ async function describeService(
   { directory, version }: VersionPlace,
   terminal: Terminal
 ): Promise<DescribedServer> {
-  const { FILES } = await import('../authoring/scaffold/service-copy.ts')
   const { service, notes } = await readService(options, join(directory, FILES), terminal)
-  const { describeSetup, serviceSources } = await import('../authoring/scaffold/service-scaffold.ts')
   const setup = describeSetup(service, version)
   return { service, sources: await serviceSources(service, version), notes, setup }
 }
@@ -499,13 +470,6 @@ async function writeService(
   { service, sources, notes: known, setup }: DescribedServer,
   commands: readonly string[]
 ): Promise<Answer> {
-  const [{ copyService }, { variablesOf }, { dataOf }, { READY_HOOK }, fleet] = await Promise.all([
-    import('../authoring/scaffold/service-copy.ts'),
-    import('../authoring/scaffold/service-variables.ts'),
-    import('../authoring/scaffold/running-service.ts'),
-    import('../authoring/scaffold/server-scaffold.ts'),
-    import('./init-fleet.ts')
-  ])
   // The data names depend on the files next to the code, so they are determined before anything is written.
   const [data, { host }] = [dataOf(service), variablesOf(service)]
   const files = await writeSources(directory, sources)
@@ -518,13 +482,13 @@ async function writeService(
   })
   if (setup.isServer) await chmod(join(directory, READY_HOOK), 0o755)
   await ensurePackage(upgrades)
-  const installed = fleet.findInstalledPeer()
+  const installed = findInstalledPeer()
   const prepared = host === null ? [] : await writeVariables(upgrades, host, installed?.data)
   if (host !== null)
     notes.push(
       `${host.names.join(', ')}: each host keeps these values in ${host.file}, which the user of the peer must be able to read; to put a value that is not secret into the bundle, use --env NAME`
     )
-  const { peer, adopt } = fleet.listHostCommands(setup, installed)
+  const { peer, adopt } = listHostCommands(setup, installed)
   return buildAnswer({
     directory,
     version,
@@ -555,27 +519,24 @@ function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
   if (options.server === true && other !== undefined)
-    throw new Refusal('Usage', `--server writes a server for every peer, so it cannot be used with --${other}`, {
-      fix: 'pass only one of them'
-    })
+    throw conflict(`--server writes a server for every peer, so it cannot be used with --${other}`)
   const task = tasks.find((name) => name !== 'server') ?? (options.replicated === true ? 'replicated' : undefined)
   if (task !== undefined && isOfService(options))
-    throw new Refusal('Usage', `--${task} cannot be combined with the options that describe a running service`, {
-      fix: 'pass only one of them'
-    })
-  if (tasks.length > 1)
-    throw new Refusal('Usage', `--${tasks[0]} and --${tasks[1]} cannot be used together`, {
-      fix: 'pass only one of them'
-    })
+    throw conflict(`--${task} cannot be combined with the options that describe a running service`)
+  if (tasks.length > 1) throw conflict(`--${tasks[0]} and --${tasks[1]} cannot be used together`)
   if (options.class !== undefined && options.again !== undefined)
     throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'leave out --class' })
 }
 
-async function init(connect: Connect, service: string, options: InitOptions, terminal: Terminal): Promise<Answer> {
+async function writeVersion(
+  connect: Connect,
+  service: string,
+  options: InitOptions,
+  terminal: Terminal
+): Promise<Answer> {
   checkOneTask(options)
   const { client } = options
-  if (client !== undefined)
-    return await (await import('./init-client.ts')).initClient(connect, { ...options, client }, terminal)
+  if (client !== undefined) return await initClient(connect, { ...options, client }, terminal)
   if (existsSync(join(service, 'upgrade.ts')))
     throw new Refusal('Usage', `${service} is the directory of one version`, {
       fix: `give its parent directory, which holds all versions: ${join(service, '..')}`
@@ -593,59 +554,12 @@ async function init(connect: Connect, service: string, options: InitOptions, ter
   return await write(service, await historyOfFiles(connect, options.parent, options), options)
 }
 
-export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<UndoOptions>(
-    withSigning(
-      withFleet(
-        program
-          .command('undo')
-          .description(
-            'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade'
-          )
-      )
-    ).addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
-    terminal,
-    async (options) => (await import('./undo.ts')).undo(connect, options, terminal)
-  )
-  withAction<InitOptions>(
-    withServiceOptions(
-      program
-        .command('init')
-        .description('generate the sources of the first or the next version of a service')
-        .argument('[directory]', 'directory of the service; each version gets a directory in it', '.')
-        .option(
-          '--class <name>',
-          `write this class (repeatable; default: ${FIRST_CLASS}, or all existing ones)`,
-          collect
-        )
-        .option('--replicated', 'generate classes that replicate their state to a majority of their group')
-        .option(
-          '--server',
-          'write the first version of a server, to which clients connect directly; also with --unit or --pid'
-        )
-        .option('--parent <file>', 'write the version after the one in this upgrade file (repeatable)', collect)
-        .option('--running', "write the version after the fleet's newest version, and download the upgrade files")
-        .option('--undo', 'with --parent or --running: roll back to the code before the newest version')
-        .option(
-          '--again <version>',
-          'after a rollback, copy the sources of this version into a new version so that you can fix them',
-          wholeNumber
-        )
-        .option(
-          '--repack',
-          'with --parent or --running: repack classes that an earlier release packed, without changing them'
-        )
-        .option(
-          '--client <dir>',
-          "with --parent or --running: generate TypeScript and Python clients for the fleet's classes in this directory"
-        )
-        .addOption(rootOption())
-        .addOption(peerOption())
-    ),
-    terminal,
-    async (options, [service = '.']) => {
-      const answer = await init(connect, service, options, terminal)
-      return options.hasContext === true ? adviseDeploy(answer) : answer
-    }
-  )
+export async function init(
+  connect: Connect,
+  service: string,
+  options: InitOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  const answer = await writeVersion(connect, service, options, terminal)
+  return options.hasContext === true ? adviseDeploy(answer) : answer
 }

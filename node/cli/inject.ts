@@ -3,10 +3,11 @@
  * downloads an upgrade file.
  */
 import type { Command } from 'commander'
-import { Refusal } from '../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
+import { formatSome } from '../../src/format.ts'
 import { namedPeers, unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { isRoot, parseRoot } from '../../src/trust/root.ts'
-import { documentKind, parseStatement } from '../../src/trust/signed-metadata.ts'
+import { documentKind, type Envelope, parseStatement } from '../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../src/upgrade/schedule-checks.ts'
@@ -15,15 +16,19 @@ import { nameOf } from '../operator/peer-status.ts'
 import type { Status } from '../operator/status.ts'
 import { endText } from '../operator/upgrade-end.ts'
 import { ofFile } from '../os/system-errors.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
-import { type Connect, type Connection, type ConnectionOptions, connected, refuseLapsed } from './connection.ts'
+import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
+import {
+  type Connect,
+  type Connection,
+  type ConnectionOptions,
+  connected,
+  refuseLapsed,
+  withConnection
+} from './connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from './options.ts'
 import { effectOf, findFinished, settledAnswer } from './order-effect.ts'
 import { describeServers } from './server-summary.ts'
-import { findUpgrade } from './statement.ts'
-
-/** The maximum number of peers that a note lists by name. */
-const MAX_NAMED = 3
+import { findEntryHash } from './statement.ts'
 
 /** Validates an upgrade locally, so that the command never sends a file which every peer would reject. */
 function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeFile): Entry {
@@ -44,11 +49,8 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
  * have a newer root.
  */
 function checkOffline(check: () => unknown): void {
-  try {
-    check()
-  } catch (error) {
-    if (!(error instanceof Refusal) || (error.code !== 'UnknownKey' && error.code !== 'Expired')) throw error
-  }
+  const result = attempt(check)
+  if (result instanceof Refusal && result.code !== 'UnknownKey' && result.code !== 'Expired') throw result
 }
 
 /** Warns about peers that have no group in a fleet that uses groups, because a rolling schedule will block those peers (SPEC S20). */
@@ -60,24 +62,8 @@ function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): strin
     return group === null && !left && gone !== true && hasState
   })
   if (held.length === 0) return []
-  const named = held.slice(0, MAX_NAMED).map(nameOf).join(', ')
-  const more = held.length > MAX_NAMED ? ` and ${held.length - MAX_NAMED} more` : ''
-  return [
-    `its schedule is rolling by group, which blocks ${named}${more}: restart peers that have no group with --group`
-  ]
-}
-
-/**
- * Fetches the status, or returns the refusal. A private fleet accepts signed documents from anyone, but shows its status only
- * to ticket holders.
- */
-async function attemptStatus(connection: Connection): Promise<Status | Refusal> {
-  try {
-    return await connection.status()
-  } catch (error) {
-    if (error instanceof Refusal) return error
-    throw error
-  }
+  const names = formatSome(held.map(nameOf))
+  return [`its schedule is rolling by group, which blocks ${names}: restart peers that have no group with --group`]
 }
 
 /**
@@ -86,8 +72,9 @@ async function attemptStatus(connection: Connection): Promise<Status | Refusal> 
  */
 async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection: Connection): Promise<string[]> {
   const { classes } = envelope.content
-  const status = await attemptStatus(connection)
-  // The upgrade was injected successfully, so a failure to fetch the status is reported only as a note.
+  const status = await connection.status().catch(toRefusal)
+  // A private fleet accepts signed documents from anyone, but shows its status only to ticket holders. The upgrade was injected
+  // successfully, so a failure to fetch the status is reported only as a note.
   if (status instanceof Refusal) return [`could not check whether peers will start the upgrade: ${status.message}`]
   const logged = status.log.find((one) => one.hash === hash)
   const end = logged === undefined ? undefined : endText(status, logged)
@@ -123,9 +110,7 @@ async function injectUpgrade(
       terminal.progress?.(`sending version ${version}`, done / of)
     )
     const notes = [...describeServers(file.envelope.content), ...(await obstacleNotes(file, hash, connection))]
-    const noted = notes.map((text) => `\nnote: ${text}`).join('')
-    const json = { kind: 'entry', version, hash, answer, ...(notes.length === 0 ? {} : { notes }) }
-    return { json, text: `${answer}; entry ${hash}${noted}` }
+    return withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
   })
 }
 
@@ -136,7 +121,7 @@ async function injectRoot(
   options: ConnectionOptions
 ): Promise<Answer> {
   const { version, hash } = ofFile(path, () => parseRoot(bytes))
-  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+  return await withConnection(connect, options, async (connection) => {
     const trust = await connection.trust()
     ofFile(path, () => trust.withRoot(bytes))
     const answer = await connection.injectRoot(bytes)
@@ -156,7 +141,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
     const trust = await connection.trust()
     ofFile(path, () => trust.openStatement(bytes))
     ofFile(path, () => refuseLapsed(trust, 'statement', bytes))
-    const status = await attemptStatus(connection)
+    const status = await connection.status().catch(toRefusal)
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, effectOf(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
@@ -173,6 +158,27 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
   })
 }
 
+export type FetchedUpgrade = Awaited<ReturnType<Connection['upgrade']>>
+
+/** Downloads the pieces of a bundle one at a time, and shows the progress. */
+export async function* streamBundle(
+  { envelope, piece }: FetchedUpgrade,
+  terminal: Terminal
+): AsyncGenerator<Uint8Array> {
+  const { version, bundle } = envelope.content
+  for (const index of bundle.pieces.keys()) {
+    terminal.progress?.(`fetching version ${version}`, index / bundle.pieces.length)
+    yield await piece(index)
+  }
+}
+
+/** Returns the entry of an upgrade file. @throws Refusal if the bundle in the file does not match the entry. */
+export async function verifyUpgradeFile(path: string): Promise<Envelope<Manifest>> {
+  await using file = await openUpgradeFile(path)
+  await file.verify()
+  return file.envelope
+}
+
 /** Downloads one upgrade to a file, and verifies its signatures and pieces in the same way as a peer. */
 export async function fetchUpgrade(
   connection: Connection,
@@ -180,21 +186,15 @@ export async function fetchUpgrade(
   path: string,
   terminal: Terminal
 ): Promise<void> {
-  const { envelope, piece } = await connection.upgrade(hash)
+  const upgrade = await connection.upgrade(hash)
+  const { bytes, content } = upgrade.envelope
   const trust = await connection.trust()
-  trust.openEntry(envelope.bytes)
-  const { length, pieces } = envelope.content.bundle
-  async function* bundle(): AsyncGenerator<Uint8Array> {
-    for (const index of pieces.keys()) {
-      terminal.progress?.(`fetching version ${envelope.content.version}`, index / pieces.length)
-      yield await piece(index)
-    }
-  }
+  trust.openEntry(bytes)
   // This is loaded on demand, because only downloads need it.
   const { withUnfinishedFile } = await import('../files/temporary-directories.ts')
-  await withUnfinishedFile(`${path}.partial`, () => writeUpgradeFile(path, envelope.bytes, bundle(), length))
-  const file = await openUpgradeFile(path)
-  await file.verify().finally(() => file.close())
+  const bundle = streamBundle(upgrade, terminal)
+  await withUnfinishedFile(`${path}.partial`, () => writeUpgradeFile(path, bytes, bundle, content.bundle.length))
+  await verifyUpgradeFile(path)
 }
 
 interface FetchOptions extends ConnectionOptions {
@@ -207,12 +207,12 @@ async function fetchCommand(
   options: FetchOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+  return await withConnection(connect, options, async (connection) => {
     const status = await connection.status()
     const { head, log } = status
     if (head.version === 0)
       throw new Refusal('Usage', 'the fleet has no upgrade yet', { fix: 'write the first one with "upstart init"' })
-    const hash = upgrade === undefined ? head.hash : await findUpgrade(upgrade, async () => status)
+    const hash = upgrade === undefined ? head.hash : await findEntryHash(upgrade, async () => status)
     const version = log.find((one) => one.hash === hash)?.version
     const path = options.out ?? `v${version ?? hash.slice(0, 8)}.upgrade`
     await fetchUpgrade(connection, hash, path, terminal)

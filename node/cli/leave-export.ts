@@ -6,11 +6,10 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortPeer } from '../../src/format.ts'
 import { isOwnHost, pinnedOf } from '../config/http-address.ts'
 import { withUnfinishedFile } from '../files/temporary-directories.ts'
-import type { Status } from '../operator/status.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import { checkPlace } from '../relocation/backup/backup.ts'
 import { untilLeft, untilObjectsEnded } from '../relocation/export/departure.ts'
@@ -18,11 +17,12 @@ import { Export, type Exported } from '../relocation/export/export.ts'
 import { checkWhole, readMark } from '../relocation/export/export-files.ts'
 import { type HeldData, readHeld } from '../relocation/export/held-objects.ts'
 import { isRunning, takeOut } from '../relocation/export/stopped-peer.ts'
-import { type Answer, printable, type Terminal } from './command-output.ts'
-import { askEach, type Connect, connected } from './connection.ts'
+import { type Answer, noteLines, printMessage, type Terminal } from './command-output.ts'
+import { askEach, type Connect, fetchStatus } from './connection.ts'
 import { orderToLeave } from './leave.ts'
-import { readRoot } from './options.ts'
-import { findPeer, type StatementOptions } from './statement.ts'
+import { findPeer } from './named-peer.ts'
+import { conflict, readRoot } from './options.ts'
+import type { StatementOptions } from './statement.ts'
 
 /** How long to wait for a `leave` statement that was sent elsewhere to reach this peer. */
 const ORDER_MS = 5_000
@@ -50,22 +50,21 @@ export async function leaveWithExport(
     throw new Refusal('Usage', '--export copies the data of the peer on this host', {
       fix: 'name its directory with --data, or omit --export'
     })
-  if (options.out !== undefined)
-    throw new Refusal('Usage', '--out and --export cannot be used together', { fix: 'pass only one of them' })
+  if (options.out !== undefined) throw conflict('--out and --export cannot be used together')
   const [data, to] = [resolve(options.data), resolve(options.export)]
   checkPlace(data, to)
   const isSigned = (options.sign ?? options.signWith) !== undefined
   const held = isSigned ? await readHeld(data) : await waitForLeaveStatement(data)
   checkWhole(data)
   checkHeld(held, data, name === undefined ? undefined : await resolvePeerId(connect, options, held, name))
-  const say = (text: string): void => terminal.error(printable(terminal, `${text}\n`))
+  const say = (text: string): void => printMessage(terminal, text)
   let known: Known | undefined
   const ports = (className: string, version: number) => findPort((known ?? held).proxies, className, version)
   const exporting = new Export({ data, to, ports, say })
   const { draft } = exporting
   // Ctrl-C removes the draft only during this first copy, while the peer is still serving.
   const copyAhead = () => withUnfinishedFile(draft.path, () => exporting.copyAhead())
-  let order = ''
+  let fleetNotes: string[] = []
   try {
     const isOwned = isRunning(data)
     if (!held.isAway && isOwned) {
@@ -73,17 +72,18 @@ export async function leaveWithExport(
       known = await askFleet(connect, options, held)
       await copyAhead()
       if (!held.isLeaving) {
-        order = (await orderToLeave(connect, options, held.peer)).text
-        say(order.split('\n').slice(0, -1).join('\n'))
+        const { text } = await orderToLeave(connect, options, held.peer)
+        // The last line describes a plain `leave`, and does not apply to an export.
+        say(text.split('\n').slice(0, -1).join('\n'))
       }
       say('waiting until the peer has left')
       await untilLeft(data, reporter(connect, options, held, say))
     } else if (!held.isAway) {
       await copyAhead()
-      order = await leaveStopped(connect, options, held, data)
+      fleetNotes = await leaveStopped(connect, options, held, data)
     }
     await untilObjectsEnded(data)
-    return buildAnswer(await exporting.complete(), { held, to, data, known, order })
+    return buildAnswer(await exporting.complete(), { held, to, data, known, fleetNotes })
   } catch (cause) {
     const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
     // The path in the error may be a temporary file on a different disk from the export.
@@ -118,10 +118,8 @@ async function resolvePeerId(
   { peer }: HeldData,
   name: string
 ): Promise<string> {
-  const address = options.peer
-  if (peer.endsWith(name) || address === undefined) return name
-  const root = await readRoot(options.root)
-  return await findPeer(name, () => connected(connect, root, address, (connection) => connection.status()))
+  if (peer.endsWith(name) || options.peer === undefined) return name
+  return await findPeer(name, () => fetchStatus(connect, options))
 }
 
 /** Reads the peer's state, and waits briefly in case a `leave` statement from another host is still in transit. */
@@ -157,33 +155,31 @@ function checkSigned({ sign, signWith, peer }: LeaveOptions, data: string): void
     })
 }
 
-/** Marks a stopped peer as having left, and tries to tell the fleet so that other peers do not wait for it. */
+/**
+ * Marks a stopped peer as having left, and tries to tell the fleet so that other peers do not wait for it.
+ * @returns A note if the fleet could not be told.
+ */
 async function leaveStopped(
   connect: Connect,
   options: LeaveOptions,
   { peer }: HeldData,
   data: string
-): Promise<string> {
+): Promise<string[]> {
   if (!takeOut(data))
     throw new Refusal('Locked', `the peer of ${data} was started during the export`, { fix: 'run the command again' })
   const command = `upstart leave ${shortPeer(peer).replace('…', '')} --sign KEYFILE`
-  const untold = (why: string): string =>
-    `note: the fleet still counts this peer (${why}); run this against another peer: ${command}`
+  const untold = (why: string) => [
+    `the fleet still counts this peer (${why}); run this against another peer: ${command}`
+  ]
   if (options.sign === undefined && options.signWith === undefined) return untold('no key was given')
-  try {
-    return (await orderToLeave(connect, options, peer)).text
-  } catch (error) {
-    if (!(error instanceof Refusal)) throw error
-    return untold(error.problem)
-  }
+  const sent = await orderToLeave(connect, options, peer).catch(toRefusal)
+  return sent instanceof Refusal ? untold(sent.problem) : []
 }
 
 /** Asks the fleet about the peer. Returns undefined without `--peer`, which is possible if the peer has already been told to leave. */
 async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
   if (options.peer === undefined) return undefined
-  const root = await readRoot(options.root)
-  const status = await connected(connect, root, options.peer, (connection) => connection.status())
-  const own = await ownStatus(connect, root, status, peer)
+  const { status, own } = await fetchStatuses(connect, options, peer)
   const others = new Map<string, number>()
   for (const one of status.peers)
     if (one.peer !== peer && !one.left)
@@ -192,17 +188,13 @@ async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldD
   return { proxies: own?.proxies ?? [], others }
 }
 
-/** Returns the status that the peer itself reports. `status` may have come from a different peer. */
-async function ownStatus(
-  connect: Connect,
-  root: Uint8Array,
-  status: Status,
-  peer: string
-): Promise<Status | undefined> {
-  if (status.peer === peer) return status
+/** Fetches the status of the peer given with `--peer`, and the status that the leaving peer reports itself (`own`). */
+async function fetchStatuses(connect: Connect, options: LeaveOptions, peer: string) {
+  const status = await fetchStatus(connect, options)
+  if (status.peer === peer) return { status, own: status }
   const contact = status.peers.filter((one) => one.peer === peer)
-  const [own] = await askEach(connect, root, contact, (connection) => connection.status())
-  return own
+  const [own] = await askEach(connect, await readRoot(options.root), contact, (connection) => connection.status())
+  return { status, own }
 }
 
 function findPort(proxies: readonly string[], className: string, version: number): number | undefined {
@@ -238,16 +230,12 @@ function reporter(
   let last: string | null = null
   return async () => {
     if (options.peer === undefined) return
-    try {
-      const root = await readRoot(options.root)
-      const status = await connected(connect, root, options.peer, (connection) => connection.status())
-      const reason = (await ownStatus(connect, root, status, peer))?.leaving ?? null
-      if (reason !== null && reason !== last) say(`the peer ${reason}`)
-      last = reason
-    } catch (error) {
-      // A refusal is expected here, because the peer may be exiting right now.
-      if (!(error instanceof Refusal)) throw error
-    }
+    const statuses = await fetchStatuses(connect, options, peer).catch(toRefusal)
+    // A refusal is expected here, because the peer may be exiting right now.
+    if (statuses instanceof Refusal) return
+    const reason = statuses.own?.leaving ?? null
+    if (reason !== null && reason !== last) say(`the peer ${reason}`)
+    last = reason
   }
 }
 
@@ -256,10 +244,10 @@ interface Left {
   to: string
   data: string
   known: Known | undefined
-  order: string
+  fleetNotes: readonly string[]
 }
 
-function buildAnswer({ objects, notes }: Exported, { held, to, data, known, order }: Left): Answer {
+function buildAnswer({ objects, notes }: Exported, { held, to, data, known, fleetNotes }: Left): Answer {
   const lines = objects.map(({ className, version, unit, port, entries }) => {
     const what = `${className} ${version}`
     if (unit === null) return `${what}: ${entries} ${entries === 1 ? 'entry' : 'entries'} in ${join(to, className)}`
@@ -274,12 +262,11 @@ function buildAnswer({ objects, notes }: Exported, { held, to, data, known, orde
   })
   const isChangeable = objects.some(({ unit }) => unit !== null)
   const text = [
-    ...(order.startsWith('note: ') ? [order] : []),
+    ...noteLines(fleetNotes),
     `${to}: the data of peer ${shortPeer(held.peer)} at the time it left`,
     ...lines,
     ...callers,
-    ...publicListeners((known ?? held).proxies, objects).map((note) => `note: ${note}`),
-    ...notes.map((note) => `note: ${note}`),
+    ...noteLines([...publicListeners((known ?? held).proxies, objects), ...notes]),
     isChangeable
       ? `to rejoin the fleet and keep later writes: upstart return --data ${data} --from ${to}`
       : `to rejoin the fleet: upstart return --data ${data}`

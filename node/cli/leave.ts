@@ -1,11 +1,11 @@
 /** Implements `leave` (SPEC C10), which removes a peer from its fleet. */
 import { Refusal } from '../../src/errors.ts'
-import { exclusionOf as exclusionCommand, nameOf } from '../operator/peer-status.ts'
+import { exclusionCommand, nameOf } from '../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../operator/status.ts'
 import type { Answer } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
-import { readRoot } from './options.ts'
-import { findPeer, makeStatement, type StatementOptions } from './statement.ts'
+import { type Connect, fetchStatus } from './connection.ts'
+import { findPeer } from './named-peer.ts'
+import { makeStatement, type StatementOptions } from './statement.ts'
 
 /** Checks that the peer can leave. Returns the roster that lists it together with other members, if there is one. */
 function leavingIn(status: Status, peer: string): Status['rosters'][number] | undefined {
@@ -35,8 +35,7 @@ export async function orderToLeave(connect: Connect, options: StatementOptions, 
       throw new Refusal('Usage', '--out does not contact the fleet, so give the full id of the peer that should leave')
     return await makeStatement(connect, options, async () => ({ what: 'leave', peer: name }))
   }
-  const rootBytes = await readRoot(options.root)
-  const status = await connected(connect, rootBytes, options.peer, (connection) => connection.status())
+  const status = await fetchStatus(connect, options)
   const peer = name === undefined ? status.peer : await findPeer(name, async () => status)
   const roster = leavingIn(status, peer)
   const answers: Answer[] = []

@@ -4,16 +4,16 @@
  */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { MAX_LOCK_MS } from '../../src/overlay/rollout/upgrade-locks.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { combinedCondition, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import type { BackupOptions, RestoreOptions } from './backup.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
-import { type Connect, type Connection, type ConnectionOptions, connected } from './connection.ts'
+import { type Answer, noteLines, type Terminal, withAction, withNotes } from './command-output.ts'
+import { type Connect, type Connection, type ConnectionOptions, withConnection } from './connection.ts'
 import type { LogsOptions } from './logs.ts'
-import { dataOption, milliseconds, peerOption, readRoot, rootOption, wholeNumber, withFleet } from './options.ts'
+import { dataOption, durationOption, peerOption, rootOption, waitOption, wholeNumber, withFleet } from './options.ts'
 import type { ReadyOptions } from './ready.ts'
 
 interface LockOptions extends ConnectionOptions {
@@ -46,11 +46,10 @@ async function changeLock(
       fix: 'give the address of that peer with --peer'
     })
   const lock = duration === undefined ? null : { reason: reason ?? '', forMs: lockMs(duration) }
-  return await connected(connect, await readRoot(root), own, async (connection) => {
+  return await withConnection(connect, { root, peer: own }, async (connection) => {
     const answer = await connection.lock(localToken(key.seed), name, lock)
     const notes = lock === null ? [] : await unheeded(connection, key.peer).catch(asNote)
-    const json = { peer: key.peer, name, answer, ...(notes.length === 0 ? {} : { notes }) }
-    return { json, text: [answer, ...notes.map((text) => `note: ${text}`)].join('\n') }
+    return withNotes({ json: { peer: key.peer, name, answer }, text: answer }, notes)
   })
 }
 
@@ -126,7 +125,7 @@ async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnO
   const { returnPeer } = await import('../daemon/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
   const next = 'to make it a member of its group again, sign a roster: upstart roster --group NAME'
-  const lines = [RETURN_TEXTS[state], ...notes.map((note) => `note: ${note}`), next]
+  const lines = [RETURN_TEXTS[state], ...noteLines(notes), next]
   return { json: { data, state, notes }, text: lines.join('\n') }
 }
 
@@ -195,9 +194,7 @@ function readyCommand(program: Command, terminal: Terminal): void {
       .command('ready')
       .description('wait until the servers of the peer on this host are ready. Exit codes: 0 ready, 6 time is over')
       .addOption(dataOption().makeOptionMandatory())
-      .addOption(
-        new Option('--for <duration>', 'wait at most this long').argParser(milliseconds).default(1_800_000, '30m')
-      ),
+      .addOption(waitOption()),
     terminal,
     async (options) => (await import('./ready.ts')).waitUntilReady(options, terminal)
   )
@@ -210,11 +207,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .description('copy the data of the peer on this host to a new directory, even while the peer is running')
       .argument('<directory>', 'directory to write')
       .addOption(dataOption().makeOptionMandatory())
-      .addOption(
-        new Option('--at-most <duration>', 'refuse if the objects would be stopped for longer')
-          .argParser(milliseconds)
-          .default(10_000, '10s')
-      ),
+      .addOption(durationOption('--at-most <duration>', 'refuse if the objects would be stopped for longer', '10s')),
     terminal,
     async (options, [directory]) => (await import('./backup.ts')).backupCommand(directory!, options, terminal)
   )

@@ -13,9 +13,10 @@ import type { Trust } from '../../src/trust/trust.ts'
 import { readPublicKey } from '../keys/operator-keys.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { Status } from '../operator/status.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
+import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
+import { type Connect, type ConnectionOptions, withConnection } from './connection.ts'
 import type { LeaveOptions } from './leave-export.ts'
+import { findNamed, findPeer } from './named-peer.ts'
 import {
   collect,
   dataOption,
@@ -23,7 +24,6 @@ import {
   outOption,
   peerOption,
   readLabels,
-  readRoot,
   readSigners,
   readTrust,
   requiredRootOption,
@@ -35,12 +35,11 @@ import {
 import {
   type AskStatus,
   type Content,
-  findPeer,
+  chooseSigningTime,
   makeStatement,
   type StatementOptions,
   statementAdder,
-  statementCommand,
-  timeOf
+  statementCommand
 } from './statement.ts'
 
 interface RosterOptions extends StatementOptions {
@@ -109,7 +108,6 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
       fix: 'correct --group, or sign a roster with "upstart roster"'
     })
   // The lookup uses the roster, because the roster lists a member even after all peers have dropped its record.
-  const { findNamed } = await import('./named-peer.ts')
   const members = newest.members.map((peer) => peers.find((one) => one.peer === peer) ?? { ...UNKNOWN, peer })
   const member = findNamed({ peer: '', peers: members }, name)
   if (member !== undefined) return { what: 'exclude', group, peer: member.peer, roster: newest.number }
@@ -117,9 +115,7 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
   throw new Refusal('Usage', `${name} is not a member of group ${group}; roster ${newest.number} lists ${known}`)
 }
 
-interface AdmitOptions extends SigningOptions {
-  root: string
-  peer?: string[]
+interface AdmitOptions extends ConnectionOptions, SigningOptions {
   operator?: true
   class?: string[]
   label?: string[]
@@ -142,7 +138,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
   const now = Date.now()
   if (options.peer === undefined) return { trust: known, now, above: 0, notes: [] }
   try {
-    return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+    return await withConnection(connect, options, async (connection) => {
       const trust = await connection.trust()
       if (trust.fleet !== known.fleet) throw new Refusal('WrongFleet', 'the peer belongs to another fleet')
       const status = await connection.status()
@@ -153,7 +149,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
           : 0
       )
       const notes: string[] = []
-      const time = timeOf(status, notes)
+      const time = chooseSigningTime(status, notes)
       return { trust, now: time, above: Math.max(newestTicket(status, peer), ...revoked), notes }
     })
   } catch (error) {
@@ -211,19 +207,8 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
     present < threshold
       ? `it has ${present} of ${threshold} signatures; add the others with "upstart sign ${options.out} --key KEYFILE"`
       : `use it with "${use}"`
-  return {
-    json: {
-      path: options.out,
-      ticket: body.data,
-      signatures: present,
-      threshold,
-      ...(notes.length === 0 ? {} : { notes })
-    },
-    text: [
-      `${options.out} written: it admits ${peer} as ${body.data.as}; ${next}`,
-      ...notes.map((text) => `note: ${text}`)
-    ].join('\n')
-  }
+  const json = { path: options.out, ticket: body.data, signatures: present, threshold }
+  return withNotes({ json, text: `${options.out} written: it admits ${peer} as ${body.data.as}; ${next}` }, notes)
 }
 
 async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {

@@ -62,7 +62,7 @@ export function similarPeer(text: string, { peers }: Status): string {
  * Resolves `text` to a full peer ID.
  * @throws Refusal `Usage` if no peer matches, because a statement for an unknown peer would have no effect.
  */
-export async function peerIdOf(text: string, askStatus: () => Promise<Status>): Promise<string> {
+export async function findPeer(text: string, askStatus: () => Promise<Status>): Promise<string> {
   if (WHOLE_ID.test(text)) return text
   const status = await askStatus()
   const found = findNamed(status, text)

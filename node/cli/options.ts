@@ -198,6 +198,22 @@ export function milliseconds(text: string): number {
   return ms
 }
 
+/** An option whose value is a duration, which the command receives in milliseconds. */
+export const durationOption = (flags: string, description: string, usual: string): Option =>
+  new Option(flags, description).argParser(milliseconds).default(milliseconds(usual), usual)
+
+export const waitOption = (usual = '30m', description = 'maximum time to wait'): Option =>
+  durationOption('--for <duration>', description, usual)
+
+export const intervalOption = (description = 'polling interval'): Option =>
+  durationOption('--interval <time>', description, '1s')
+
+/** Returns the refusal for two options that exclude each other. */
+export const conflict = (problem: string): Refusal => new Refusal('Usage', problem, { fix: 'pass only one of them' })
+
+export const hasOption = (command: Command | undefined, long: string): boolean =>
+  command?.options.some((option) => option.long === long) === true
+
 /** Converts a duration from now ('30d') or an absolute time ('2030-01-31') to milliseconds since the Unix epoch. */
 export function expiry(text: string, now: number): number {
   const ms = parseDuration(text)

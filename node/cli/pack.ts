@@ -1,31 +1,26 @@
 /** Implements `upstart pack` (SPEC C5, C29), which builds an upgrade file from the sources in a directory. */
 import { basename, dirname } from 'node:path'
-import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { blindSpots, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
-import type { ChainReport } from '../authoring/check/chain-check.ts'
+import { type ChainReport, checkChains } from '../authoring/check/chain-check.ts'
+import { chainLines, failuresOf, findingLines } from '../authoring/check/chain-text.ts'
+import { breachLines, hintLines, historyText } from '../authoring/check/text.ts'
+import { findUpgrade, modulesOf, readDefinition } from '../authoring/pack/author-modules.ts'
 import type { BuiltFile } from '../authoring/pack/build.ts'
-import type { FinishedUpgrade, Packed } from '../authoring/pack/pack.ts'
-import type { TypeReport } from '../authoring/types/type-errors.ts'
+import { editedSources } from '../authoring/pack/edited-sources.ts'
+import { type FinishedUpgrade, type Packed, pack } from '../authoring/pack/pack.ts'
+import { packWithRollback } from '../authoring/pack/pack-rollback.ts'
+import { hasRollback } from '../authoring/pack/rollback-file.ts'
+import { type TypeReport, typeErrors } from '../authoring/types/type-errors.ts'
 import { readEntry } from '../bundles/upgrade-file.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { sayBytes, table } from '../os/text-layout.ts'
-import { chainEffort, checkRollback, checkSource, isFailing, RETIRED_OPTION, STRICT_OPTION } from './check.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
-import {
-  collect,
-  expiry,
-  outOption,
-  readSigners,
-  readTrust,
-  requiredRootOption,
-  type SigningOptions,
-  wholeNumber,
-  withSigning
-} from './options.ts'
+import { chainEffort, checkRollback, checkSource, isFailing } from './check.ts'
+import { type Answer, noteLines, type Terminal } from './command-output.ts'
+import { conflict, expiry, readSigners, readTrust, type SigningOptions } from './options.ts'
 
-interface PackOptions extends SigningOptions {
+export interface PackOptions extends SigningOptions {
   root: string
   parent?: string[]
   rival?: string[]
@@ -48,12 +43,10 @@ async function checkBeforePacking(
   { parent: parents = [], retired }: PackOptions,
   terminal: Terminal
 ): Promise<{ checked: Manifest['checked']; hints: string[] } | undefined> {
-  const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
   const definition = await readDefinition(await findUpgrade(source))
   if (definition.classes.every((one) => one.from === null || one.spec === null)) return undefined
   const options = { parent: [...parents], effort: 'short', seed: '1', retired }
   const { reports } = await checkSource(source, options, (text, share) => terminal.progress?.(text, share))
-  const { breachLines, historyText, hintLines } = await import('../authoring/check/text.ts')
   const back = reports.some(isFailing)
     ? []
     : await checkRollback(source, options, (text, share) => terminal.progress?.(text, share))
@@ -83,8 +76,6 @@ async function checkInvisibility(
   options: PackOptions,
   terminal: Terminal
 ): Promise<ChainReport[]> {
-  const { checkChains } = await import('../authoring/check/chain-check.ts')
-  const { failuresOf, findingLines } = await import('../authoring/check/chain-text.ts')
   const input = { ...finished, parents: options.parent ?? [], retired: options.retired ?? 0 }
   const reports = await checkChains(input, chainEffort('short', 1), (text, share) => terminal.progress?.(text, share))
   const failures = reports.flatMap((report) =>
@@ -142,9 +133,6 @@ const SHOWN_TYPE_ERRORS = 5
 /** Type-checks the sources. Type errors are reported but do not stop packing, because the code may still be correct. */
 async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport> {
   if (!isAsked) return { errors: [], unchecked: 'you gave --no-check' }
-  const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
-  const { modulesOf } = await import('../authoring/pack/author-modules.ts')
-  const { typeErrors } = await import('../authoring/types/type-errors.ts')
   const upgrade = await findUpgrade(source)
   const { classes, programs } = await readDefinition(upgrade)
   const specifications = classes.flatMap(({ spec }) => (spec === null ? [] : [spec]))
@@ -157,7 +145,6 @@ async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport>
  * @throws Refusal `CheckFailed` if it cannot and `--require-undo` was given. The upgrade file is removed in that case.
  */
 async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOptions): Promise<boolean> {
-  const { hasRollback } = await import('../authoring/pack/rollback-file.ts')
   const { parent: paths = [], requireUndo = false } = options
   const parents = await Promise.all(paths.map(readEntry))
   if (await hasRollback(path, paths[parents.findIndex(({ hash }) => hash === manifest.parent)])) return true
@@ -170,11 +157,9 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   })
 }
 
-async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
-  if (options.strict === true && !options.check)
-    throw new Refusal('Usage', '--strict needs the check that --no-check skips', { fix: 'give only one of them' })
-  if (options.requireUndo === true && !options.undo)
-    throw new Refusal('Usage', '--require-undo contradicts --no-undo', { fix: 'give only one of them' })
+export async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
+  if (options.strict === true && !options.check) throw conflict('--strict needs the check that --no-check skips')
+  if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
   const trust = await readTrust(options.root)
   const parents = await Promise.all((options.parent ?? []).map(readEntry))
   parents.sort((a, b) => a.content.version - b.content.version)
@@ -182,9 +167,6 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const signers = await readSigners(options)
   const { checked, hints = [] } =
     (options.check ? await checkBeforePacking(source, options, terminal) : undefined) ?? {}
-  // These modules are loaded on demand. They import the compiler, which other commands do not need.
-  const { pack } = await import('../authoring/pack/pack.ts')
-  const { packWithRollback } = await import('../authoring/pack/pack-rollback.ts')
   const chains: ChainReport[] = []
   const verify = async (finished: FinishedUpgrade) =>
     void chains.push(...(await checkInvisibility(finished, options, terminal)))
@@ -207,7 +189,6 @@ async function packCommand(source: string, options: PackOptions, terminal: Termi
   const { path } = packed
   const useless =
     signatures instanceof Refusal ? [`no peer will accept ${path}: ${signatures.message}; then pack it again`] : []
-  const { editedSources } = await import('../authoring/pack/edited-sources.ts')
   const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
   const warnings = [...packed.warnings, ...edited, ...useless]
   const types = await checkTypes(source, options.check)
@@ -227,7 +208,6 @@ async function buildAnswer(
   signatures: number,
   options: PackOptions
 ): Promise<Answer> {
-  const { chainLines } = await import('../authoring/check/chain-text.ts')
   const { path, hash, manifest, contents, warnings } = packed
   const { checked } = manifest
   const { length, pieces, sha256 } = manifest.bundle
@@ -242,15 +222,13 @@ async function buildAnswer(
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(...chains.flatMap(chainLines), contentsText(contents))
-  for (const warning of warnings) lines.push(`note: ${warning}`)
+  lines.push(...chains.flatMap(chainLines), contentsText(contents), ...noteLines(warnings))
   const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
   if (typeErrors.length > SHOWN_TYPE_ERRORS) lines.push(`and ${typeErrors.length - SHOWN_TYPE_ERRORS} more type errors`)
   if (unchecked !== undefined && options.check) lines.push(`types were not checked: ${unchecked}`)
   const schedules = scheduleNotes(manifest)
   for (const text of schedules) lines.push(`schedule: ${text}`)
-  if (signatures === 0) lines.push(`next: upstart sign ${path} --key KEYFILE`)
   return {
     json: {
       path,
@@ -269,36 +247,7 @@ async function buildAnswer(
       schedules,
       hints
     },
-    text: lines.join('\n')
+    text: lines.join('\n'),
+    next: signatures === 0 ? [`upstart sign ${path} --key KEYFILE`] : []
   }
-}
-
-export function packCommands(program: Command, terminal: Terminal): void {
-  withAction<PackOptions>(
-    withSigning(
-      program
-        .command('pack')
-        .description('build an upgrade file from the sources in a directory, or from a single upgrade.ts')
-        .argument('<source>', 'directory of upgrade.ts, or the file itself')
-        .addOption(requiredRootOption())
-        .option(
-          '--parent <file>',
-          'upgrade file of the previous version (repeatable; add older versions for classes that it does not change)',
-          collect
-        )
-        .option('--rival <file>', 'upgrade file of the other branch of a fork, which this upgrade replaces', collect)
-        .option(
-          '--no-check',
-          'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
-        )
-        .option(...STRICT_OPTION)
-        .option(...RETIRED_OPTION, wholeNumber)
-        .option('--no-undo', 'omit the rollback for "upstart undo", which roughly doubles the size of the bundle')
-        .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
-        .option('--expires <time>', 'deadline for injecting the upgrade, as a duration or a time', '30d')
-        .addOption(outOption('upgrade file to write (default: vN.upgrade)'))
-    ),
-    terminal,
-    (options, [source]) => packCommand(source!, options, terminal)
-  )
 }

@@ -12,12 +12,12 @@ import type { PauseStatus, PeerStatus } from '../operator/status.ts'
 import { oneLine } from '../os/text-layout.ts'
 import type { Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import { findPeer } from './named-peer.ts'
 import { collect, expiry, readLabels } from './options.ts'
 import {
   type AskStatus,
   type Content,
-  findPeer,
-  findUpgrade,
+  findEntryHash,
   type Making,
   type Settled,
   type StatementOptions,
@@ -39,7 +39,7 @@ interface PauseOptions extends ForceOptions {
 
 /** Resolves the upgrade that a pause applies to. Returns null for `all`, which means every upgrade. */
 const findTarget = async (name: string, status: AskStatus): Promise<string | null> =>
-  name === 'all' ? null : await findUpgrade(name, status)
+  name === 'all' ? null : await findEntryHash(name, status)
 
 async function readScope(
   { node, label, class: className }: PauseOptions,

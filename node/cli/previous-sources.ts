@@ -12,6 +12,8 @@ import type { UpgradeDefinition } from '../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { filesOf, type TransformProgram } from '../../src/upgrade/program.ts'
 import { asCalled } from '../../src/versions/form-methods.ts'
+import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
+import { BANNER } from '../authoring/pack/build.ts'
 import { formBaseOf } from '../authoring/scaffold/form-scaffold.ts'
 import { hasRealModel } from '../authoring/scaffold/real-models.ts'
 import {
@@ -39,13 +41,13 @@ export interface RunningClass {
   steps: readonly Step[]
 }
 
-export async function runningOf(running: RunningClass, service: string, shipped: Sources): Promise<Running> {
+export async function describeClass(running: RunningClass, service: string, shipped: Sources): Promise<Running> {
   const { upgrade, version, path } = running
   const name = upgrade.to
   const source = upgrade.object.replace(/\.js$/, '.ts')
   const earlier = `v${version}`
   const hasModel = await hasRealModel(join(service, earlier), upgrade)
-  const ways = await waysOf(running, service, shipped)
+  const ways = await provideWays(running, service, shipped)
   const { access, needs } = upgrade
   const hosts = findHosts(upgrade)
   const models = hasModel ? `../${earlier}/models.ts` : null
@@ -70,7 +72,11 @@ function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
 export const isProgram = ({ upgrade }: RunningClass): boolean => upgrade.object.endsWith('.object.js')
 
 /** Describes a running program. This requires its sources, because the bundle contains only the build output. */
-export async function programOf(running: RunningClass, service: string, shipped: Sources): Promise<RunningProgram> {
+export async function describeProgram(
+  running: RunningClass,
+  service: string,
+  shipped: Sources
+): Promise<RunningProgram> {
   const { upgrade, version } = running
   const name = upgrade.to
   const program = (await readSourceDefinition(service, version))?.programs[`./${upgrade.object}`]
@@ -82,18 +88,17 @@ export async function programOf(running: RunningClass, service: string, shipped:
     )
   const { access, needs } = upgrade
   const hosts = findHosts(upgrade)
-  const ways = await waysOf(running, service, shipped)
+  const ways = await provideWays(running, service, shipped)
   return { name, interface: upgrade.interface, program, ways, hosts, access, needs }
 }
 
-async function readSourceDefinition(service: string, version: number): Promise<UpgradeDefinition | undefined> {
+export async function readSourceDefinition(service: string, version: number): Promise<UpgradeDefinition | undefined> {
   const sources = join(service, `v${version}`)
   if (!existsSync(sources)) return undefined
-  const { findUpgrade, readDefinition } = await import('../authoring/pack/pack.ts')
   return await readDefinition(await findUpgrade(sources))
 }
 
-async function waysOf({ steps, path }: RunningClass, service: string, shipped: Sources): Promise<Way[]> {
+async function provideWays({ steps, path }: RunningClass, service: string, shipped: Sources): Promise<Way[]> {
   const ways: Way[] = []
   for (const step of steps) {
     const transform = step.transform == null ? step.transform : await provideTransform(step, service, path, shipped)
@@ -170,7 +175,6 @@ async function shippedCode(
     await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
     const code = await readFile(join(work, 'bundle', module), 'utf8')
     // The banner and the source map comment are removed, because the next bundle adds its own.
-    const { BANNER } = await import('../authoring/pack/build.ts')
     const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
     if (name === undefined) return { code: plain, types: undefined }
     const types = join(work, 'bundle', typesFile(name))

@@ -9,10 +9,8 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import { readServerReport } from '../daemon/server-report.ts'
 import { openFilesBelow } from '../os/open-files.ts'
 import { storeFile } from '../store/data-directory.ts'
-import type { Answer, Terminal } from './command-output.ts'
+import { type Answer, EXIT_CODES, type Terminal } from './command-output.ts'
 
-/** This exit code has the same meaning as in `wait`. */
-const TIME_IS_OVER = 6
 const POLL_MS = 200
 
 export interface ReadyOptions {
@@ -43,7 +41,7 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     }
     if (performance.now() >= end) {
       const text = `time is over: after ${formatDuration(boundMs)} ${reason}`
-      return { json: { outcome: 'time is over', servers, reason }, text, code: TIME_IS_OVER }
+      return { json: { outcome: 'time is over', servers, reason }, text, code: EXIT_CODES['time is over'] }
     }
     terminal.progress?.(reason)
   }

@@ -18,10 +18,10 @@ import { readSeed } from '../keys/operator-keys.ts'
 import { TicketSender } from '../network/ticket-protocol.ts'
 import { nameOf } from '../operator/peer-status.ts'
 import { ofFile } from '../os/system-errors.ts'
-import type { Answer } from './command-output.ts'
+import { type Answer, noteLines } from './command-output.ts'
 import type { FleetOptions } from './fleet-selection.ts'
 import { expiry, readBounded, readSigners, readTrust } from './options.ts'
-import { timeOf } from './statement.ts'
+import { chooseSigningTime } from './statement.ts'
 import { type Invocation, Steps } from './steps.ts'
 
 export interface RenewOptions extends FleetOptions {
@@ -272,7 +272,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     const hosts = await findHosts(invocation, survey, options.ssh ?? [])
     await survey.run()
     const notes: string[] = []
-    const now = timeOf(survey.first!, notes)
+    const now = chooseSigningTime(survey.first!, notes)
     const expiresMs = expiry(options.expires, now)
     if (expiresMs <= now)
       throw new Refusal('Usage', `--expires ${options.expires}: this time has passed`, { fix: 'give a later one' })
@@ -305,11 +305,7 @@ function describeRenewal(
   const summary = isDryRun
     ? 'nothing was renewed, because you gave --dry-run'
     : `${members.length - failed.length} of ${members.length} members confirmed a ticket that is valid until ${until.slice(0, 10)}`
-  const lines = [
-    summary,
-    ...failed.map((one) => `${nameOf(one)} did not confirm: ${one.reason}`),
-    ...notes.map((note) => `note: ${note}`)
-  ]
+  const lines = [summary, ...failed.map((one) => `${nameOf(one)} did not confirm: ${one.reason}`), ...noteLines(notes)]
   const json = { expires: until, members: members.map(({ peer }) => peer), renewed, skipped, failed, notes }
   return { json, text: lines.join('\n'), failed: failed.length > 0 }
 }

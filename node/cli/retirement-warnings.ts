@@ -4,7 +4,7 @@
  */
 import type { ReportedListener } from '../../src/overlay/protocol/annex.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { isGone, namesIn } from '../operator/peer-status.ts'
+import { isGone, nameIn, namesIn } from '../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
 
@@ -88,7 +88,7 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
  * Lists the known users of a version.
  * @param nameOf Formats a peer that runs or calls the version. Refusals use the full ID, because scripts may parse it.
  */
-function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => namesIn(status, [peer])): Need[] {
+function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => nameIn(status, peer)): Need[] {
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
     const where = one.peer === null ? 'which is in force' : `which runs at ${nameOf(one.peer)}`

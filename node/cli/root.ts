@@ -33,6 +33,7 @@ import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from './connection.ts'
 import {
   collect,
+  conflict,
   expiry,
   outOption,
   peerOption,
@@ -105,9 +106,7 @@ async function readRoles(options: RoleOptions): Promise<Partial<RootInit['roles'
     else throw new Refusal('Usage', `--${option} none: every fleet needs this role`, { fix: 'give a public key file' })
   }
   if (options.open === true && options.admission !== undefined)
-    throw new Refusal('Usage', '--open and --admission cannot be used together: an open fleet admits every peer', {
-      fix: 'pass only one of them'
-    })
+    throw conflict('--open and --admission cannot be used together: an open fleet admits every peer')
   if (options.open === true) changes.admission = undefined
   return changes as Partial<RootInit['roles']>
 }
@@ -198,7 +197,7 @@ const withoutEmpty = (roles: Record<string, Holders | undefined>): RootInit['rol
 async function readTrustAndSigned(
   connect: Connect,
   rootBytes: Uint8Array,
-  peers: string[] | undefined
+  peers: readonly string[] | undefined
 ): Promise<{ trust: Trust; signed?: SignedItem[] }> {
   if (peers === undefined) return { trust: openTrust(rootBytes) }
   return await connected(connect, rootBytes, peers, async (connection) => ({

@@ -1,6 +1,7 @@
 /** Implements `keygen` and `sign` (SPEC C2, C4). Both commands work offline. */
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../src/errors.ts'
+import { formatCount } from '../../src/format.ts'
 import type { Signer } from '../../src/trust/keys.ts'
 import { addRootSignatures, isRoot, parseRoot, type RoleName } from '../../src/trust/root.ts'
 import {
@@ -18,7 +19,7 @@ import { openUpgradeFile, writeUpgradeFile } from '../bundles/upgrade-file.ts'
 import { generateKeyFiles } from '../keys/operator-keys.ts'
 import { readPassphrase } from '../keys/passphrase.ts'
 import { ofFile } from '../os/system-errors.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
+import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
 import {
   isDocument,
   readBounded,
@@ -52,12 +53,13 @@ function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Ar
     const text = `the ${kind} is for fleet ${fleet.slice(0, 16)}…, but --root belongs to fleet ${trust.fleet.slice(0, 16)}…`
     throw new Refusal('WrongFleet', text, { fix: 'give the root.json of its fleet' })
   }
-  const role = roles.find(
-    (one) => trust !== null && !(attempt(() => trust.signatures(one, envelope)) instanceof Refusal)
-  )
-  const found = trust?.signatures(role ?? roles[0]!, envelope)
+  const found = trust?.signatures(findSigningRole(trust, roles, envelope) ?? roles[0]!, envelope)
   return { kind, hash: envelope.hash, present: envelope.keys.length, threshold: found?.threshold ?? null }
 }
+
+/** Returns the first of the roles that every key which has signed the document belongs to. */
+const findSigningRole = (trust: Trust, roles: readonly RoleName[], envelope: Envelope<{ fleet: string }>) =>
+  roles.find((role) => !(attempt(() => trust.signatures(role, envelope)) instanceof Refusal))
 
 /** Parses a document, and returns it with the roles that may sign it. */
 function openDocument(
@@ -77,7 +79,7 @@ function openDocument(
 function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array): void {
   const { envelope, roles } = openDocument(kind, bytes)
   if (trust === null || envelope.keys.length === 0 || envelope.content.fleet !== trust.fleet) return
-  if (roles.some((role) => !(attempt(() => trust.signatures(role, envelope)) instanceof Refusal))) return
+  if (findSigningRole(trust, roles, envelope) !== undefined) return
   const again = kind === 'entry' ? 'pack the upgrade' : 'make it'
   const text = `the ${kind} is signed by a key that does not have the required role in root ${trust.root.version}`
   throw new Refusal('Lapsed', text, { fix: `${again} again, and sign the new file` })
@@ -141,11 +143,12 @@ async function sign(path: string, { key, root, ...external }: SignOptions): Prom
     return { json: { path, ...counted, needs }, text: `${path} signed: ${signaturesText(needs)}${more}` }
   }
   const { present, threshold } = signed
-  const text =
-    threshold === null ? `${present} signature${present === 1 ? '' : 's'}` : `${present} of ${threshold} signatures`
+  const text = threshold === null ? formatCount(present, 'signature') : `${present} of ${threshold} signatures`
   const unchecked = trust === null ? '; add --root root.json to check that these keys may sign it' : ''
-  const noted = (signed.notes ?? []).map((note) => `\nnote: ${note}`).join('')
-  return { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}${noted}` }
+  return withNotes(
+    { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}` },
+    signed.notes ?? []
+  )
 }
 
 export function signCommands(program: Command, terminal: Terminal): void {

@@ -8,6 +8,7 @@ import { randomInt } from 'node:crypto'
 import { type Command, Option } from 'commander'
 import { explain } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { formatCount } from '../../src/format.ts'
 import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describeStatement } from '../../src/statements/describe.ts'
@@ -16,8 +17,8 @@ import { parseStatement, signStatement } from '../../src/trust/signed-metadata.t
 import { openTrust } from '../../src/trust/trust.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import type { Status } from '../operator/status.ts'
-import { type Answer, type Terminal, withAction } from './command-output.ts'
-import { type Connect, type Connection, connected, refuseLapsed } from './connection.ts'
+import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
+import { type Connect, type Connection, type ConnectionOptions, connected, refuseLapsed } from './connection.ts'
 import {
   expiry,
   outOption,
@@ -30,9 +31,7 @@ import {
 } from './options.ts'
 import { type Content, effectOf, findFinished, settledAnswer } from './order-effect.ts'
 
-export interface StatementOptions extends SigningOptions {
-  root: string
-  peer?: string[]
+export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
   note: string
   expires: string
@@ -115,7 +114,7 @@ const SAME_TIME_MS = 60_000
  * Returns the time to use for signing. If this host's clock differs from the peer's, the peer's time is used, because peers
  * expire pauses by their own clocks.
  */
-export function timeOf({ at }: Status, notes: string[]): number {
+export function chooseSigningTime({ at }: Status, notes: string[]): number {
   const [own, theirs] = [Date.now(), Date.parse(at)]
   const aheadMs = own - theirs
   if (Math.abs(aheadMs) < SAME_TIME_MS) return own
@@ -152,7 +151,7 @@ export async function makeStatement(
       asked ??= connection.status().then(async (one) => ({ ...one, keyNames: await keyNamesFor(options) }))
       return await asked
     }
-    const now = connection === null ? Date.now() : timeOf(await ask(), notes)
+    const now = connection === null ? Date.now() : chooseSigningTime(await ask(), notes)
     const keys = signers.map(({ keyid }) => keyid).sort()
     const making = {
       keys,
@@ -176,12 +175,11 @@ export async function makeStatement(
       })
     const bytes = signStatement(body.data, expires, signers)
     const { hash } = parseStatement(bytes)
-    const json = { what: body.data.what, hash, statement: body.data, ...(notes.length === 0 ? {} : { notes }) }
-    const noted = notes.map((text) => `\nnote: ${text}`).join('')
+    const json = { what: body.data.what, hash, statement: body.data }
     if (options.out !== undefined) {
       await writeWhole(options.out, bytes)
-      const text = `${options.out} written: statement ${hash}, ${signers.length} signature${signers.length === 1 ? '' : 's'}`
-      return { json: { ...json, path: options.out, signatures: signers.length }, text: text + noted }
+      const text = `${options.out} written: statement ${hash}, ${formatCount(signers.length, 'signature')}`
+      return withNotes({ json: { ...json, path: options.out, signatures: signers.length }, text }, notes)
     }
     // These checks mirror the peer's checks, so that an invalid statement is never sent.
     const trust = await connection!.trust()
@@ -196,18 +194,13 @@ export async function makeStatement(
     const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
     const what = describeStatement(body.data, versionOf, findFinished(said, { log })?.version)
     const parts = [withoutHash(answer), ...consequences, `statement ${shortHash(hash)}`]
-    return { json: { ...json, injected: true, answer }, text: `${what}: ${parts.join('; ')}${noted}` }
+    return withNotes({ json: { ...json, injected: true, answer }, text: `${what}: ${parts.join('; ')}` }, notes)
   }
   return options.peer === undefined ? make(null) : connected(connect, rootBytes, options.peer, make)
 }
 
-/** Resolves a peer's name, ID or ID suffix to its full ID. */
-export const findPeer = async (name: string, status: AskStatus): Promise<string> =>
-  // Only commands that name a peer load this module.
-  (await import('./named-peer.ts')).peerIdOf(name, status)
-
 /** Resolves a version number, a hash, or a hash prefix of at least 8 characters to the hash of a log entry. */
-export async function findUpgrade(name: string, status: AskStatus): Promise<string> {
+export async function findEntryHash(name: string, status: AskStatus): Promise<string> {
   if (/^[0-9a-f]{64}$/.test(name)) return name
   const { log } = await status()
   const found = log.find((one) => String(one.version) === name || (name.length >= 8 && one.hash.startsWith(name)))

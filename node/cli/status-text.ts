@@ -3,12 +3,13 @@
  * peer, with the reason why the object is waiting.
  */
 
-import { formatCount, shortPeer } from '../../src/format.ts'
+import { formatCount, formatSome, shortPeer } from '../../src/format.ts'
 import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describePauseScope, endOfPause, isHold } from '../../src/statements/describe.ts'
 import { causeOf } from '../config/setting-problems.ts'
 import { type KeyNames, NO_NAMES, signersText } from '../keys/key-names.ts'
+import { healthOfVersion } from '../operator/fleet-health.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { ObjectTally, Tally } from '../operator/rollout-timeline.ts'
 import { byUrgency, lacksRollback } from '../operator/service-summary.ts'
@@ -50,7 +51,7 @@ function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): str
     const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
     const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
     const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
-    const known = health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
+    const known = healthOfVersion(health, object, version)
     const unwell = known?.cases.find((one) => one.peer === peer.peer)?.reason ?? ''
     const down = phase === IDLE && !serving && state === '' ? 'it does not serve' : state
     const why = [unreachedText(peer), done, unwell === '' ? down : `fault: ${unwell}`]
@@ -216,11 +217,9 @@ const isPending = ({ version, classes }: LoggedUpgrade, { tally }: Status): bool
 /** Lists the peers that are reached through relays, and the traffic that the queried peer relays for others. */
 function relayLines({ peers, relayed }: Status): string[] {
   const members = peers.filter(({ via }) => via != null)
-  const lines = [...Map.groupBy(members, ({ via }) => via!)].map(([relay, reached]) => {
-    const names = reached.slice(0, MAX_RELAYED).map(nameOf)
-    const more = reached.length > MAX_RELAYED ? ` and ${reached.length - MAX_RELAYED} more` : ''
-    return `reaches ${names.join(', ')}${more} through relay ${shortPeer(relay)}`
-  })
+  const lines = [...Map.groupBy(members, ({ via }) => via!)].map(
+    ([relay, reached]) => `reaches ${formatSome(reached.map(nameOf), MAX_RELAYED)} through relay ${shortPeer(relay)}`
+  )
   // A reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
   if (relayed == null || relayed.circuits.length === 0) return lines
   const connections = formatCount(relayed.circuits.length, 'connection')
@@ -253,7 +252,7 @@ function paceText({ object, perMinute, leftMs }: ObjectTally): string | undefine
 }
 
 function knownText({ by, known, ageMs, newsMs, objects }: Tally): string {
-  if (by === 'records') return `${known} peer${known === 1 ? '' : 's'}, all known here`
+  if (by === 'records') return `${formatCount(known, 'peer')}, all known here`
   const all = Math.max(known, ...objects.map((one) => one.peers))
   if (by === 'sample')
     return `counts of the ${known} peers known here; the census of the whole fleet has not arrived yet`
@@ -277,9 +276,8 @@ function failedLines(peers: readonly PeerStatus[]): string[] {
 /** Collapses idle rows into one line per object and version. */
 function foldedLines(idle: readonly string[][]): string[] {
   return [...Map.groupBy(idle, ([, , , object, version]) => `${object} ${version}`)].map(([running, rows]) => {
-    const names = rows.slice(0, MAX_FOLDED_NAMES).map(([name]) => name)
-    const more = rows.length > names.length ? ` and ${rows.length - names.length} more` : ''
-    return `${running} is idle on ${formatCount(rows.length, 'peer')}: ${names.join(', ')}${more}`
+    const names = rows.map(([name]) => name!)
+    return `${running} is idle on ${formatCount(rows.length, 'peer')}: ${formatSome(names, MAX_FOLDED_NAMES)}`
   })
 }
 

@@ -1,7 +1,7 @@
 /** Commands that show the state of a fleet: `status` (SPEC C8), `history` (C18), `explain` (C14) and `wait` (C35). */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -11,8 +11,15 @@ import type { HistoryItem } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../os/text-layout.ts'
 import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal, withAction } from './command-output.ts'
-import { type Connect, type ConnectionOptions, connected } from './connection.ts'
-import { milliseconds, readRoot, wholeNumber, withFleet } from './options.ts'
+import {
+  type Connect,
+  type ConnectionOptions,
+  connected,
+  fetchStatus,
+  toUnreachable,
+  withConnection
+} from './connection.ts'
+import { intervalOption, readRoot, waitOption, wholeNumber, withFleet } from './options.ts'
 import { statusText } from './status-text.ts'
 import type { WaitOptions } from './wait.ts'
 
@@ -27,9 +34,7 @@ interface StatusOptions extends ConnectionOptions {
 
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
   if (options.watch) return watch(connect, terminal, options)
-  const found = await connected(connect, await readRoot(options.root), options.peer, (connection) =>
-    connection.status()
-  )
+  const found = await fetchStatus(connect, options)
   return { json: { ...found }, text: statusText(found, columnsOf(terminal), options.all, await keyNamesFor(options)) }
 }
 
@@ -46,13 +51,11 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
   const names = await keyNamesFor(options)
   return connected(connect, rootBytes, options.peer, async (connection) => {
     while (terminal.closed?.aborted !== true) {
-      const found = await connection.status().catch((error: unknown) => {
-        if (last !== undefined && error instanceof Refusal && error.code === 'Unreachable') return error
-        throw error
-      })
+      const found = await connection.status().catch(toUnreachable)
       if (!(found instanceof Refusal)) last = found
+      if (last === undefined) throw found
       if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))
-      else draw(printable(terminal, frameOf(last!, found, terminal, options.all, names)))
+      else draw(printable(terminal, frameOf(last, found, terminal, options.all, names)))
       await delay(options.interval)
     }
     throw new Exit(0)
@@ -82,9 +85,7 @@ async function history(
   options: ConnectionOptions & { last: number },
   columns: number
 ): Promise<Answer> {
-  const { peer, items } = await connected(connect, await readRoot(options.root), options.peer, (connection) =>
-    connection.history()
-  )
+  const { peer, items } = await withConnection(connect, options, (connection) => connection.history())
   const newest = items.slice(-options.last)
   const names = await keyNamesFor(options)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
@@ -129,9 +130,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     )
       .option('-w, --watch', 'refresh until interrupted')
       .option('-a, --all', 'list every object of every peer; without it, idle rows of a long table are collapsed')
-      .addOption(
-        new Option('--interval <time>', 'polling interval of --watch').argParser(milliseconds).default(1000, '1s')
-      ),
+      .addOption(intervalOption('polling interval of --watch')),
     terminal,
     (options) => status(connect, terminal, options)
   )
@@ -163,15 +162,12 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         )
         .argument('[upgrade]', 'version or entry hash (default: the newest)')
     )
-      .addOption(
-        new Option('--for <duration>', 'maximum time to wait').argParser(milliseconds).default(1_800_000, '30m')
-      )
-      .addOption(new Option('--interval <time>', 'polling interval').argParser(milliseconds).default(1000, '1s'))
-      .addOption(
-        new Option(
-          '--peers <n>',
-          'wait until this many peers are connected, instead of waiting for an upgrade'
-        ).argParser(wholeNumber)
+      .addOption(waitOption())
+      .addOption(intervalOption())
+      .option(
+        '--peers <n>',
+        'wait until this many peers are connected, instead of waiting for an upgrade',
+        wholeNumber
       ),
     terminal,
     async ({ peers, ...options }, [upgrade]) => {

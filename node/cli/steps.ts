@@ -4,10 +4,10 @@ import { Refusal } from '../../src/errors.ts'
 import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
 import { quoteWords } from '../fleet/ssh.ts'
 import type { Status } from '../operator/status.ts'
-import { type Answer, Exit, printable, type Terminal } from './command-output.ts'
-import { type Connect, type Connection, connected } from './connection.ts'
+import { type Answer, Exit, printMessage, type Terminal } from './command-output.ts'
+import { type Connect, type Connection, toUnreachable, withConnection } from './connection.ts'
 import type { FleetOptions, StepOptions } from './fleet-selection.ts'
-import { readRoot, type SigningOptions } from './options.ts'
+import type { SigningOptions } from './options.ts'
 
 /** The services that the program provides to commands that run other commands as steps. */
 export interface Invocation {
@@ -40,7 +40,7 @@ export class Steps {
 
   say(text: string): void {
     this.terminal.progress?.('')
-    this.terminal.error(printable(this.terminal, `${text}\n`))
+    printMessage(this.terminal, text)
   }
 
   /** Shows progress on one line of a terminal. In a log, it prints a new line only if something other than a countdown has changed. */
@@ -96,24 +96,19 @@ export class Steps {
   }
 
   async connected<Result>(
-    peers: readonly string[] | undefined,
+    peer: readonly string[] | undefined,
     use: (connection: Connection) => Promise<Result>
   ): Promise<Result> {
     const { root, ticket, identity } = this.options
     const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
     const connect: Connect = (bytes, addresses) => this.#invocation.connect(bytes, addresses, credentials)
-    return await connected(connect, await readRoot(root), peers, use)
+    return await withConnection(connect, { root, peer }, use)
   }
 
   /** Returns the status of the first peer that responds, or a refusal if none of them responds. */
   async statusAt(peers: readonly string[]): Promise<Status | Refusal> {
     if (peers.length === 0) return new Refusal('Unreachable', 'no peer is known')
-    try {
-      return await this.connected(peers, (connection) => connection.status())
-    } catch (error) {
-      if (error instanceof Refusal && error.code === 'Unreachable') return error
-      throw error
-    }
+    return await this.connected(peers, (connection) => connection.status()).catch(toUnreachable)
   }
 
   /** Polls until `findObstacle` returns undefined. @returns The last obstacle on timeout, and otherwise undefined. */

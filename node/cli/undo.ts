@@ -10,13 +10,12 @@ import { isRollback, writeRollback } from '../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { forbidRollback, listRefusingGroups } from '../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../operator/status.ts'
-import type { Answer, Terminal } from './command-output.ts'
-import { type Connect, type Connection, connected } from './connection.ts'
-import { readRoot, readSigners, type SigningOptions } from './options.ts'
+import { type Answer, type Terminal, withNotes } from './command-output.ts'
+import { type Connect, type Connection, type ConnectionOptions, withConnection } from './connection.ts'
+import { type FetchedUpgrade, streamBundle } from './inject.ts'
+import { readSigners, type SigningOptions } from './options.ts'
 
-export interface UndoOptions extends SigningOptions {
-  root: string
-  peer?: string[]
+export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
 }
 
@@ -40,16 +39,6 @@ function findVersionToUndo({ log, fork }: Status): LoggedUpgrade {
   return newest
 }
 
-type Fetched = Awaited<ReturnType<Connection['upgrade']>>
-
-async function* streamBundle(upgrade: Fetched, terminal: Terminal): AsyncGenerator<Uint8Array> {
-  const { pieces } = upgrade.envelope.content.bundle
-  for (const index of pieces.keys()) {
-    terminal.progress?.(`fetching version ${upgrade.envelope.content.version}`, index / pieces.length)
-    yield await upgrade.piece(index)
-  }
-}
-
 const DAY_MS = 24 * 3_600_000
 
 /**
@@ -70,7 +59,7 @@ function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
 }
 
 export async function undo(connect: Connect, options: UndoOptions, terminal: Terminal): Promise<Answer> {
-  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
+  return await withConnection(connect, options, async (connection) => {
     const status = await connection.status()
     const newest = findVersionToUndo(status)
     const { version, hash } = newest
@@ -100,10 +89,8 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
         (await isRollback(upgrade.envelope, { upgrade: before.envelope, bundle: streamBundle(before, terminal) }))
       throw noRollback(newest, isOne)
     }
-    const { json, text } = await send(connection, trust, path, manifest, terminal)
-    const notes = [...listRefusingGroups(status, newest), ...describeReturningCallers(manifest)]
-    if (notes.length === 0) return { json, text }
-    return { json: { ...json, notes }, text: [text, ...notes.map((note) => `note: ${note}`)].join('\n') }
+    const answer = await send(connection, trust, path, manifest, terminal)
+    return withNotes(answer, [...listRefusingGroups(status, newest), ...describeReturningCallers(manifest)])
   })
 }
 
@@ -124,7 +111,7 @@ async function replacedBefore(
   { log }: Status,
   { version, replaces }: LoggedUpgrade,
   connection: Connection
-): Promise<Fetched | undefined> {
+): Promise<FetchedUpgrade | undefined> {
   const before = log.find((one) => one.version === version - 1 && replaces.includes(one.hash))
   if (before === undefined) return undefined
   try {
@@ -173,12 +160,12 @@ async function send(
   const missing = lacksSignatures(trust, bytes)
   if (missing !== undefined) {
     const next = [`upstart sign ${path} --key KEYFILE`, `upstart inject ${path}`]
-    const lines = [`${path}: ${what}`, `not sent yet: ${missing}`, ...next.map((command) => `next: ${command}`)]
-    return { json: { ...json, injected: false, answer: null }, text: lines.join('\n') }
+    const text = `${path}: ${what}\nnot sent yet: ${missing}`
+    return { json: { ...json, injected: false, answer: null }, text, next }
   }
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )
-  const lines = [`${what}: ${answer}; entry ${hash}`, `next: upstart wait ${version}`]
-  return { json: { ...json, injected: true, answer }, text: lines.join('\n') }
+  const text = `${what}: ${answer}; entry ${hash}`
+  return { json: { ...json, injected: true, answer }, text, next: [`upstart wait ${version}`] }
 }

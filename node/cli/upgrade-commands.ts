@@ -7,12 +7,12 @@ import { Refusal } from '../../src/errors.ts'
 import { isGone } from '../operator/peer-status.ts'
 import type { Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import { findPeer } from './named-peer.ts'
 import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
   type AskStatus,
   type Content,
-  findPeer,
-  findUpgrade,
+  findEntryHash,
   type Making,
   type StatementOptions,
   statementAdder
@@ -39,7 +39,7 @@ async function buildRetirement(
   making: Making
 ): Promise<Content> {
   const { callers, force, peer } = options
-  const target = await findUpgrade(upgrade, status)
+  const target = await findEntryHash(upgrade, status)
   const need = force === true ? undefined : neededBy(target, await status())
   if (need !== undefined) throw new Refusal('StillNeeded', `${need}, or retire it with --force`)
   // With --force and a full hash the statement can be written to a file without asking a peer.
@@ -49,24 +49,13 @@ async function buildRetirement(
 
 /** Refuses to delete a bundle that a known peer has yet to install (SPEC B6). */
 async function buildDeletion(upgrade: string, force: boolean | undefined, status: AskStatus): Promise<Content> {
-  const target = await findUpgrade(upgrade, status)
+  const target = await findEntryHash(upgrade, status)
   if (force === true) return { what: 'forget', target }
-  const { log, peers } = await status()
-  const entry = log.find((one) => one.hash === target)
-  const objects = new Set(entry?.classes.map((one) => one.object))
-  // Peers that left or were excluded are ignored, because they will not need the bundle.
-  for (const { peer, objects: hosted } of peers.filter((one) => !isGone(one))) {
-    const behind = Object.entries(hosted).find(
-      ([object, { version }]) => objects.has(object) && version > 0 && version < entry!.version
-    )
-    if (behind === undefined) continue
-    throw new Refusal(
-      'StillNeeded',
-      `${peer} runs version ${behind[1].version} and still needs the bundle of version ${entry!.version}`,
-      { fix: 'wait until it has upgraded, or forget it with --force' }
-    )
-  }
-  return { what: 'forget', target }
+  const { version, objects } = await listAffectedObjects(target, status)
+  const behind = objects.find((one) => one.version > 0 && one.version < version)
+  if (behind === undefined) return { what: 'forget', target }
+  const problem = `${behind.peer} runs version ${behind.version} and still needs the bundle of version ${version}`
+  throw new Refusal('StillNeeded', problem, { fix: 'wait until it has upgraded, or forget it with --force' })
 }
 
 /** Returns the version of an upgrade, and the objects that it affects on all known peers that are still in the fleet. */
@@ -169,7 +158,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   }
   for (const [what, description] of Object.entries(decisions))
     statement(what, description, async (options, [upgrade], status, making) => {
-      const target = await findUpgrade(upgrade!, status)
+      const target = await findEntryHash(upgrade!, status)
       await describeEffect(what, target, options, status, making)
       return { what: what as keyof typeof decisions, target }
     }).argument('<upgrade>', 'version or entry hash')
@@ -178,7 +167,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     'let peers on which an upgrade failed try it again',
     async (options, [upgrade], status, making) => {
       const { node, discardFuture } = options
-      const target = await findUpgrade(upgrade!, status)
+      const target = await findEntryHash(upgrade!, status)
       const peer = node === undefined ? null : await findPeer(node, status)
       if (discardFuture !== true) await describeEffect('retry', target, options, status, making, peer)
       return { what: 'retry', target, peer, ...(discardFuture === true ? { discardFuture: true } : {}) }

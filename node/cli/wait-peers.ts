@@ -5,12 +5,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import type { Answer, Terminal } from './command-output.ts'
-import { type Connect, connected } from './connection.ts'
-import { readRoot } from './options.ts'
+import { type Answer, EXIT_CODES, type Terminal } from './command-output.ts'
+import { type Connect, fetchStatus, toUnreachable } from './connection.ts'
 import type { WaitOptions } from './wait.ts'
-
-const TIME_IS_OVER = 6
 
 export async function waitForPeers(
   connect: Connect,
@@ -19,16 +16,15 @@ export async function waitForPeers(
   terminal: Terminal
 ): Promise<Answer> {
   const end = performance.now() + options.for
-  const root = await readRoot(options.root)
   for (;;) {
-    const { present, text } = await countPeers(connect, root, options.peer, wanted)
+    const { present, text } = await countPeers(connect, options, wanted)
     if (present >= wanted) return { json: { outcome: 'done', peers: present }, text, code: 0 }
     if (performance.now() >= end) {
       const reason = `after ${formatDuration(options.for)} ${text}`
       return {
         json: { outcome: 'time is over', peers: present, reason },
         text: `time is over: ${reason}`,
-        code: TIME_IS_OVER
+        code: EXIT_CODES['time is over']
       }
     }
     terminal.progress?.(text, present / wanted)
@@ -36,15 +32,9 @@ export async function waitForPeers(
   }
 }
 
-async function countPeers(connect: Connect, root: Uint8Array, addresses: string[] | undefined, wanted: number) {
-  try {
-    return await connected(connect, root, addresses, async (connection) => {
-      const { peers } = await connection.status()
-      const present = peers.filter((one) => one.self || one.connected).length
-      return { present, text: `${present} of ${wanted} peers are connected` }
-    })
-  } catch (error) {
-    if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-    return { present: 0, text: `no peer responds: ${error.message}` }
-  }
+async function countPeers(connect: Connect, options: WaitOptions, wanted: number) {
+  const status = await fetchStatus(connect, options).catch(toUnreachable)
+  if (status instanceof Refusal) return { present: 0, text: `no peer responds: ${status.message}` }
+  const present = status.peers.filter((one) => one.self || one.connected).length
+  return { present, text: `${present} of ${wanted} peers are connected` }
 }

@@ -5,28 +5,26 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
-import { shortPeer } from '../../src/format.ts'
+import { formatCount, shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { countdown } from '../host-protocol/deadlines.ts'
 import { waitKindOf } from '../operator/earlier-releases.ts'
-import { isAboutCalls, isCatchingUp, isDown, isGone, namer } from '../operator/peer-status.ts'
+import { isAboutCalls, isCatchingUp, isDown, isGone, isPlacedElsewhere, namer } from '../operator/peer-status.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
 import type { CanaryStatus, HaltStatus } from '../operator/traffic-status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
 import { endOf } from '../operator/upgrade-end.ts'
-import type { Answer, Terminal } from './command-output.ts'
-import { type Connect, type ConnectionOptions, connected } from './connection.ts'
-import { readRoot } from './options.ts'
-import { findUpgrade } from './statement.ts'
+import { type Answer, EXIT_CODES, type Terminal } from './command-output.ts'
+import { type Connect, type ConnectionOptions, toUnreachable, withConnection } from './connection.ts'
+import { findEntryHash } from './statement.ts'
 
 export interface WaitOptions extends ConnectionOptions {
   for: number
   interval: number
 }
 
-/** The exit code of each outcome. Codes 1 and 2 are reserved for failures and usage errors, as in every command. */
-const CODES = { done: 0, 'rolled back': 3, aborted: 4, 'waits for you': 5, 'time is over': 6 } as const
-type Outcome = keyof typeof CODES
+type Outcome = keyof typeof EXIT_CODES
 
 interface Reading {
   /** The outcome, or undefined while the upgrade is still making progress on its own. */
@@ -119,13 +117,13 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     .flatMap((peer) =>
       Object.entries(peer.objects).map(([object, record]): Hosted => ({ peer, object, record, wanted: version }))
     )
-    .filter(({ object, record }) => objects.has(object) && !isElsewhere(record))
+    .filter(({ object, record }) => objects.has(object) && !isPlacedElsewhere(record))
   const behind = hosting.filter(({ record }) => !hasUpgraded(record, version))
   const of = new Set(hosting.map((one) => one.peer)).size + unaware.length
   // The last record of a host that is down still says that the host is serving.
   const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
   const done = of - new Set(notRunning.map((one) => one.peer)).size - unaware.length
-  const share = `version ${version} runs on ${done} of ${of} peer${of === 1 ? '' : 's'}`
+  const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
   const answer = (outcome: Outcome | undefined, text: string) => ({ outcome, text, done, of })
   if (of === 0) return answer(undefined, `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}`)
   if (behind.length === 0) {
@@ -195,10 +193,6 @@ function describeState({ peer, record }: Hosted): string {
   if (isDown(record) && reason !== '') return `does not serve: ${reason}`
   return `${phase === 'idle' ? 'has yet to begin' : `is ${phase}`}${reason === '' ? '' : `: ${reason}`}`
 }
-
-/** Returns whether the schedule assigns the class only to peers with other labels, so that this peer will never host it. */
-const isElsewhere = ({ version, why }: ObjectRecord): boolean =>
-  version === 0 && (why?.kind === 'where' || why?.kind === 'never')
 
 const hasUpgraded = ({ version, serving, crashes }: ObjectRecord, wanted: number): boolean =>
   version >= wanted && serving && crashes === undefined
@@ -275,51 +269,60 @@ export class Settling {
   }
 }
 
-const buildAnswer = (outcome: Outcome, { text, version, hash, done, of, canaries, halt }: Reading): Answer => ({
-  json: { outcome, version, hash, done, of, reason: text, canaries, halt },
-  text: outcome === 'done' ? text : `${outcome}: ${text}`,
-  code: CODES[outcome]
-})
-
 /**
  * Polls the status until the outcome is final or the time runs out. After the first response, an unreachable peer is tolerated,
  * because it may only be restarting.
+ * @param read Determines the outcome from one status.
  */
+export async function pollOutcome<Read extends Pick<Reading, 'outcome' | 'text' | 'done' | 'of'>>(
+  connect: Connect,
+  options: WaitOptions,
+  terminal: Terminal,
+  read: (status: Status) => Read | Promise<Read>
+): Promise<Read & { outcome: Outcome }> {
+  const timeLeft = countdown(options.for)
+  return await withConnection(connect, options, async (connection) => {
+    const settling = new Settling()
+    for (let status = await connection.status(), unreachable = ''; ; ) {
+      const reading = await read(status)
+      if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
+        return { ...reading, outcome: reading.outcome! }
+      if (timeLeft() <= 0) {
+        const text = `after ${formatDuration(options.for)} ${reading.text}${unreachable}`
+        return { ...reading, outcome: 'time is over', text }
+      }
+      terminal.progress?.(reading.text, reading.of === 0 ? 0 : reading.done / reading.of)
+      await delay(Math.min(options.interval, Math.max(0, timeLeft())))
+      const next = await connection.status().catch(toUnreachable)
+      unreachable =
+        next instanceof Refusal ? `; no peer has responded since ${status.at.slice(11, 19)}Z: ${next.message}` : ''
+      if (!(next instanceof Refusal)) status = next
+    }
+  })
+}
+
 export async function wait(
   connect: Connect,
   upgrade: string | undefined,
   options: WaitOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  const end = performance.now() + options.for
-  return await connected(connect, await readRoot(options.root), options.peer, async (connection) => {
-    const first = await connection.status()
-    // A version number is not validated, because the upgrade may not have reached this peer yet.
-    const isNumber = upgrade !== undefined && /^[1-9]\d{0,6}$/.test(upgrade)
-    const name = isNumber ? upgrade : await nameOfUpgrade(upgrade, first)
-    const settling = new Settling()
-    for (let status: Status = first, unreachable = ''; ; ) {
-      const reading = readOutcome(status, name)
-      if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
-        return buildAnswer(reading.outcome!, reading)
-      if (performance.now() >= end) {
-        const text = `after ${formatDuration(options.for)} ${reading.text}${unreachable}`
-        return buildAnswer('time is over', { ...reading, text })
-      }
-      terminal.progress?.(reading.text, reading.of === 0 ? 0 : reading.done / reading.of)
-      await delay(Math.min(options.interval, Math.max(0, end - performance.now())))
-      unreachable = ''
-      status = await connection.status().catch((error: unknown) => {
-        if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-        unreachable = `; no peer has responded since ${status.at.slice(11, 19)}Z: ${error.message}`
-        return status
-      })
-    }
+  // A version number is not validated, because the upgrade may not have reached this peer yet.
+  let name = /^[1-9]\d{0,6}$/.test(upgrade ?? '') ? upgrade : undefined
+  const reading = await pollOutcome(connect, options, terminal, async (status) => {
+    name ??= await nameOfUpgrade(upgrade, status)
+    return readOutcome(status, name)
   })
+  const { outcome, text, version, hash, done, of, canaries, halt } = reading
+  return {
+    json: { outcome, version, hash, done, of, reason: text, canaries, halt },
+    text: outcome === 'done' ? text : `${outcome}: ${text}`,
+    code: EXIT_CODES[outcome]
+  }
 }
 
 async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promise<string> {
-  if (upgrade !== undefined) return await findUpgrade(upgrade, async () => status)
+  if (upgrade !== undefined) return await findEntryHash(upgrade, async () => status)
   if (status.head.version > 0) return status.head.hash
   throw new Refusal('Usage', 'the fleet has no upgrade yet', {
     fix: 'inject one, or give the number of the version that you expect'

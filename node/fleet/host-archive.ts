@@ -4,7 +4,6 @@
  * checksum identifies a release.
  */
 import { spawn } from 'node:child_process'
-import { createHash } from 'node:crypto'
 import { createReadStream, createWriteStream, existsSync } from 'node:fs'
 import { cp, lstat, mkdir, readdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -21,8 +20,7 @@ import { unwritable } from '../os/system-errors.ts'
 import { IS_CLONE, PACKAGE_DIRECTORY } from './package-directory.ts'
 import { awaitProgram } from './ssh.ts'
 
-export const ARCHITECTURES = ['x64', 'arm64'] as const
-export type Architecture = (typeof ARCHITECTURES)[number]
+export type Architecture = 'x64' | 'arm64'
 
 /** npm never packs package-lock.json, so the build keeps a copy under another name. */
 const LOCK_FILE = join(PACKAGE_DIRECTORY, IS_CLONE ? 'package-lock.json' : 'dist/lock.json')
@@ -178,10 +176,4 @@ async function writeArchive(directory: string, out: string): Promise<void> {
     pipeline(archive, createGzip({ level: 2, chunkSize: CHUNK_BYTES }), createWriteStream(out)),
     add()
   ])
-}
-
-export async function checksumOf(path: string): Promise<string> {
-  const hash = createHash('sha256')
-  for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer)
-  return hash.digest('hex')
 }

@@ -6,9 +6,10 @@ import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse } from 'yaml'
+import { quoted } from '../authoring/scaffold/service-command.ts'
 import type { Configuration } from '../config/settings.ts'
 import { PACKAGE_DIRECTORY } from './package-directory.ts'
-import { quoteWord, quoteWords, type Source, Ssh } from './ssh.ts'
+import { quoteWords, type Source, Ssh } from './ssh.ts'
 
 const SETTINGS = '/etc/upstart-peer'
 const CONFIGURATION = `${SETTINGS}/peer.yaml`
@@ -118,7 +119,7 @@ export class RemoteHost {
 
   /** Replaces a file atomically. The size is checked before the rename, because a broken connection looks like the end of the input. */
   async writeFile(path: string, content: Uint8Array | string): Promise<void> {
-    const [target, partial] = [quoteWord(path), quoteWord(`${path}.partial`)]
+    const [target, partial] = [quoted(path), quoted(`${path}.partial`)]
     const script = [
       `mkdir -p "$(dirname ${target})"`,
       `cat >${partial}`,
@@ -200,7 +201,7 @@ export class RemoteHost {
 
   /** Backs up a stopped peer into the transfer directory. */
   async backUp(data: string): Promise<void> {
-    const script = `rm -rf ${TRANSFER} ${TRANSFER}.partial\numask 077\n${AS_PEER} upstart backup ${TRANSFER} --data ${quoteWord(data)}`
+    const script = `rm -rf ${TRANSFER} ${TRANSFER}.partial\numask 077\n${AS_PEER} upstart backup ${TRANSFER} --data ${quoted(data)}`
     await this.ssh.run('backing up the peer', script)
   }
 
@@ -211,7 +212,7 @@ export class RemoteHost {
   }
 
   readDirectory(path: string): Source {
-    return this.ssh.stream(`reading ${path}`, `tar ${quoteWords(TAR_FLAGS)} -c -C ${quoteWord(path)} .`)
+    return this.ssh.stream(`reading ${path}`, `tar ${quoteWords(TAR_FLAGS)} -c -C ${quoted(path)} .`)
   }
 
   /** Unpacks a backup into the transfer directory. @returns The contents of its backup.json. */
@@ -250,7 +251,7 @@ export class RemoteHost {
 
   /** Renames the key of a peer that has moved. A peer does not start without its key, so the old copy can never serve stale data. */
   async retireKey(data: string): Promise<void> {
-    const key = quoteWord(`${data}/peer.key`)
-    await this.ssh.run('retiring the old peer', `[ ! -e ${key} ] || mv ${key} ${key}.replaced\nsync ${quoteWord(data)}`)
+    const key = quoted(`${data}/peer.key`)
+    await this.ssh.run('retiring the old peer', `[ ! -e ${key} ] || mv ${key} ${key}.replaced\nsync ${quoted(data)}`)
   }
 }

@@ -20,19 +20,15 @@ export interface KeyPairFiles {
 }
 
 async function writeExclusively(path: string, text: string, mode: number): Promise<void> {
-  const handle = await open(path, 'wx', mode).catch((cause: NodeJS.ErrnoException) => {
+  await using handle = await open(path, 'wx', mode).catch((cause: NodeJS.ErrnoException) => {
     if (cause.code !== 'EEXIST') return unwritable(path)(cause)
     throw new Refusal('Usage', `${path} exists, and keys are never overwritten`, {
       fix: 'choose another name, or move it away',
       cause
     })
   })
-  try {
-    await handle.writeFile(text)
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
+  await handle.writeFile(text)
+  await handle.sync()
 }
 
 /** Generates a key pair in `path` (mode 0600) and `path.pub`. The private key is encrypted if a passphrase is given. */
@@ -57,10 +53,7 @@ function parsed(path: string, text: string, parse: () => KeyObject, what: string
     const mistaken = isPublic
       ? { problem: 'it is a public key', fix: `give the private one, ${path.replace(/\.pub$/, '')}` }
       : mistakenFor(Buffer.from(text))
-    const { problem, fix } = mistaken ?? {
-      problem: `not ${what} in PEM`,
-      fix: 'give a key file that "upstart keygen" wrote'
-    }
+    const { problem, fix } = mistaken ?? { problem: `not ${what} in PEM`, fix: KEY_FIX }
     throw new Refusal('Malformed', `${path}: ${problem}`, { fix, cause })
   }
 }

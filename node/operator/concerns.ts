@@ -8,7 +8,7 @@ import { findDecisions } from './decision-concerns.ts'
 import { caseOf, explains } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import { type HostProblem, hostProblemsOf } from './host-problems.ts'
-import { exclusionOf, isGone, namesIn } from './peer-status.ts'
+import { exclusionCommand, isGone, namesIn } from './peer-status.ts'
 import type { Concern, ConcernKind, Grade, PeerStatus } from './status.ts'
 import { findExpiringTickets } from './ticket-concerns.ts'
 import { findVersionConcerns } from './version-concerns.ts'
@@ -37,6 +37,7 @@ const KINDS: readonly ConcernKind[] = [
 const MAX_PEERS = 8
 
 const concern = (found: Found): Concern => ({
+  cause: null,
   object: null,
   version: null,
   affectsClients: false,
@@ -64,14 +65,7 @@ function findFork({ fork }: Known): Found[] {
   if (branch === undefined) return []
   const text = `two upgrades were signed as version ${branch.version}, so no peer will install either of them`
   return [
-    {
-      kind: 'fork',
-      grade: 'bad',
-      text,
-      cause: null,
-      fix: 'replace both: upstart pack … --rival FILE',
-      version: branch.version
-    }
+    { kind: 'fork', grade: 'bad', text, fix: 'replace both: upstart pack … --rival FILE', version: branch.version }
   ]
 }
 
@@ -90,7 +84,7 @@ function findUnreachablePeers(status: Known): Found[] {
     return [{ kind: 'isolated', grade: 'bad', text, cause, fix, peers, affectsClients: true }]
   }
   const text = `${namesIn(status, peers)} cannot be reached`
-  const gone = missed.length === 1 ? `; if it does not come back: ${exclusionOf(first.peer, status.rosters)}` : ''
+  const gone = missed.length === 1 ? `; if it does not come back: ${exclusionCommand(first.peer, status.rosters)}` : ''
   const fix = `start ${missed.length === 1 ? 'it' : 'them'} again, or see why: upstart explain ${first.peer.slice(-8)}${gone}`
   const affectsClients = missed.some(({ objects }) => Object.values(objects).some(({ version }) => version > 0))
   return [{ kind: 'peer', grade: 'bad', text, cause, fix, peers, affectsClients }]
@@ -109,7 +103,7 @@ function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   if (others.length === 0 || upMs < JOINING_MS) return []
   const text = `the peer that was asked knows no other peer, although its group has ${formatCount(others.length, 'other member')}`
   const fix = `start it with the address of another member: upstart-peer --bootstrap ADDRESS; if they do not come back: upstart roster --group ${group} --members ${peer}`
-  return [{ kind: 'isolated', grade: 'bad', text, cause: null, fix, peers: others }]
+  return [{ kind: 'isolated', grade: 'bad', text, fix, peers: others }]
 }
 
 const ROOT_MS = 14 * 24 * 3_600_000
@@ -119,22 +113,15 @@ function findRootConcerns({ root, at, log }: Known): Found[] {
   const found: Found[] = []
   const fix = 'sign a new root: upstart root rotate'
   if (leftMs <= 0)
-    found.push({
-      kind: 'root',
-      grade: 'bad',
-      text: 'the root has expired, so no new upgrade can be injected',
-      cause: null,
-      fix
-    })
+    found.push({ kind: 'root', grade: 'bad', text: 'the root has expired, so no new upgrade can be injected', fix })
   else if (leftMs < ROOT_MS)
-    found.push({ kind: 'root', grade: 'poor', text: `the root expires in ${formatDuration(leftMs)}`, cause: null, fix })
+    found.push({ kind: 'root', grade: 'poor', text: `the root expires in ${formatDuration(leftMs)}`, fix })
   if (root.lapsed.length > 0 && log.length > 0) {
     const text = `${root.lapsed.length} entries or statements have lapsed, so other peers do not accept them`
     found.push({
       kind: 'root',
       grade: 'poor',
       text,
-      cause: null,
       fix: `make a root that vouches for them: upstart root rotate; or drop them permanently: upstart root rotate --lapse ${root.lapsed[0]!.slice(0, 16)}`
     })
   }
@@ -144,13 +131,7 @@ function findRootConcerns({ root, at, log }: Known): Found[] {
       others.length === 0 ? 'a key that was replaced' : `each of ${others.length + 1} keys that were replaced`
     const text = `${keys} may have a ticket, which still lets its holder read the status and call objects`
     const next = others.length === 0 ? '' : '; then do the same for the next key'
-    found.push({
-      kind: 'ticket',
-      grade: 'asks',
-      text,
-      cause: null,
-      fix: `revoke the ticket: upstart revoke ${holder}${next}`
-    })
+    found.push({ kind: 'ticket', grade: 'asks', text, fix: `revoke the ticket: upstart revoke ${holder}${next}` })
   }
   return found
 }

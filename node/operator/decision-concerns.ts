@@ -6,7 +6,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { endOfPause } from '../../src/statements/describe.ts'
 import { waitKindOf } from './earlier-releases.ts'
 import type { Found, Known } from './found-concern.ts'
-import { isGone, namesIn } from './peer-status.ts'
+import { isGone, nameIn, namesIn } from './peer-status.ts'
 import { fixForServer, REPLACE_IT } from './remedies.ts'
 import { endOf } from './upgrade-end.ts'
 
@@ -71,7 +71,7 @@ function findPendingDecisions(status: Known): Found[] {
     const also = version === newest?.version ? '' : ', along with every later version that does not replace it'
     const text = `version ${version} is aborted${also}`
     const back = version === newest?.version && newest.rollback === true ? 'roll back: upstart undo; or ' : ''
-    found.push({ kind: 'aborted', grade: 'asks', text, cause: null, fix: `to continue, ${back}${REPLACE_IT}`, version })
+    found.push({ kind: 'aborted', grade: 'asks', text, fix: `to continue, ${back}${REPLACE_IT}`, version })
   }
   const waits = waitsIn(status)
   for (const [version, some] of Map.groupBy(
@@ -83,7 +83,6 @@ function findPendingDecisions(status: Known): Found[] {
       kind: 'approval',
       grade: 'asks',
       text,
-      cause: null,
       fix: `upstart approve ${version}`,
       peers: some.map(({ peer }) => peer),
       version
@@ -112,8 +111,7 @@ function findPendingDecisions(status: Known): Found[] {
     found.push({
       kind: 'adoption',
       grade: 'asks',
-      text: `${namesIn(status, [peer])}: ${reason}`,
-      cause: null,
+      text: `${nameIn(status, peer)}: ${reason}`,
       fix: `on its host: upstart adopt ${object}`,
       peers: [peer],
       object
@@ -144,7 +142,7 @@ function findServerWaits(status: Known): Found[] {
       grade: record.why?.kind === 'unfinished' ? 'asks' : 'poor',
       text: `the upgrade of ${object} is blocked on ${namesIn(status, peers)}`,
       cause: record.reason,
-      fix: fixForServer(record)![0],
+      fix: fixForServer(record)!,
       peers,
       object,
       version: record.target || record.version

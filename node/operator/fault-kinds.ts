@@ -31,7 +31,7 @@ interface FaultKind<Fields> {
   concern: ConcernKind
   /** The schema of the fault's fields. A field named `object` identifies the affected object. */
   fields: z.ZodType<Fields>
-  fix(fields: Fields, peer: string): string
+  fix(fields: Fields): string
   /** @default never */
   affectsClients?(fields: Fields): boolean
   /** @default never */
@@ -116,7 +116,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
 }
 
 /** Returns the advice for a fault. A fault with an unknown kind or invalid fields gets a generic fix. */
-export function adviseOn({ kind: name, fields = {} }: Pick<Fault, 'kind' | 'fields'>, peer: string): FaultAdvice {
+export function adviseOn({ kind: name, fields = {} }: Pick<Fault, 'kind' | 'fields'>): FaultAdvice {
   const known = Object.hasOwn(FAULT_KINDS, name) ? FAULT_KINDS[name] : undefined
   const parsed = known?.fields.safeParse(fields)
   const { concern = 'host', isListedLocally = false } = known ?? {}
@@ -124,7 +124,7 @@ export function adviseOn({ kind: name, fields = {} }: Pick<Fault, 'kind' | 'fiel
   if (known === undefined || parsed?.success !== true) return { ...general, fix: ASK_DOCTOR }
   return {
     ...general,
-    fix: known.fix(parsed.data, peer),
+    fix: known.fix(parsed.data),
     object: nameSchema.safeParse(fields['object']).data ?? null,
     affectsClients: known.affectsClients?.(parsed.data) ?? false,
     explainsFailures: known.explainsFailures?.(parsed.data) ?? false

@@ -2,6 +2,8 @@
  * Assesses the health of each version of each object across all known peers, using their records and annexes (SPEC C41). The
  * assessment continues after an upgrade has been committed.
  */
+
+import { formatCount } from '../../src/format.ts'
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
 import {
@@ -98,7 +100,7 @@ export const healthOfVersion = (
  */
 export function faultOf(known: VersionHealth): string | undefined {
   const { failed, run, well, cases } = known
-  if (failed > 0) return `${failed} peer${failed === 1 ? '' : 's'} rolled back from it`
+  if (failed > 0) return `${formatCount(failed, 'peer')} rolled back from it`
   const isSick = cases.some(({ symptom }) => symptom !== 'failing')
   return isSick ? `it has a fault on ${run - well} of the ${run} peers that run it` : undefined
 }

@@ -1,7 +1,7 @@
 /** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
 
-import { formatCount } from '../../src/format.ts'
-import { isCatchingUp, isGone, namesIn } from './peer-status.ts'
+import { formatCount, formatSome } from '../../src/format.ts'
+import { isCatchingUp, isGone, nameOf } from './peer-status.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
 
@@ -30,10 +30,7 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   const unready = peers.filter((peer) => !isGone(peer) && Object.values(peer.objects).some(isCatchingUp))
   if (newest.run >= behind.peers && unready.length > 0) {
     const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
-    const names = namesIn(
-      status,
-      unready.map(({ peer }) => peer)
-    )
+    const names = formatSome(unready.map(nameOf))
     return { ...calm, state: 'moving', text: `${name} is installed everywhere, but not ready yet at ${names}`, cause }
   }
   if (newest.run >= behind.peers)

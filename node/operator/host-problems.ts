@@ -43,7 +43,7 @@ export const hostProblemsOf = (status: Known): HostProblem[] => [
 
 function ownSettings({ problems = [], peer }: Known): HostProblem[] {
   return problems.map(({ source, value, cause, fix, grade, fault = { kind: 'setting' } }) => {
-    const advice = adviseOn(fault, peer)
+    const advice = adviseOn(fault)
     const concern = source === '--ticket' ? 'ticket' : advice.concern === 'host' ? 'setting' : advice.concern
     return { ...advice, concern, peer, grade, text: `${source} ${value}`.trim(), cause, fix, isLocal: true }
   })
@@ -55,7 +55,7 @@ function reportedFaults({ peers, problems = [] }: Known): HostProblem[] {
     .filter((one) => !isGone(one))
     .flatMap(({ peer, self, faults = [] }) =>
       faults.flatMap((fault) => {
-        const advice = adviseOn(fault, peer)
+        const advice = adviseOn(fault)
         if (self && (advice.isListedLocally || ownKinds.has(fault.kind))) return []
         return [{ ...advice, peer, grade: fault.grade, text: fault.text, cause: null, fix: fault.fix, isLocal: false }]
       })
@@ -64,7 +64,7 @@ function reportedFaults({ peers, problems = [] }: Known): HostProblem[] {
 
 function ownAlarms({ alarms, at, peer }: Known): HostProblem[] {
   return recentAlarms(alarms, Date.parse(at)).map(({ name, text }) => {
-    const advice = adviseOn({ kind: 'alarm', fields: { name } }, peer)
+    const advice = adviseOn({ kind: 'alarm', fields: { name } })
     const { problem: cause, fix = advice.fix } = splitReason(text)
     return { ...advice, peer, grade: 'poor', text: `alarm ${name}`, cause, fix, isLocal: true }
   })

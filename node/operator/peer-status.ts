@@ -1,6 +1,6 @@
 /** Helpers that interpret a peer's status: how messages name the peer (SPEC C40), and whether it is gone or its objects are down. */
 
-import { shortPeer } from '../../src/format.ts'
+import { formatSome, shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { lastingReason } from './earlier-releases.ts'
@@ -27,11 +27,19 @@ export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving
   return isInPlace && version > 0 && !serving && !isCatchingUp(record)
 }
 
+/** Returns true if an object is switching to another version, as opposed to being idle, waiting or fetching a bundle. */
+export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
+  phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching'
+
+/** Returns true if the schedule assigns the class only to peers with other labels, so that this peer will never host it. */
+export const isPlacedElsewhere = ({ version, why }: Pick<ObjectRecord, 'version' | 'why'>): boolean =>
+  version === 0 && (why?.kind === 'where' || why?.kind === 'never')
+
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
 /** Returns the command that stops the fleet from waiting for a lost peer: `exclude` for a roster member, and `leave` otherwise. */
-export function exclusionOf(peer: string, rosters: Status['rosters']): string {
+export function exclusionCommand(peer: string, rosters: Status['rosters']): string {
   const group = rosters.find(({ members }) => members.includes(peer))?.group
   // Use the short id, because a full id would wrap in a terminal and break the command when it is copied.
   const end = peer.slice(-8)
@@ -75,14 +83,13 @@ type Named = Pick<PeerStatus, 'peer' | 'name'>
 /** Formats a peer as 'web-1 …rQQozyQt', or as the short id if it has no name. The id is always shown, since names are not unique. */
 export const nameOf = ({ peer, name }: Named): string => `${name == null ? '' : `${name} `}${shortPeer(peer)}`
 
-const MAX_NAMED = 3
+/** Formats the peer with this id like `nameOf`. If the status does not list the peer, only its short id is shown. */
+export const nameIn = ({ peers }: Pick<Status, 'peers'>, id: string): string =>
+  nameOf(peers.find(({ peer }) => peer === id) ?? { peer: id })
 
 /** Lists the first few of these peers by name, followed by the number of remaining peers. */
-export function namesIn({ peers }: Pick<Status, 'peers'>, ids: readonly string[]): string {
-  const names = ids.slice(0, MAX_NAMED).map((id) => nameOf(peers.find(({ peer }) => peer === id) ?? { peer: id }))
-  const more = ids.length - names.length
-  return more > 0 ? `${names.join(', ')} and ${more} more` : names.join(', ')
-}
+export const namesIn = (status: Pick<Status, 'peers'>, ids: readonly string[]): string =>
+  formatSome(ids.map((id) => nameIn(status, id)))
 
 /** Matches the short peer ids in the core's messages. */
 const SHORT = /…([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g

@@ -6,9 +6,9 @@ import { faultOf, healthOfVersion } from './fleet-health.ts'
 import { isDown } from './peer-status.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 
-/** The kinds of waits that `upstart hasten` cannot skip. */
-const CONSTRAINTS = new Set([
-  ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle', 'allow'],
+/** The kinds of waits that `upstart hasten` cannot skip, or for which there is a better command. */
+const NOT_HASTENED = new Set([
+  ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle', 'allow', 'manual', 'adoption'],
   ...['check', 'ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
 ])
 
@@ -64,13 +64,11 @@ function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): str
 }
 
 /** Returns the fix for a server whose wait needs an operator, or undefined for any other wait. */
-export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'version'>): [string] | undefined {
-  if (why?.kind === 'unfinished') return [`give up the rollback and finish the upgrade: upstart finish ${version}`]
-  if (why?.kind === 'downgrade') return [`keep the newer server, and ${REPLACE_IT}`]
+export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'version'>): string | undefined {
+  if (why?.kind === 'unfinished') return `give up the rollback and finish the upgrade: upstart finish ${version}`
+  if (why?.kind === 'downgrade') return `keep the newer server, and ${REPLACE_IT}`
   if (why?.kind !== 'hook') return undefined
-  return [
-    `the peer retries the hook every 30 s, and "upstart logs" has its output; if the hook is wrong, ${REPLACE_IT}`
-  ]
+  return `the peer retries the hook every 30 s, and "upstart logs" has its output; if the hook is wrong, ${REPLACE_IT}`
 }
 
 /**
@@ -116,17 +114,12 @@ export function remediesOf(
   if (kind === 'manual' && faulty === undefined) remedies.push(`approve it: upstart approve ${target}`)
   if (kind === 'leader')
     remedies.push('to let the leader upgrade before a member that cannot upgrade: upstart hold MEMBER')
-  remedies.push(...(fixForServer(about) ?? []))
+  const serverFix = fixForServer(about)
+  if (serverFix !== undefined) remedies.push(serverFix)
   if (kind === 'permit') {
     if (unreachable === undefined) remedies.push(`see why the other member is down: ${why}`)
     if (group !== null) remedies.push(`if the roster does not match the group: upstart roster --group ${group}`)
-  } else if (
-    faulty === undefined &&
-    kind !== undefined &&
-    kind !== 'manual' &&
-    kind !== 'adoption' &&
-    !CONSTRAINTS.has(kind)
-  )
+  } else if (faulty === undefined && kind !== undefined && !NOT_HASTENED.has(kind))
     remedies.push(`in an emergency, skip the conditions: upstart hasten ${target}`)
   return remedies
 }

@@ -323,7 +323,7 @@ function peerStatus(
     health: { ...health },
     finish: { ...finish },
     traffic: peerTraffic(peer, record),
-    faults: (faults ?? []).map((fault) => ({ ...fault, fix: adviseOn(fault, record.peer).fix })),
+    faults: (faults ?? []).map((fault) => ({ ...fault, fix: adviseOn(fault).fix })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll })
   }
 }

@@ -6,7 +6,7 @@ import { formatCount } from '../../src/format.ts'
 import { explains } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import type { HostProblem } from './host-problems.ts'
-import { isAboutCalls, isGone, namesIn } from './peer-status.ts'
+import { isAboutCalls, isGone, nameIn } from './peer-status.ts'
 import { fixForHost, REPLACE_IT } from './remedies.ts'
 import type { Case, LineageHealth, Origin, Symptom, VersionHealth } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
@@ -46,7 +46,7 @@ function faultConcern(status: Known, lineage: LineageHealth, health: VersionHeal
       kind: 'version',
       grade: MILD.has(worst.symptom) ? 'poor' : 'bad',
       text: `${className} ${version} has a fault on ${where}${halted}`,
-      cause: `${namesIn(status, [worst.peer])} ${worst.reason}`,
+      cause: `${nameIn(status, worst.peer)} ${worst.reason}`,
       fix: chooseFix(status, lineage, health, worst.peer),
       peers: cases.map(({ peer }) => peer),
       object,
@@ -83,7 +83,7 @@ function haltConcern(status: Known, lineage: LineageHealth, health: VersionHealt
 function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth, peer: string | undefined): string {
   const { object } = lineage
   const { version, origin = 'version' } = health
-  const search = fixForHost(object, peer === undefined ? 'a peer that runs it' : namesIn(status, [peer]))
+  const search = fixForHost(object, peer === undefined ? 'a peer that runs it' : nameIn(status, peer))
   const rollback = fixForFaulty(version, status)
   if (isShared(status, lineage, health))
     return `another version is affected too, so check what both use, such as a database; ${search}`
@@ -158,8 +158,8 @@ function rollbackConcern(
     version
   } as const
   const ofVersion = `if the version is faulty: upstart abort ${version}; if the cause is fixed: upstart retry ${version}`
-  if (first === undefined) return [{ ...found, cause: null, fix: ofVersion }]
-  const name = namesIn(status, [first.peer])
+  if (first === undefined) return [{ ...found, fix: ofVersion }]
+  const name = nameIn(status, first.peer)
   const cause = `${name}: ${first.reason}`
   if (origin !== 'host' || failed > known) return [{ ...found, cause, fix: ofVersion }]
   const retry = `upstart retry ${version}${failed === 1 ? ` --node ${first.peer.slice(-8)}` : ''}`

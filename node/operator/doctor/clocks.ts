@@ -1,6 +1,6 @@
 /** Finds wrong clocks by comparing each peer's clock with the time on which most clocks agree (SPEC J4). */
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { CLOCK_FIX, nameOf } from '../peer-status.ts'
+import { CLOCK_FIX, nameIn } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { bad, type Finding, good, poor } from './finding.ts'
 
@@ -37,8 +37,7 @@ export function clockFindings(own: Clock, neighbours: readonly Clock[]): Finding
   const off = (clock: Clock): number => Math.round(clock.aheadMs - agreed.aheadMs)
   const found = [finding(off(own), 'its clock', whom)]
   for (const one of neighbours.filter((clock) => Math.abs(off(clock)) > POOR_MS)) {
-    const { peer, peers } = one.status
-    const name = nameOf(peers.find((known) => known.peer === peer) ?? { peer })
+    const name = nameIn(one.status, one.status.peer)
     found.push(finding(off(one), `the clock of ${name}`, whom))
   }
   // Peers use their own clocks, but commands that are signed on this host are timestamped with this host's clock.

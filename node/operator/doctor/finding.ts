@@ -16,9 +16,7 @@ export const good = (about: string, text: string): Finding => ({ about, grade: '
 export const poor = (about: string, text: string, mend: string): Finding => ({ about, grade: 'poor', text, mend })
 export const bad = (about: string, text: string, mend: string): Finding => ({ about, grade: 'bad', text, mend })
 
-/** Converts the settings problems that a peer reports into findings (SPEC J9). */
-export const settingFindings = (problems: readonly Problem[]): Finding[] => problems.map(problemFinding)
-
+/** Converts a problem that a peer reports about its settings into a finding (SPEC J9). */
 export function problemFinding(problem: Problem): Finding {
   const { source, grade, cause, fix: mend } = problem
   return source === KEPT_STATE

@@ -1,5 +1,5 @@
 /** The `upstart doctor` checks of a local data directory. They work whether or not the peer is running (SPEC J4). */
-import { closeSync, existsSync, fsyncSync, openSync, statSync, writeSync } from 'node:fs'
+import { existsSync, fsyncSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
@@ -8,13 +8,14 @@ import { readConcerns } from '../../daemon/concerns-file.ts'
 import { KEPT_STATE } from '../../daemon/kept-states.ts'
 import { roomIn } from '../../daemon/own-annex.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
+import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { trySandbox } from '../../host/sandbox.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
 import { ROOM_FIX } from '../peer-status.ts'
 import type { Concern } from '../status.ts'
-import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
+import { bad, type Finding, good, poor, problemFinding } from './finding.ts'
 import { fleetFindings, objectFindings } from './object-checks.ts'
 import { serverFindings } from './server-checks.ts'
 
@@ -76,12 +77,8 @@ function checkDaemon(data: string): Finding {
   if (!existsSync(file))
     return poor('daemon', 'no peer was ever started in this directory', `start one: upstart-peer --data ${data} …`)
   try {
-    const database = new DatabaseSync(file, { readOnly: true, timeout: 0 })
-    try {
-      database.prepare('SELECT count FROM whole').get()
-    } finally {
-      database.close()
-    }
+    using database = new DatabaseSync(file, { readOnly: true, timeout: 0 })
+    database.prepare('SELECT count FROM whole').get()
     return bad(
       'daemon',
       `no upstart-peer runs on ${data}`,
@@ -102,10 +99,10 @@ function checkDaemon(data: string): Finding {
 function checkSettings(data: string, isRunning: boolean): Finding[] {
   // Skip kept states here. They are checked directly on disk, because an operator may have deleted them since.
   const problems = readProblems(data).filter(({ source }) => source !== KEPT_STATE)
-  if (isRunning) return settingFindings(problems)
+  if (isRunning) return problems.map(problemFinding)
   const refused = problems.find(({ source }) => source === 'start')
   if (refused !== undefined) return [bad('start', `the last start was refused: ${refused.cause}`, refused.fix)]
-  return settingFindings(problems).map((one) => ({ ...one, text: `when it last ran: ${one.text}` }))
+  return problems.map(problemFinding).map((one) => ({ ...one, text: `when it last ran: ${one.text}` }))
 }
 
 /** Returns findings from the report that the running peer has written about its objects and its fleet. */
@@ -156,17 +153,13 @@ function checkSyncSpeed(data: string): Finding {
 }
 
 function syncTimes(probe: string): number[] {
-  const descriptor = openSync(probe, 'wx', 0o600)
-  try {
-    return Array.from({ length: SYNCS }, () => {
-      const begun = performance.now()
-      writeSync(descriptor, new Uint8Array(4096))
-      fsyncSync(descriptor)
-      return performance.now() - begun
-    })
-  } finally {
-    closeSync(descriptor)
-  }
+  using file = new HeldFile(probe, 'wx')
+  return Array.from({ length: SYNCS }, () => {
+    const begun = performance.now()
+    writeSync(file.descriptor, new Uint8Array(4096))
+    fsyncSync(file.descriptor)
+    return performance.now() - begun
+  })
 }
 
 /** Bubblewrap may be installed but forbidden, in containers or by AppArmor. */

@@ -3,7 +3,7 @@
  * the data directory.
  */
 import type { ConcernsReport, ExaminedObject } from '../../daemon/concerns-file.ts'
-import { isDown } from '../peer-status.ts'
+import { isDown, isPlacedElsewhere, isSwitching } from '../peer-status.ts'
 import type { Concern } from '../status.ts'
 import { unobservedIn } from '../unobserved.ts'
 import { bad, type Finding, good, poor } from './finding.ts'
@@ -19,18 +19,16 @@ export function objectFindings(report: ConcernsReport): Finding[] {
 }
 
 function checkServing(name: string, object: ExaminedObject): Finding[] {
-  const { version, phase, serving, reason, why, entrance } = object
+  const { version, phase, serving, reason, entrance } = object
   const because = reason === '' ? '' : `: ${reason}`
   const explain = 'see why, and what to do: upstart explain'
   if (serving) {
     const only = entrance === 'calls' ? '; it has no listener here, so only peers and client libraries can call it' : ''
     return entrance === 'none' ? [] : [good(name, `it serves version ${version}${only}`)]
   }
-  if (version === 0) {
-    const isElsewhere = why?.kind === 'where' || why?.kind === 'never'
-    return isElsewhere ? [] : [poor(name, `it does not serve, because no version is installed yet${because}`, explain)]
-  }
-  if (phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching')
+  if (isPlacedElsewhere(object)) return []
+  if (version === 0) return [poor(name, `it does not serve, because no version is installed yet${because}`, explain)]
+  if (isSwitching(object))
     return [poor(name, `it does not serve while it is being upgraded (${phase})`, `if this persists, ${explain}`)]
   if (isDown(object) && reason === '') return [poor(name, 'it does not serve yet', `if this persists, ${explain}`)]
   return [bad(name, `it does not serve${because}`, `see its output: upstart logs ${name} --data DIR`)]

@@ -7,11 +7,11 @@ import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { ONLY_INWARD } from '../../daemon/default-listen-address.ts'
 import { obstacle } from '../../os/system-errors.ts'
-import { isGone, namer, namesIn } from '../peer-status.ts'
+import { isGone, nameIn, namer } from '../peer-status.ts'
 import { fixForServer } from '../remedies.ts'
 import type { Concern, Status } from '../status.ts'
 import { type Clock, clockFindings } from './clocks.ts'
-import { bad, type Finding, good, poor, settingFindings } from './finding.ts'
+import { bad, type Finding, good, poor, problemFinding } from './finding.ts'
 import { concernFinding, fleetFindings, objectFindings } from './object-checks.ts'
 import { type UnreachedMember, unreachedMembers } from './reachability.ts'
 import { waitFindings } from './server-checks.ts'
@@ -36,7 +36,7 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
   const { status } = own
   const members = unreachedMembers([status, ...neighbours.map((one) => one.status), ...found])
   const findings = [
-    ...settingFindings(status.problems ?? []),
+    ...(status.problems ?? []).map(problemFinding),
     ...clockFindings(own, neighbours),
     checkNeighbours(status),
     ...reportUnreachedMembers(members),
@@ -190,7 +190,7 @@ function reportFleetConcerns(status: Status, members: readonly UnreachedMember[]
   const direct = found.flatMap(({ peer, peers, concerns = [] }) =>
     concerns
       .filter((one) => one.grade === 'bad' && one.peers.join() === peer)
-      .map((one) => concernFinding({ ...one, text: `${namesIn({ peers }, [peer])} itself reports: ${one.text}` }))
+      .map((one) => concernFinding({ ...one, text: `${nameIn({ peers }, peer)} itself reports: ${one.text}` }))
   )
   return [...fleetFindings(status, isCovered), ...direct]
 }

@@ -7,7 +7,7 @@ import { findPhrase } from '../../../src/earlier-releases.ts'
 import { peersInReason } from '../../../src/format.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
-import { exclusionOf, isGone } from '../peer-status.ts'
+import { exclusionCommand, isGone } from '../peer-status.ts'
 import type { PeerStatus, Status, Unreached } from '../status.ts'
 
 export interface UnreachedMember {
@@ -26,8 +26,6 @@ export interface UnreachedMember {
 type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'fix'>
 
 const LISTEN = '--listen /ip4/ADDRESS/tcp/PORT'
-/** Formats a peer id the way it appears in the reason for a permit wait. */
-const reasonName = (peer: string): string => peersInReason(peer)
 
 /** @param statuses the statuses of all peers that responded, starting with the examined peer */
 export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[] {
@@ -60,7 +58,7 @@ function missing(statuses: readonly Status[], member: string): string[] {
   return [...new Set([...missers, ...waitingFor(statuses, member, 'unreachable')].map(({ peer }) => peer))]
 }
 
-const clausesAbout = (member: string, reason: string): string[] => reason.split(`${reasonName(member)} `).slice(1)
+const clausesAbout = (member: string, reason: string): string[] => reason.split(`${peersInReason(member)} `).slice(1)
 
 /** Returns the peers whose upgrade is waiting for a member for this reason. */
 const waitingFor = (statuses: readonly Status[], member: string, reason: 'unreachable' | 'noRecord'): PeerStatus[] =>
@@ -124,7 +122,7 @@ function explainReached(
       text: `does not receive packets to ${places.join(', ')}: they are dropped`,
       fix: 'open that port in any firewalls on the way'
     }
-  const text = `cannot be reached${failure === undefined ? ` by ${missedBy.map(reasonName).join(', ')}` : `: ${failure.text}`}`
+  const text = `cannot be reached${failure === undefined ? ` by ${peersInReason(...missedBy)}` : `: ${failure.text}`}`
   return {
     cause,
     text,
@@ -140,7 +138,7 @@ function explainDown(
 ): Explanation {
   const cause = failure?.cause ?? 'other'
   const text = `cannot be reached: ${failure?.text ?? 'no peer that was asked is connected with it'}`
-  const gone = `if it will not return: ${exclusionOf(peer, rosters)}`
+  const gone = `if it will not return: ${exclusionCommand(peer, rosters)}`
   if (cause === 'other-peer')
     return { cause, text, fix: `if its host was reinstalled, the new peer replaces it; ${gone}` }
   const others = `to see whether others reach it: upstart explain ${peer.slice(-8)} --peer ADDRESS of another peer`

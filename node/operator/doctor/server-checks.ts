@@ -52,7 +52,7 @@ function checkReadiness(name: string, member: Member): Finding[] {
  */
 function checkObstacles(name: string, member: Member): Finding[] {
   const { target, phase, reason, why } = member
-  const [ofServer] = fixForServer(member) ?? []
+  const ofServer = fixForServer(member)
   if (ofServer !== undefined) return [poor(name, reason, ofServer)]
   const { problem, fix } = splitReason(reason)
   const isOfHost = why === undefined || why.kind === 'turn' || why.kind === 'allow'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { findNamed, peerIdOf } from '../../../node/cli/named-peer.ts'
+import { findNamed, findPeer } from '../../../node/cli/named-peer.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { FakeFleet, MEMBERS } from './fake-fleet.ts'
 
@@ -10,7 +10,7 @@ describe('how a command is told which peer is meant (SPEC C40)', () => {
     status = new FakeFleet().status
     for (const [at, name] of ['web-1', 'web-2'].entries()) status.peers[at]!.name = name
   })
-  const meant = (text: string) => peerIdOf(text, async () => status)
+  const meant = (text: string) => findPeer(text, async () => status)
   const refusal = async (text: string): Promise<string> => {
     const error = await meant(text).then(assert.fail, (one: Error) => one)
     assert.equal(error.name, 'Usage')

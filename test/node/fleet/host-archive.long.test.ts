@@ -3,7 +3,8 @@ import { execFileSync } from 'node:child_process'
 import { globSync, mkdtempSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { buildHostArchive, checksumOf } from '../../../node/fleet/host-archive.ts'
+import { sha256OfFile } from '../../../node/files/file-contents.ts'
+import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { lockOf, ROOT, UNREACHED } from '../../scripts/package-sources.ts'
 
@@ -26,7 +27,7 @@ describe('the archive for hosts', function () {
       if (UNREACHED.test(String(error))) return this.skip() // lacks: a registry, or npm's cache of these packages
       throw error
     }
-    assert.equal(await checksumOf(first), await checksumOf(second))
+    assert.equal(sha256OfFile(first), sha256OfFile(second))
     execFileSync('tar', ['-xzf', first, '-C', directory])
     const installed = join(directory, 'lib/node_modules/upstart-peer')
     const { packages } = lockOf(ROOT)

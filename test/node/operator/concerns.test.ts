@@ -149,14 +149,8 @@ describe('what needs an operator', () => {
   })
 
   it('a ticket that expires soon needs an operator while the peer is still admitted', () => {
-    const at = Date.parse(status.at)
-    const ticket = (days: number) => ({
-      ...{ number: 1, isGood: true },
-      expires: new Date(at + days * 86_400_000).toISOString()
-    })
-    status.ticket = ticket(30)
-    assert.deepEqual(concerns(), [])
-    status.ticket = ticket(3)
+    const expires = new Date(Date.parse(status.at) + 3 * 86_400_000).toISOString()
+    status.expiring = [{ peer: status.peer, as: 'member', expires }]
     assert.deepEqual([headline().state, concerns()[0]?.kind], ['poor', 'ticket'])
   })
 

@@ -31,7 +31,7 @@ describe('a problem of one host, or of the version', () => {
     peer.traffic = { IntSet: { version, served: 1000, perSecond: 5, recent: WELL!, ...figures } }
   }
   const report = (peer: PeerStatus, kind: string, fields: Fault['fields']): void => {
-    peer.faults = [{ kind, fields, grade: 'poor', text: 'it is so', fix: adviseOn({ kind, fields }, peer.peer).fix }]
+    peer.faults = [{ kind, fields, grade: 'poor', text: 'it is so', fix: adviseOn({ kind, fields }).fix }]
   }
 
   beforeEach(() => {
@@ -98,9 +98,9 @@ describe('a problem of one host, or of the version', () => {
   })
 
   it('C50: no field that another peer wrote reaches a command unchecked', () => {
-    const general = adviseOn({ kind: 'of a later release' }, THIRD).fix
-    assert.equal(adviseOn({ kind: 'file', fields: { object: 'IntSet', path: '/a; reboot' } }, THIRD).fix, general)
-    assert.equal(adviseOn({ kind: 'constructor' }, THIRD).fix, general)
+    const general = adviseOn({ kind: 'of a later release' }).fix
+    assert.equal(adviseOn({ kind: 'file', fields: { object: 'IntSet', path: '/a; reboot' } }).fix, general)
+    assert.equal(adviseOn({ kind: 'constructor' }).fix, general)
   })
 
   it('C41: a dead host does not count as running', () => {
