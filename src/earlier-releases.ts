@@ -24,7 +24,9 @@ export const PHRASES = {
   adoptionFailed: 'the last try failed',
   notAllowed: ', which this peer does not allow',
   unreachable: 'cannot be reached',
-  noRecord: 'has sent no record'
+  noRecord: 'has sent no record',
+  alreadyKnown: 'was known here already',
+  loopbackOnly: 'this peer listens on loopback only'
 } as const
 
 const PATTERNS = {
@@ -35,6 +37,8 @@ const PATTERNS = {
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
+  alreadyKnown: new RegExp(PHRASES.alreadyKnown),
+  loopbackOnly: new RegExp(`^${PHRASES.loopbackOnly}`),
   // In the reason why an upgrade is waiting, these two phrases follow a member's name. Earlier releases word the second phrase
   // differently.
   unreachable: new RegExp(`^${PHRASES.unreachable}`),

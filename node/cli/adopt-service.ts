@@ -29,6 +29,7 @@ import { askPeer, type View } from '../relocation/adoption/peer-requests.ts'
 import { checkPort } from '../relocation/adoption/preconditions.ts'
 import { planUnit } from '../relocation/adoption/systemd.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from './command-output.ts'
+import { isPremature } from './earlier-releases.ts'
 
 export interface AdoptOptions extends Partial<Commands> {
   data: string
@@ -301,16 +302,11 @@ async function prepareHold(
   return { clients: await ClientHold.prepare(port), ms }
 }
 
-/**
- * Asks the peer for the state of the class. Peers of earlier releases respond during startup, before they know which data they
- * have, so the request is retried in that case. A premature response shows no version, and its step is `returned` or `given`.
- * An object that has really released its data shows the step `awaited`.
- */
+/** Asks the peer for the state of the class, and retries while the peer is still starting. */
 async function readView(data: string, name: string, journal: Journal | undefined): Promise<View> {
-  const mayHaveData = journal?.step === 'adopted' || journal?.step === 'returning'
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
     const view = await askPeer(data, name, { order: 'look' })
-    if (view.version > 0 || !(view.step === 'returned' || (view.step === 'given' && mayHaveData))) return view
+    if (!isPremature(view, journal)) return view
     if (performance.now() > end)
       throw new Refusal(
         'Unreachable',

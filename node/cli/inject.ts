@@ -3,6 +3,7 @@
  * downloads an upgrade file.
  */
 import type { Command } from 'commander'
+import { findPhrase } from '../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import { formatSome } from '../../src/format.ts'
 import { namedPeers, unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
@@ -148,8 +149,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
       return { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
     }
     const answer = await connection.injectStatement(bytes)
-    // Peers of all releases use this exact wording.
-    const already = answer.includes(' was known here already') ? { already: true } : {}
+    const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     return {
       json: { kind: 'statement', what: content.what, hash, answer, ...already },

@@ -7,7 +7,6 @@ import { formatCount, formatSome, shortPeer } from '../../src/format.ts'
 import { shortHash } from '../../src/names.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { describePauseScope, endOfPause, isHold } from '../../src/statements/describe.ts'
-import { causeOf } from '../config/setting-problems.ts'
 import { type KeyNames, NO_NAMES, signersText } from '../keys/key-names.ts'
 import { healthOfVersion } from '../operator/fleet-health.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
@@ -16,6 +15,7 @@ import { byUrgency, lacksRollback } from '../operator/service-summary.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../operator/status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
 import { bar, inOneLine, wrapped, wrappedTable } from '../os/text-layout.ts'
+import { describeEarlierProblems } from './earlier-releases.ts'
 import { retirementText } from './retirement-warnings.ts'
 import { rolloutSections } from './rollout-text.ts'
 
@@ -136,7 +136,7 @@ function canaryLines({ canaries = [], tally }: Status): string[] {
 }
 
 function headLines(status: Status, names: KeyNames): string[] {
-  const { fleet, http, head, log, fork, leaving, ticket, pauses, guests, alarms } = status
+  const { fleet, http, head, log, fork, leaving, pauses, guests, alarms } = status
   const newest = log.at(-1)
   const lines = [
     `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${http}` : ''}`,
@@ -145,16 +145,8 @@ function headLines(status: Status, names: KeyNames): string[] {
       : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})${lacksRollback(status) ? '; it has no rollback' : ''}`
   ]
   lines.push(...rootLines(status))
-  // Newer releases report an invalid ticket in `problems` instead.
-  if (ticket?.isGood === false && status.problems === undefined)
-    lines.push(
-      `its ticket (until ${ticket.expires}) is no longer valid, so other peers refuse it; write a new one with "upstart admit ${status.peer}"`
-    )
   if (status.joined === false) lines.push('it has not joined its fleet yet')
-  lines.push(...unconfinedLines(status))
-  // Newer releases include these problems in `concerns`, which is printed separately.
-  for (const one of status.concerns === undefined ? (status.problems ?? []) : [])
-    lines.push(`${one.grade === 'bad' ? 'problem' : 'warning'}: ${causeOf(one)}; ${one.fix}`)
+  lines.push(...unconfinedLines(status), ...describeEarlierProblems(status))
   if (leaving !== null) lines.push(`it is leaving the fleet: ${leaving}`)
   for (const one of status.locks)
     lines.push(

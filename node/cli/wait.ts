@@ -17,6 +17,7 @@ import { unobservedIn } from '../operator/unobserved.ts'
 import { endOf } from '../operator/upgrade-end.ts'
 import { type Answer, EXIT_CODES, type Terminal } from './command-output.ts'
 import { type Connect, type ConnectionOptions, toUnreachable, withConnection } from './connection.ts'
+import { affectsClients } from './earlier-releases.ts'
 import { findEntryHash } from './statement.ts'
 
 export interface WaitOptions extends ConnectionOptions {
@@ -173,10 +174,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
 function harmToClients({ concerns = [] }: Status, hosting: readonly Hosted[]): Concern | undefined {
   const isAbout = ({ object, peers }: Concern): boolean =>
     hosting.some((one) => (object === null ? peers.includes(one.peer.peer) : one.object === object))
-  // Earlier releases do not say which concerns affect clients.
-  const isHarm = ({ kind, affectsClients }: Concern): boolean =>
-    affectsClients ?? (kind === 'version' || kind === 'peer')
-  return concerns.find((one) => isHarm(one) && isAbout(one))
+  return concerns.find((one) => affectsClients(one) && isAbout(one))
 }
 
 const concernText = ({ text, cause, fix }: Concern): string => `${text}${cause === null ? '' : `: ${cause}`}; ${fix}`

@@ -3,6 +3,7 @@
  * CLI, the dashboard and the alert rules all use this list.
  */
 import { formatCount } from '../../src/format.ts'
+import { ROOT_WARNING_MS } from '../../src/overlay/gossip/roots.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findDecisions } from './decision-concerns.ts'
 import { caseOf, explains } from './fleet-health.ts'
@@ -106,15 +107,13 @@ function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   return [{ kind: 'isolated', grade: 'bad', text, fix, peers: others }]
 }
 
-const ROOT_MS = 14 * 24 * 3_600_000
-
 function findRootConcerns({ root, at, log }: Known): Found[] {
   const leftMs = Date.parse(root.expires) - Date.parse(at)
   const found: Found[] = []
   const fix = 'sign a new root: upstart root rotate'
   if (leftMs <= 0)
     found.push({ kind: 'root', grade: 'bad', text: 'the root has expired, so no new upgrade can be injected', fix })
-  else if (leftMs < ROOT_MS)
+  else if (leftMs < ROOT_WARNING_MS)
     found.push({ kind: 'root', grade: 'poor', text: `the root expires in ${formatDuration(leftMs)}`, fix })
   if (root.lapsed.length > 0 && log.length > 0) {
     const text = `${root.lapsed.length} entries or statements have lapsed, so other peers do not accept them`

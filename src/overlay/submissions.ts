@@ -2,6 +2,8 @@
  * Handles the entries, statements and roots that an operator submits to this peer (SPEC T5, T10, O12). Each submission is
  * validated, gets a response, and is sent to the fleet at once if it is accepted.
  */
+
+import { PHRASES } from '../earlier-releases.ts'
 import { Refusal } from '../errors.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Components } from './components.ts'
@@ -75,7 +77,7 @@ export class Submissions {
 
 /** A repeated submission changes nothing, and the response says so. */
 const becomes = (isNew: boolean): string =>
-  isNew ? 'is accepted and being distributed' : 'was known here already, and is being sent again'
+  isNew ? 'is accepted and being distributed' : `${PHRASES.alreadyKnown}, and is being sent again`
 
 const leaves = (): Refusal =>
   new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', { fix: 'send it to another peer' })

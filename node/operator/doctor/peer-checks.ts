@@ -2,10 +2,11 @@
 
 import { once } from 'node:events'
 import { connect as dial } from 'node:net'
+import { findPhrase } from '../../../src/earlier-releases.ts'
 import { shortPeer } from '../../../src/format.ts'
+import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
-import { ONLY_INWARD } from '../../daemon/default-listen-address.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { isGone, nameIn, namer } from '../peer-status.ts'
 import { fixForServer } from '../remedies.ts'
@@ -16,7 +17,6 @@ import { concernFinding, fleetFindings, objectFindings } from './object-checks.t
 import { type UnreachedMember, unreachedMembers } from './reachability.ts'
 import { waitFindings } from './server-checks.ts'
 
-const DAY_MS = 24 * 3_600_000
 const DIAL_MS = 3_000
 const MAX_ALARMS = 5
 const MAX_FINDINGS = 5
@@ -117,7 +117,7 @@ async function checkPort(address: string): Promise<Finding> {
 /** Checks that peers on other hosts can dial the examined peer. */
 function checkDialable({ addresses, peers, problems }: Status): Finding | null {
   // Skip the check if the peer already reports this as a settings problem, which also suggests an address.
-  if (problems?.some(({ cause }) => cause === ONLY_INWARD) === true) return null
+  if (problems?.some(({ cause }) => findPhrase(cause, 'loopbackOnly')) === true) return null
   const isFar = peers.some((one) => !one.self && one.addresses.some(isBeyondLoopback))
   if (!isFar || addresses.some(isBeyondLoopback)) return null
   const text = addresses.length === 0 ? 'it announces no address' : 'it listens on loopback only'
@@ -132,8 +132,7 @@ function reportUnreachedMembers(unreached: readonly UnreachedMember[]): Finding[
     const names = members.map(({ peer }) => shortPeer(peer)).join(', ')
     const [{ text, fix }] = members as [UnreachedMember]
     if (members.length === 1) return bad('members', `${names} ${text}`, fix)
-    const plural = text.replace(/^announces/, 'announce')
-    return bad('members', `${members.length} members ${plural}: ${names}`, fix.replace('on its host', 'on each host'))
+    return bad('members', `each of ${members.length} members ${text}: ${names}`, fix)
   })
 }
 
@@ -152,7 +151,7 @@ function checkRoot({ root, at }: Status): Finding {
   const mend = 'sign a new root: upstart root rotate'
   if (leftMs <= 0) return bad('root', `root ${root.version} expired at ${root.expires}: new upgrades are refused`, mend)
   const text = `root ${root.version} is valid until ${root.expires}`
-  return leftMs < 30 * DAY_MS ? poor('root', text, mend) : good('root', text)
+  return leftMs < ROOT_WARNING_MS ? poor('root', text, mend) : good('root', text)
 }
 
 function checkOwnTicket({ ticket, at, peer }: Status): Finding | null {

@@ -100,19 +100,19 @@ function explainReached(
   failure: Unreached | undefined
 ): Explanation {
   if (addresses.length === 0) {
-    const fix = `on its host give ${LISTEN}, or --announce with the address that leads to it`
+    const fix = `restart the peer with ${LISTEN}, or with --announce and the address at which others can reach it`
     return { cause: 'no-address', text: 'announces no address that others can dial', fix }
   }
   const places = addresses.map(hostAndPort)
   if (!addresses.some(isBeyondLoopback)) {
-    const fix = `on its host give ${LISTEN}, with an address that others reach`
+    const fix = `restart the peer with ${LISTEN}, using an address that other hosts can reach`
     return { cause: 'loopback', text: `announces ${places[0]!.split(' ')[0]}, which other hosts cannot reach`, fix }
   }
   const isShared = (place: string): boolean =>
     others.some((one) => one.peer !== peer && !isGone(one) && one.addresses.map(hostAndPort).includes(place))
   const shared = places.find((place, at) => isBeyondLoopback(addresses[at]!) && isShared(place))
   if (shared !== undefined) {
-    const fix = 'on its host give --announce with the external address and port that lead to it'
+    const fix = 'restart the peer with --announce and the external address and port at which others can reach it'
     return { cause: 'shared-address', text: `announces ${shared}, as other members do`, fix }
   }
   const cause = failure?.cause ?? 'other'

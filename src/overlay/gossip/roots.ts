@@ -15,8 +15,8 @@ import type { PeerHistory } from './peer-history.ts'
 const MAX_UNKNOWN_KEYS = 4
 /** The maximum number of forks that are remembered, so that each raises only one alarm. */
 const MAX_FORKS = 8
-/** How long before its expiry a root raises an alarm. This gives the key holders time to sign the next root. */
-const WARN_MS = 14 * 24 * 3_600_000
+/** How long before a root expires the alarm, the status and `doctor` start to warn. This gives the key holders time to sign the next root. */
+export const ROOT_WARNING_MS = 14 * 24 * 3_600_000
 /** The maximum number of hashes that an alarm lists. */
 const MAX_NAMED = 4
 
@@ -170,7 +170,7 @@ export class Roots {
   /** Raises one alarm before the newest root expires, and another after (SPEC T16). Returns the time of the next check. */
   tick(now: number): number {
     const { version, expires } = this.#trust.root
-    const warnsAt = expires - WARN_MS
+    const warnsAt = expires - ROOT_WARNING_MS
     const time = this.#context.unixTime()
     const next = now - time + nextAfter(time, warnsAt, expires)
     const warning = time >= expires ? version + 0.5 : version

@@ -61,8 +61,8 @@ describe('upstart doctor (SPEC J4)', () => {
       const { root } = status
       const alarm = { at: days(0), name: 'ClockJumped', text: 'restart it' }
       const cases: [about: string, change: Partial<Status>, grades: Finding['grade'][]][] = [
-        ['root', { root: { ...root, expires: days(90) } }, ['good']],
-        ['root', { root: { ...root, expires: days(9) } }, ['poor']],
+        ['root', { root: { ...root, expires: days(15) } }, ['good']],
+        ['root', { root: { ...root, expires: days(13) } }, ['poor']],
         ['root', { root: { ...root, expires: days(-1) } }, ['bad']],
         ['ticket', {}, []],
         ['ticket', ticket(days(90)), ['good']],
