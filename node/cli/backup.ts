@@ -38,26 +38,15 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     )
   const say = (text: string): void => terminal.progress?.(text)
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, say })
-  const {
-    at,
-    peer,
-    fleet,
-    objects,
-    pauseMs,
-    bytes,
-    leftOut,
-    unkept,
-    notes,
-    configuration = {},
-    spareBundles = []
-  } = made
+  const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
+  const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no object yet'}`,
-    ...(pauseMs === 0 ? [] : [`its objects were stopped for ${Math.ceil(pauseMs)} ms`]),
+    ...(pauseMs === 0 ? [] : [`its objects were stopped for ${pauseMs} ms`]),
     ...(pauseMs === 0 ? [] : serversIn(made)).map(
       (name) =>
-        `note: the server ${name} did not respond to clients or other members for those ${Math.ceil(pauseMs)} ms. The copy is what a crash at that moment would have left`
+        `note: the server ${name} did not respond to clients or other members for those ${pauseMs} ms. The copy is what a crash at that moment would have left`
     ),
     ...(Object.keys(configuration).length === 0
       ? []
@@ -75,7 +64,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     peer,
     fleet,
     objects,
-    pauseMs: Math.ceil(pauseMs),
+    pauseMs,
     bytes,
     leftOut,
     unkept,

@@ -9,7 +9,6 @@ import { Exit, exitCodeOf, printMessage, processTerminal, type Terminal, writeFa
 import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { doctorCommands } from './doctor.ts'
-import { finishCommand } from './finish-command.ts'
 import { fleetCommands } from './fleet-commands.ts'
 import { contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
@@ -23,7 +22,7 @@ import { rootCommands } from './root.ts'
 import { signCommands } from './sign.ts'
 import { simCommands } from './sim-launcher.ts'
 import { statusCommands } from './status.ts'
-import { statementCommands } from './upgrade-commands.ts'
+import { finishCommand, statementCommands } from './upgrade-commands.ts'
 
 export interface ProgramInit {
   connect: Connect

@@ -7,6 +7,7 @@ import { isReplicated } from '../authoring/scaffold/replicated-scaffold.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { type FleetHost, peerOfHost } from '../fleet/context-file.ts'
 import { type HostState, RemoteHost } from '../fleet/remote-host.ts'
+import { listRevocations } from '../operator/history.ts'
 import type { Status } from '../operator/status.ts'
 import { type Answer, EXIT_CODES } from './command-output.ts'
 import { type HostOptions, HostSetup, isElsewhere } from './host-setup.ts'
@@ -144,14 +145,7 @@ async function admit(setup: HostSetup, { remote, state, name, listed }: Candidat
       (trust === undefined || !(attempt(() => trust.openTicket(ticket.text)) instanceof Refusal))
     // A compromised host can delete its ticket or forge one, so only a verified ticket can supersede a revocation.
     const number = isCovered ? ticket.number : 0
-    const isRevoked = history?.items.some(
-      (item) =>
-        item.kind === 'statement' &&
-        item.statement.what === 'revoke' &&
-        item.statement.peer === state.peer &&
-        item.statement.upTo >= number
-    )
-    if (isRevoked === true)
+    if (history !== undefined && listRevocations(history, state.peer!).some((upTo) => upTo >= number))
       throw new Refusal('NotAdmitted', `the ticket of ${name} was revoked, so it is not admitted again automatically`, {
         fix: `if you trust the host, run "upstart host remove ${name} --failed" and add it again`
       })

@@ -7,9 +7,10 @@ import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../src/errors.ts'
-import { shortPeer } from '../../src/format.ts'
+import { formatCount, shortPeer } from '../../src/format.ts'
 import { isOwnHost, pinnedOf } from '../config/http-address.ts'
 import { withUnfinishedFile } from '../files/temporary-directories.ts'
+import type { PeerStatus } from '../operator/status.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import { checkPlace } from '../relocation/backup/backup.ts'
 import { untilLeft, untilObjectsEnded } from '../relocation/export/departure.ts'
@@ -36,8 +37,8 @@ export interface LeaveOptions extends StatementOptions {
 interface Known {
   /** The peer's `--proxy` listeners. */
   proxies: readonly string[]
-  /** Maps each class to the number of other peers that host it. */
-  others: ReadonlyMap<string, number>
+  /** The peers that remain in the fleet. */
+  others: readonly PeerStatus[]
 }
 
 export async function leaveWithExport(
@@ -180,11 +181,7 @@ async function leaveStopped(
 async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
   if (options.peer === undefined) return undefined
   const { status, own } = await fetchStatuses(connect, options, peer)
-  const others = new Map<string, number>()
-  for (const one of status.peers)
-    if (one.peer !== peer && !one.left)
-      for (const [object, { version }] of Object.entries(one.objects))
-        if (version > 0) others.set(object, (others.get(object) ?? 0) + 1)
+  const others = status.peers.filter((one) => one.peer !== peer && !one.left)
   return { proxies: own?.proxies ?? [], others }
 }
 
@@ -255,10 +252,10 @@ function buildAnswer({ objects, notes }: Exported, { held, to, data, known, flee
   })
   const callers = held.objects.flatMap(({ object, className, isServer }) => {
     if (known === undefined || isServer) return []
-    const count = known.others.get(object) ?? 0
+    const count = known.others.filter((one) => (one.objects[object]?.version ?? 0) > 0).length
     return count === 0
       ? [`no other peer has ${className}: calls to it fail from now on`]
-      : [`calls to ${className} reach ${count} other peer${count === 1 ? '' : 's'}`]
+      : [`calls to ${className} reach ${formatCount(count, 'other peer')}`]
   })
   const isChangeable = objects.some(({ unit }) => unit !== null)
   const text = [

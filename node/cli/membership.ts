@@ -11,6 +11,7 @@ import { parseTicket, signTicket } from '../../src/trust/signed-metadata.ts'
 import { ticketBodySchema } from '../../src/trust/ticket.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import { readPublicKey } from '../keys/operator-keys.ts'
+import { listRevocations } from '../operator/history.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
 import type { Status } from '../operator/status.ts'
 import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
@@ -142,12 +143,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
       const trust = await connection.trust()
       if (trust.fleet !== known.fleet) throw new Refusal('WrongFleet', 'the peer belongs to another fleet')
       const status = await connection.status()
-      const { items } = await connection.history()
-      const revoked = items.map((item) =>
-        item.kind === 'statement' && item.statement.what === 'revoke' && item.statement.peer === peer
-          ? item.statement.upTo
-          : 0
-      )
+      const revoked = listRevocations(await connection.history(), peer)
       const notes: string[] = []
       const time = chooseSigningTime(status, notes)
       return { trust, now: time, above: Math.max(newestTicket(status, peer), ...revoked), notes }

@@ -46,10 +46,9 @@ async function checkBeforePacking(
   const definition = await readDefinition(await findUpgrade(source))
   if (definition.classes.every((one) => one.from === null || one.spec === null)) return undefined
   const options = { parent: [...parents], effort: 'short', seed: '1', retired }
-  const { reports } = await checkSource(source, options, (text, share) => terminal.progress?.(text, share))
-  const back = reports.some(isFailing)
-    ? []
-    : await checkRollback(source, options, (text, share) => terminal.progress?.(text, share))
+  const progress = (text: string, share: number) => terminal.progress?.(text, share)
+  const { reports } = await checkSource(source, options, progress)
+  const back = reports.some(isFailing) ? [] : await checkRollback(source, options, progress)
   const wrong = [...reports, ...back].find(isFailing)
   if (wrong !== undefined) {
     const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`

@@ -120,8 +120,13 @@ async function provideTransform(
     const program = (await readSourceDefinition(service, to))?.programs[`./${module}`]
     return program?.role === 'transform' ? program : undefined
   }
+  return await extractModule(path, module, TRANSFORM_DECLARATION, shipped)
+}
+
+/** Adds a packed module and its type declaration to `shipped`. @returns The path by which the new sources import the module. */
+async function extractModule(path: string, module: string, declaration: string, shipped: Sources): Promise<string> {
   shipped[`former/${module}`] = (await shippedCode(path, module)).code
-  shipped[`former/${module.replace(/\.js$/, '.d.ts')}`] = TRANSFORM_DECLARATION
+  shipped[`former/${module.replace(/\.js$/, '.d.ts')}`] = declaration
   return `./former/${module}`
 }
 
@@ -145,9 +150,7 @@ export async function moduleFor(
 ): Promise<string> {
   const source = module.replace(/\.js$/, '.ts')
   if (existsSync(join(service, `v${version}`, source))) return `../v${version}/${source}`
-  shipped[`former/${module}`] = (await shippedCode(path, module)).code
-  shipped[`former/${module.replace(/\.js$/, '.d.ts')}`] = declarationFile(name, declared)
-  return `./former/${module}`
+  return await extractModule(path, module, declarationFile(name, declared), shipped)
 }
 
 /** Copies the files that the programs refer to into the new source directory, and returns their paths. */

@@ -4,11 +4,11 @@ import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { parseEntry, signEntry } from '../../src/trust/signed-metadata.ts'
 import type { Rehearsal, RehearsalInit } from '../authoring/rehearse/rehearse.ts'
+import type { RehearsedServer } from '../authoring/rehearse/server-rehearsal.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../bundles/upgrade-file.ts'
 import type { RehearsedForm } from '../library/forms/rehearsal.ts'
 import { type Answer, type Terminal, withAction } from './command-output.ts'
 import { collect, readBounded } from './options.ts'
-import { describeServerSteps, SERVER_VERDICT } from './rehearse-server.ts'
 
 interface RehearseOptions {
   state?: string
@@ -32,10 +32,21 @@ const stepLines = ({ from, transformMs, startMs }: Rehearsal): string[] => [
   `  start       ${seconds(startMs)} until the new object and its past adapters were healthy`
 ]
 
+/** Returns the lines that replace the usual migration and start lines in the report for a server (SPEC X14). */
+function serverStepLines({ from, ok, transformMs }: Rehearsal, server: RehearsedServer): string[] {
+  const timed = transformMs === 0 && !ok ? 'did not complete' : `${seconds(transformMs)}, including copying the state`
+  const check = server.checked ? 'passed' : ok ? 'the recipe has no "check" hook' : 'did not pass'
+  return [
+    ...(from === 0 ? [] : [`  migration   ${server.migrated ? timed : 'none; the data stays in place'}`]),
+    `  check       ${check}`,
+    `  not tried   ${server.untried.join(', ')}`
+  ]
+}
+
 function rehearsalText(one: Rehearsal): string {
   const lines = [
     one.from === 0 ? `${one.object}: version ${one.to}, installed` : `${one.object}: version ${one.from} → ${one.to}`,
-    ...(one.server === undefined ? stepLines(one) : describeServerSteps(one, one.server)),
+    ...(one.server === undefined ? stepLines(one) : serverStepLines(one, one.server)),
     `  space       ${mib(one.neededBytes)} of free disk needed; state of ${mib(one.stateBytes)} before, ${mib(one.newStateBytes)} after`,
     `  memory      ${one.peakMemoryBytes === null ? 'not measured on this system' : `${mib(one.peakMemoryBytes)} at the peak, across all processes`}`
   ]
@@ -80,7 +91,8 @@ function versionsText({ served, retired }: Rehearsal): string {
 }
 
 function describeVerdict({ converted, server, observed, requests }: Rehearsal): string {
-  if (server !== undefined) return SERVER_VERDICT
+  if (server !== undefined)
+    return 'no step failed; the server was not started, so this does not show that it can open the data or join its cluster'
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`

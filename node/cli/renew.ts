@@ -9,7 +9,6 @@ import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { Signer } from '../../src/trust/keys.ts'
 import { parseTicket, signTicket } from '../../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES, type Ticket } from '../../src/trust/ticket.ts'
-import type { Trust } from '../../src/trust/trust.ts'
 import { openWires } from '../client.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { RemoteHost } from '../fleet/remote-host.ts'
@@ -40,16 +39,6 @@ const CONFIRMATION_MS = 60_000
 const GRACE_MS = 600_000
 const MAX_FORWARDERS = 3
 
-/**
- * Signs the successor of a ticket, with the same holder, role, classes and labels.
- * @throws Refusal if the keys do not meet the threshold.
- */
-export function signSuccessor(trust: Trust, ticket: Ticket, expiresMs: number, signers: readonly Signer[]): Ticket {
-  const { expires: _, text: __, ...body } = ticket
-  const bytes = signTicket({ ...body, number: ticket.number + 1 }, expiresMs, signers)
-  return trust.openTicket(new TextDecoder().decode(bytes))
-}
-
 async function readTicketFile(path: string): Promise<string> {
   const bytes = await readBounded(path, MAX_TICKET_BYTES, 'give the ticket that "upstart admit --operator" wrote')
   return new TextDecoder().decode(bytes).trim()
@@ -62,6 +51,16 @@ function extendIfExpired(path: string, text: string, signers: readonly Signer[])
   return expires > end ? text : new TextDecoder().decode(signTicket(content, end, signers))
 }
 
+interface RenewalInit {
+  steps: Steps
+  survey: TicketSurvey
+  sender: TicketSender
+  signers: readonly Signer[]
+  /** The hosts that can be reached over ssh, keyed by peer ID. */
+  hosts: ReadonlyMap<string, RemoteHost>
+  expiresMs: number
+}
+
 interface Outcome {
   peer: string
   name: string | null
@@ -72,46 +71,29 @@ interface Outcome {
  * renewed only after it has confirmed its new ticket, and a ticket that is known to be revoked is never renewed.
  */
 class Renewal {
-  readonly #steps: Steps
-  readonly #survey: TicketSurvey
-  readonly #sender: TicketSender
-  readonly #signers: readonly Signer[]
-  readonly #hosts: ReadonlyMap<string, RemoteHost>
-  readonly #expiresMs: number
+  readonly #init: RenewalInit
   readonly renewed: (Outcome & { number: number; by: string })[] = []
   readonly skipped: (Outcome & { reason: string })[] = []
   readonly failed: (Outcome & { reason: string })[] = []
 
-  constructor(init: {
-    steps: Steps
-    survey: TicketSurvey
-    sender: TicketSender
-    signers: readonly Signer[]
-    hosts: ReadonlyMap<string, RemoteHost>
-    expiresMs: number
-  }) {
-    this.#steps = init.steps
-    this.#survey = init.survey
-    this.#sender = init.sender
-    this.#signers = init.signers
-    this.#hosts = init.hosts
-    this.#expiresMs = init.expiresMs
+  constructor(init: RenewalInit) {
+    this.#init = init
   }
 
   /** Returns the current members, and adds revoked and departed peers to `skipped`. */
   async listMembers(): Promise<SurveyedPeer[]> {
-    const { peers } = this.#survey
+    const { peers } = this.#init.survey
     // If a peer's ticket has expired or the peer runs an earlier release, its newest ticket can only be read from its host.
     await forEachConcurrently(peers, async (one) => {
-      const host = this.#hosts.get(one.peer)
-      const isRevoked = !one.hasRecord && this.#survey.revokedUpTo(one.peer) > 0
+      const host = this.#init.hosts.get(one.peer)
+      const isRevoked = !one.hasRecord && this.#init.survey.revokedUpTo(one.peer) > 0
       if (host === undefined || one.contact === 'current' || one.departed !== undefined) return
       const state = await host.inspect().catch(toRefusal)
-      if (!(state instanceof Refusal)) for (const text of state.tickets) this.#survey.addTicket(text)
-      else if (!isRevoked) this.#steps.say(`note: ${state.problem}`)
+      if (!(state instanceof Refusal)) for (const text of state.tickets) this.#init.survey.addTicket(text)
+      else if (!isRevoked) this.#init.steps.say(`note: ${state.problem}`)
     })
     return peers.filter(({ peer, name, ticket, departed, hasRecord }) => {
-      const upTo = this.#survey.revokedUpTo(peer)
+      const upTo = this.#init.survey.revokedUpTo(peer)
       const isRevoked = ticket === undefined ? upTo > 0 && !hasRecord : ticket.number <= upTo
       const reason = isRevoked ? 'its ticket was revoked' : departed
       if (reason !== undefined) this.skipped.push({ peer, name, reason })
@@ -124,12 +106,12 @@ class Renewal {
     const tickets = new Map<string, Ticket>()
     for (const path of paths) {
       const text = await readTicketFile(path)
-      const ticket = ofFile(path, () => this.#survey.trust.openTicket(text))
+      const ticket = ofFile(path, () => this.#init.survey.trust.openTicket(text))
       if (ticket.as !== 'operator')
         throw new Refusal('Usage', `${path} is the ticket of a member`, {
           fix: 'members are renewed without --operator'
         })
-      if (ticket.number > this.#survey.revokedUpTo(ticket.peer)) tickets.set(path, ticket)
+      if (ticket.number > this.#init.survey.revokedUpTo(ticket.peer)) tickets.set(path, ticket)
       else this.skipped.push({ peer: ticket.peer, name: path, reason: 'this ticket was revoked' })
     }
     return tickets
@@ -143,7 +125,7 @@ class Renewal {
     const by = await this.#deliver(member, next).catch(toRefusal)
     if (by instanceof Refusal) return fail(by.message)
     this.renewed.push({ peer, name, number: next.number, by })
-    this.#steps.say(`  ${nameOf(member)} confirmed its new ticket, which it received ${by}`)
+    this.#init.steps.say(`  ${nameOf(member)} confirmed its new ticket, which it received ${by}`)
   }
 
   async renewOperator(path: string, ticket: Ticket): Promise<void> {
@@ -152,15 +134,21 @@ class Renewal {
     this.renewed.push({ peer: next.peer, name: path, number: next.number, by: 'in its file' })
     // Once the new ticket is delivered, the peers stop warning about the old ticket. Delivery to one peer is enough, because
     // that peer tells the others.
-    for (const { peer, addresses } of this.#survey.peers.filter(({ contact }) => contact === 'current')) {
-      const receipt = await this.#sender.deliver(peer, [...addresses], next.text, false).catch(toRefusal)
+    for (const { peer, addresses } of this.#init.survey.peers.filter(({ contact }) => contact === 'current')) {
+      const receipt = await this.#init.sender.deliver(peer, [...addresses], next.text, false).catch(toRefusal)
       if (!(receipt instanceof Refusal)) break
     }
-    this.#steps.say(`  ${path} now contains the new ticket`)
+    this.#init.steps.say(`  ${path} now contains the new ticket`)
   }
 
-  #sign(ticket: Ticket): Ticket {
-    return signSuccessor(this.#survey.trust, ticket, this.#expiresMs, this.#signers)
+  /**
+   * Signs the successor of a ticket, with the same holder, role, classes and labels.
+   * @throws Refusal if the keys do not meet the threshold.
+   */
+  #sign({ expires: _, text: __, ...body }: Ticket): Ticket {
+    const { survey, expiresMs, signers } = this.#init
+    const bytes = signTicket({ ...body, number: body.number + 1 }, expiresMs, signers)
+    return survey.trust.openTicket(new TextDecoder().decode(bytes))
   }
 
   #explainMissingTicket({ peer, contact }: SurveyedPeer): string {
@@ -170,7 +158,7 @@ class Renewal {
         : contact instanceof Refusal
           ? contact.problem
           : 'no peer has a valid ticket for it'
-    const fix = this.#hosts.has(peer)
+    const fix = this.#init.hosts.has(peer)
       ? 'its host has no ticket that is valid under the newest root; admit it again with "upstart host add"'
       : 'name its host with --ssh root@HOST'
     return `${cause}; ${fix}`
@@ -183,17 +171,19 @@ class Renewal {
    */
   async #deliver(member: SurveyedPeer, ticket: Ticket): Promise<string> {
     const { contact, neighbours, peer } = member
-    const forwarders = neighbours.map((one) => this.#survey.find(one)).filter((one) => one.contact === 'current')
+    const forwarders = neighbours.map((one) => this.#init.survey.find(one)).filter((one) => one.contact === 'current')
     const routes =
       contact === 'earlier' ? [] : [...(contact === 'current' ? [member] : []), ...forwarders.slice(0, MAX_FORWARDERS)]
     let failure = contact instanceof Refusal ? contact : undefined
     for (const route of routes) {
-      const receipt = await this.#sender.deliver(route.peer, [...route.addresses], ticket.text, true).catch(toRefusal)
+      const receipt = await this.#init.sender
+        .deliver(route.peer, [...route.addresses], ticket.text, true)
+        .catch(toRefusal)
       if (receipt instanceof Refusal) failure ??= receipt
       else if (receipt.peer === peer && receipt.number >= ticket.number)
         return route === member ? 'directly' : `through ${nameOf(route)}`
     }
-    const host = this.#hosts.get(peer)
+    const host = this.#init.hosts.get(peer)
     if (host !== undefined) return await this.#deliverBySsh(member, host, ticket)
     const cause = failure?.problem ?? (contact === 'earlier' ? 'it runs an earlier release' : 'it cannot be reached')
     throw new Refusal('Unreachable', cause, { fix: 'name its host with --ssh root@HOST' })
@@ -211,11 +201,11 @@ class Renewal {
       })
     const witnesses = [
       member,
-      ...this.#survey.peers.filter(({ contact }) => typeof contact === 'string').slice(0, MAX_FORWARDERS)
+      ...this.#init.survey.peers.filter(({ contact }) => typeof contact === 'string').slice(0, MAX_FORWARDERS)
     ]
-    const obstacle = await this.#steps.waitUntilClear(CONFIRMATION_MS, async () => {
+    const obstacle = await this.#init.steps.waitUntilClear(CONFIRMATION_MS, async () => {
       for (const witness of new Set(witnesses.filter(({ contact }) => typeof contact === 'string'))) {
-        const status = await this.#survey.readStatus(witness).catch(toRefusal)
+        const status = await this.#init.survey.readStatus(witness).catch(toRefusal)
         if (status instanceof Refusal) continue
         const own = status.peer === member.peer ? status.ticket?.number : undefined
         if ((own ?? status.peers.find(({ peer }) => peer === member.peer)?.ticket ?? 0) >= ticket.number)

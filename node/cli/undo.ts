@@ -2,7 +2,7 @@
  * Implements `undo` (SPEC C37), which replaces the newest version with the previous code. It uses the rollback that was packed
  * with that version (SPEC U12).
  */
-import { Refusal } from '../../src/errors.ts'
+import { attempt, Refusal } from '../../src/errors.ts'
 import type { Trust } from '../../src/trust/trust.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
@@ -49,13 +49,10 @@ const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_
 
 /** Returns a message if signatures are missing. That is not an error, because others can add their signatures to the file. */
 function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
-  try {
-    trust.openEntry(entry)
-    return undefined
-  } catch (error) {
-    if (error instanceof Refusal && (error.code === 'UnderThreshold' || error.code === 'Unsigned')) return error.message
-    throw error
-  }
+  const opened = attempt(() => trust.openEntry(entry))
+  if (!(opened instanceof Refusal)) return undefined
+  if (opened.code === 'UnderThreshold' || opened.code === 'Unsigned') return opened.message
+  throw opened
 }
 
 export async function undo(connect: Connect, options: UndoOptions, terminal: Terminal): Promise<Answer> {

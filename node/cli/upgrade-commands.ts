@@ -1,13 +1,15 @@
 /**
- * Defines the operator commands that apply to a single upgrade (SPEC C7, C12): `approve`, `hasten`, `abort`, `retry`, `retire`
- * and `forget`.
+ * Defines the operator commands that apply to a single upgrade (SPEC C7, C12): `approve`, `hasten`, `abort`, `retry`, `retire`,
+ * `forget` and `finish`. The implementation of `finish` is in `finish.ts`, and is loaded only when that command runs.
  */
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { isGone } from '../operator/peer-status.ts'
-import type { Terminal } from './command-output.ts'
+import { type Terminal, withAction } from './command-output.ts'
 import type { Connect } from './connection.ts'
+import type { FinishOptions } from './finish.ts'
 import { findPeer } from './named-peer.ts'
+import { intervalOption, waitOption } from './options.ts'
 import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
   type AskStatus,
@@ -15,7 +17,8 @@ import {
   findEntryHash,
   type Making,
   type StatementOptions,
-  statementAdder
+  statementAdder,
+  statementCommand
 } from './statement.ts'
 
 interface RetryOptions extends StatementOptions {
@@ -200,4 +203,18 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   )
     .argument('<upgrade>', 'version or entry hash')
     .option('--force', 'forget it even if a known peer has yet to install it')
+}
+
+export function finishCommand(program: Command, terminal: Terminal, connect: Connect): void {
+  const description =
+    'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible'
+  withAction<FinishOptions>(
+    statementCommand(program, 'finish', description)
+      .argument('[upgrade]', 'version or entry hash (default: the version that waits to be finished)')
+      .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
+      .addOption(waitOption().implies({ wait: true }))
+      .addOption(intervalOption()),
+    terminal,
+    async (options, [upgrade]) => (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
+  )
 }

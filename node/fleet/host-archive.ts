@@ -17,13 +17,13 @@ import { syncOne } from '../files/file-sync.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { withTemporaryDirectory, withUnfinishedFile } from '../files/temporary-directories.ts'
 import { unwritable } from '../os/system-errors.ts'
-import { IS_CLONE, PACKAGE_DIRECTORY } from './package-directory.ts'
+import { IS_BUILT, PACKAGE_DIRECTORY } from '../startup/package.ts'
 import { awaitProgram } from './ssh.ts'
 
 export type Architecture = 'x64' | 'arm64'
 
 /** npm never packs package-lock.json, so the build keeps a copy under another name. */
-const LOCK_FILE = join(PACKAGE_DIRECTORY, IS_CLONE ? 'package-lock.json' : 'dist/lock.json')
+const LOCK_FILE = join(PACKAGE_DIRECTORY, IS_BUILT ? 'dist/lock.json' : 'package-lock.json')
 const INSTALLED = 'lib/node_modules/upstart-peer'
 const CHUNK_BYTES = 1024 * 1024
 const FIXED_TIME = new Date('2020-01-01T00:00:00Z')
@@ -97,7 +97,7 @@ async function copyPackage(
   target: string,
   say: ArchiveInit['say']
 ): Promise<void> {
-  if (given === undefined && !IS_CLONE) {
+  if (given === undefined && IS_BUILT) {
     const { files } = await readJson<PackageManifest>(join(PACKAGE_DIRECTORY, 'package.json'))
     for (const name of ['package.json', ...files])
       await cp(join(PACKAGE_DIRECTORY, name), join(target, name), { recursive: true })

@@ -10,7 +10,7 @@ import { Refusal } from '../../src/errors.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { bootId, signal, startTimeOf } from '../os/processes.ts'
-import { PACKAGE_DIRECTORY } from './package-directory.ts'
+import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 
 const POLL_MS = 50
 const START_MS = 120_000

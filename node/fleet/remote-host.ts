@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { parse } from 'yaml'
 import { quoted } from '../authoring/scaffold/service-command.ts'
 import type { Configuration } from '../config/settings.ts'
-import { PACKAGE_DIRECTORY } from './package-directory.ts'
+import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 import { quoteWords, type Source, Ssh } from './ssh.ts'
 
 const SETTINGS = '/etc/upstart-peer'

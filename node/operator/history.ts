@@ -105,3 +105,11 @@ function signersOf(bytes: Uint8Array): string[] {
   const { signatures } = JSON.parse(new TextDecoder().decode(bytes)) as { signatures: { keyid: string }[] }
   return signatures.map((one) => one.keyid)
 }
+
+/** Returns the ticket numbers up to which the statements in a history revoke the tickets of a peer or an operator. */
+export const listRevocations = ({ items }: History, holder: string): number[] =>
+  items.flatMap((item) =>
+    item.kind === 'statement' && item.statement.what === 'revoke' && item.statement.peer === holder
+      ? item.statement.upTo
+      : []
+  )

@@ -11,13 +11,9 @@ export type UpgradeEnd =
 export function endOf({ log }: Pick<Status, 'log'>, { version, hash }: LoggedUpgrade): UpgradeEnd | undefined {
   const successor = log.find((one) => one.replaces.includes(hash))
   if (successor !== undefined) return { by: 'replacement', version: successor.version }
-  const replaced = new Set<string>()
-  for (const one of log.filter((other) => other.version <= version).toReversed()) {
-    if (one.aborted && !replaced.has(one.hash) && !log.some((other) => other.replaces.includes(one.hash)))
-      return { by: 'abort', version: one.version }
-    for (const other of one.replaces) replaced.add(other)
-  }
-  return undefined
+  const replaced = new Set(log.flatMap((one) => one.replaces))
+  const aborted = log.findLast((one) => one.version <= version && one.aborted && !replaced.has(one.hash))
+  return aborted === undefined ? undefined : { by: 'abort', version: aborted.version }
 }
 
 /** Like `endOf`, but returns a sentence without a full stop. */
