@@ -54,7 +54,7 @@ function adviseNode() {
     ? quote(dirname(modules)) + ' --save-optional --save-exact'
     : quote(join(modules, '.upstart-node'))
   const command = 'npm install --prefix ' + place + ' node-' + system + '@' + LOCKED.version
-  return 'This command adds one next to upstart-peer, which then uses it:\n    ' + command
+  return 'This command installs a newer node next to upstart-peer, where it is found automatically:\n    ' + command
 }
 
 /** Enables the compile cache, because compiling accounts for half of the startup time (SPEC D28). */

@@ -83,20 +83,25 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
 /** Parses the `--from` options: either a single DIR, or several PATH=NAME pairs if the data is stored in several places. */
 function readSources(data: string, texts: readonly string[] | undefined): Source[] {
   if (texts === undefined)
-    throw new Refusal('Usage', '--from DIR is missing', { fix: 'name the directory with the data of the service' })
+    throw new Refusal('Usage', '--from DIR is missing', {
+      fix: 'specify the directory that contains the data of the service'
+    })
   const sources = texts.map((text): Source => {
     const [, path = text, name = ''] = existsSync(text) ? [] : (/^(.+)=([^=]+)$/.exec(text) ?? [])
     if (!existsSync(path))
       throw new Refusal('Usage', `--from ${text}: there is no ${path}`, { fix: "pass the path of the service's data" })
     if (name !== '' && name.split('/').some((word) => ['', '.', '..'].includes(word)))
-      throw new Refusal('Usage', `--from ${text}: write the name as a path in the state directory, like data/notes.db`)
+      throw new Refusal(
+        'Usage',
+        `--from ${text}: the name must be a relative path inside the state directory, such as data/notes.db`
+      )
     return { path: realpathSync(path), name }
   })
   const whole = sources.find(({ name }) => name === '')
   if (whole !== undefined && (sources.length > 1 || !statSync(whole.path).isDirectory()))
     throw new Refusal(
       'Usage',
-      `--from ${whole.path}: write --from ${whole.path}=NAME, with the name that the class expects`
+      `--from ${whole.path}: this path needs a name; write --from ${whole.path}=NAME, where NAME is the path that the class expects`
     )
   const own = realpathSync(data) + sep
   const around = sources.find(({ path }) => own.startsWith(path + sep) || (path + sep).startsWith(own))
@@ -124,7 +129,7 @@ function checkSeparate(sources: readonly Source[]): void {
     for (const other of sources) {
       if (one === other || within(one.path, other.path) === within(one.name, other.name)) continue
       const flags = `--from ${quoted(`${other.path}=${other.name}`)} and --from ${quoted(`${one.path}=${one.name}`)}`
-      throw new Refusal('Usage', `${flags} overlap, so that one would replace the other`, {
+      throw new Refusal('Usage', `${flags} overlap, so one copy would overwrite the other`, {
         fix: 'pass each path only once, with the name that the program uses'
       })
     }
@@ -159,7 +164,7 @@ function findPort(
   const ports = [...new Set(addressesOf(processes).map(({ port }) => port))]
   if (ports.length <= 1) return ports[0]
   throw new Refusal('Usage', `the service listens on the ports ${ports.join(', ')}, and the peer takes over only one`, {
-    fix: 'name the port of its HTTP clients with --port'
+    fix: 'specify the port that its HTTP clients use with --port'
   })
 }
 
@@ -195,7 +200,7 @@ function planText(
   const [tried, ...last] = isServer
     ? [
         `check the files of ${name} on the copy, and run its "check" command; the server itself is not started`,
-        `copy what has changed, check it again, and commit; from here on only --undo returns the data`,
+        `copy what has changed, check it again, and commit; after this step, only --undo gives the data back to the service`,
         `start ${name}, and report whether it is ready`
       ]
     : [
@@ -212,7 +217,7 @@ function planText(
     `wait until ${port === null ? '' : `port ${port} is free and `}no process has its files open`,
     ...last
   ]
-  const back = `if a step fails, and with --undo: ${enable}; ${start}`
+  const back = `to revert, after a failed step or with --undo: ${enable}; ${start}`
   return [...steps.map((step, at) => `${at + 1}. ${step}`), back, ...noteLines(notes)].join('\n')
 }
 
@@ -288,12 +293,12 @@ async function prepareHold(
   const isSettled = journal !== undefined && journal.step !== 'copying'
   const port = isSettled ? journal.port : readPort(name, given ?? journal?.port ?? undefined, view)
   if (port === null || empty === true)
-    throw new Refusal('Usage', '--hold is for a service whose port the peer takes over', {
-      fix: view.server === undefined ? 'leave it out' : 'name the port of its clients with --port'
+    throw new Refusal('Usage', '--hold applies only if the peer takes over a port of the service', {
+      fix: view.server === undefined ? 'omit --hold' : 'specify the port that its clients use with --port'
     })
   if (ms > MAX_HOLD_MS)
     throw new Refusal('Usage', `--hold ${formatDuration(ms)}: clients would time out`, {
-      fix: `give at most ${formatDuration(MAX_HOLD_MS)}`
+      fix: `use at most ${formatDuration(MAX_HOLD_MS)}`
     })
   if (atMost !== undefined && 2 * ms >= atMost)
     throw new Refusal('Usage', 'clients may wait twice as long as --hold, which is more than --at-most allows', {
@@ -310,7 +315,7 @@ async function readView(data: string, name: string, journal: Journal | undefined
     if (performance.now() > end)
       throw new Refusal(
         'Unreachable',
-        `the peer of ${data} is still starting, and has not loaded the data of ${name} yet`,
+        `the peer in ${data} is still starting, and has not loaded the data of ${name} yet`,
         {
           fix: 'run the command again'
         }
@@ -389,7 +394,7 @@ async function readResumedJournal(
   if (missing.length > 0)
     throw new Refusal(
       'Usage',
-      `other users can change the journal in ${directoryOf(options.data, name)}, so root does not run the commands in it without confirmation`,
+      `other users can change the journal in ${directoryOf(options.data, name)}, so its commands are not run as root without confirmation`,
       { fix: `if these values are correct, add them to the command: ${missing.join(' ')}` }
     )
   return { ...journal, owner: undefined, ...(await readPlan(name, options, view, undefined, journal)) }
@@ -431,10 +436,14 @@ async function resume(run: Run, journal: Journal): Promise<Answer> {
   const { name, options, view, begin, say } = run
   const { step, since } = journal
   if (options.dryRun === true)
-    return buildAnswer(run, 'planned', `${step} since ${since}; without --dry-run the command continues there`)
+    return buildAnswer(
+      run,
+      'planned',
+      `the adoption has been at the step "${step}" since ${since}; without --dry-run the command continues from that step`
+    )
   const adoption = begin(journal)
   if (step !== 'adopted') say(`resuming the run that started at ${since}`)
-  const returned = `the service has its data again, and ${name} waits until it is adopted again`
+  const returned = `the service has its data again, and ${name} waits for the next adoption`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {
     const outcome = await adoption.undo(view, options.discardFuture === true)

@@ -18,33 +18,33 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
-        'directory with the data of the service; or PATH=NAME, repeated, for data in several places',
+        'data directory of the service; if the data is in several places, repeat the option with PATH=NAME',
         collect
       )
-      .option('--unit <name>', 'systemd unit of the service, in place of the next four options')
-      .option('--stop <command>', 'stops the service')
-      .option('--disable <command>', 'prevents the service from starting, including at boot')
-      .option('--enable <command>', 'allows the service to start again')
-      .option('--start <command>', 'starts the service')
+      .option('--unit <name>', 'systemd unit of the service; replaces --stop, --disable, --enable and --start')
+      .option('--stop <command>', 'command that stops the service')
+      .option('--disable <command>', 'command that prevents the service from starting, including at boot')
+      .option('--enable <command>', 'command that allows the service to start again')
+      .option('--start <command>', 'command that starts the service')
       .option(
         '--port <number>',
-        'port of the service, which a --proxy of the peer or the server takes over',
+        'port of the service; the server or a --proxy listener of the peer takes it over',
         wholeNumber
       )
       .option(
         '--at-most <duration>',
-        'change nothing if the downtime would be longer than this, such as 30s',
+        'maximum downtime, such as 30s; nothing is changed if the adoption would take longer',
         milliseconds
       )
       .option(
         '--hold <duration>',
-        'make clients wait during the handover of the port, and let the service drain for this long before it stops, such as 2s (needs root and nftables)',
+        'time that the service gets to finish its requests before it stops, such as 2s; new clients wait until the port is handed over (needs root and nftables)',
         milliseconds
       )
       .addOption(
         new Option(
           '--trial <reach>',
-          'network access for the trial start on a copy of the data, while the service still runs; a server only runs its check'
+          'network access during the trial, which starts the class on a copy of the data while the service still runs; for a server, the trial only runs its check'
         )
           .choices(['offline', 'network', 'none'])
           .default('offline')
@@ -54,7 +54,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
         'each host runs its own instance of the service with its own data; servers do not need this option'
       )
       .option('--dry-run', 'only print the steps')
-      .option('--undo', 'return the data to the service, with all later writes, and start it')
+      .option('--undo', 'return the data to the service, including all later writes, and start the service')
       .option('--discard-future', 'with --undo: discard data that only later versions store')
       .option('--empty', 'start the class without data, because this host has no service to adopt'),
     terminal,

@@ -27,7 +27,7 @@ const STRICT_OPTION = [
 ] as const
 const RETIRED_OPTION = [
   '--retired <version>',
-  'the fleet has retired this version and all older ones, so they are not called'
+  'newest version that the fleet has retired; calls to it and to older versions are not checked'
 ] as const
 
 const withServiceOptions = (command: Command): Command =>
@@ -44,7 +44,7 @@ const withServiceOptions = (command: Command): Command =>
     .option('--unit <name>', 'detect these settings from a systemd unit or a unit file')
     .option(
       '--env <name>',
-      'put the value of this variable into the bundle, which every peer gets (repeatable; by default, values stay in a file on each host)',
+      'include the value of this variable in the bundle that is sent to every peer (repeatable; by default, values stay in a file on each host)',
       collect
     )
     .option(
@@ -72,16 +72,23 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
       program
         .command('init')
         .description('generate the sources of the first or the next version of a service')
-        .argument('[directory]', 'directory of the service; each version gets a directory in it', '.')
-        .option('--class <name>', 'write this class (repeatable; default: Notes, or all existing ones)', collect)
+        .argument('[directory]', 'directory of the service, with one subdirectory per version', '.')
+        .option('--class <name>', 'generate this class (repeatable; default: Notes, or all existing ones)', collect)
         .option('--replicated', 'generate classes that replicate their state to a majority of their group')
         .option(
           '--server',
-          'write the first version of a server, to which clients connect directly; also with --unit or --pid'
+          'generate the first version of a server that clients connect to directly; can be combined with --unit or --pid'
         )
-        .option('--parent <file>', 'write the version after the one in this upgrade file (repeatable)', collect)
-        .option('--running', "write the version after the fleet's newest version, and download the upgrade files")
-        .option('--undo', 'with --parent or --running: roll back to the code before the newest version')
+        .option(
+          '--parent <file>',
+          'generate the version that follows the one in this upgrade file (repeatable)',
+          collect
+        )
+        .option('--running', "download the fleet's upgrade files, and generate the next version")
+        .option(
+          '--undo',
+          'with --parent or --running: generate a version that restores the code from before the newest version'
+        )
         .option(
           '--again <version>',
           'after a rollback, copy the sources of this version into a new version so that you can fix them',
@@ -113,17 +120,21 @@ export function packCommands(program: Command, terminal: Terminal): void {
         .addOption(requiredRootOption())
         .option(
           '--parent <file>',
-          'upgrade file of the previous version (repeatable; add older versions for classes that it does not change)',
+          'upgrade file of the previous version (repeatable; also pass older versions if the previous version does not contain every class)',
           collect
         )
-        .option('--rival <file>', 'upgrade file of the other branch of a fork, which this upgrade replaces', collect)
+        .option(
+          '--rival <file>',
+          'to resolve a fork: upgrade file of the other branch that this upgrade replaces',
+          collect
+        )
         .option(
           '--no-check',
           'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
         )
         .option(...STRICT_OPTION)
         .option(...RETIRED_OPTION, wholeNumber)
-        .option('--no-undo', 'omit the rollback for "upstart undo", which roughly doubles the size of the bundle')
+        .option('--no-undo', 'do not pack a rollback for "upstart undo"; this roughly halves the size of the bundle')
         .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
         .option('--expires <time>', 'deadline for injecting the upgrade, as a duration or a time', '30d')
         .addOption(outOption('upgrade file to write (default: vN.upgrade)'))
@@ -146,7 +157,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--parent <file>',
-        'upgrade file of an earlier version, which is then served on its own port; required by --state (repeatable)',
+        'also serve the earlier version in this upgrade file, on its own port; required by --state (repeatable)',
         collect
       )
       .option(
@@ -169,7 +180,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
         'test that callers do not notice an upgrade or its rollback, and test the code against its specification if it has one'
       )
       .argument('<source>', 'directory of upgrade.ts, or the file itself')
-      .option('--parent <file>', 'upgrade file of an earlier version, which has the old code (repeatable)', collect)
+      .option('--parent <file>', 'upgrade file that contains the code of an earlier version (repeatable)', collect)
       .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
       .option(
         '--steps <n>',

@@ -33,7 +33,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
       'Usage',
       `--at-most ${atMost / 1000}s: the peer would consider its objects hung and restart them`,
       {
-        fix: 'give at most 20s, or stop the peer first'
+        fix: 'use at most 20s, or stop the peer first'
       }
     )
   const say = (text: string): void => terminal.progress?.(text)
@@ -46,7 +46,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     ...(pauseMs === 0 ? [] : [`its objects were stopped for ${pauseMs} ms`]),
     ...(pauseMs === 0 ? [] : serversIn(made)).map(
       (name) =>
-        `note: the server ${name} did not respond to clients or other members for those ${pauseMs} ms. The copy is what a crash at that moment would have left`
+        `note: the server ${name} did not respond to clients or other members for those ${pauseMs} ms. The backup contains the state that a crash at that moment would have left`
     ),
     ...(Object.keys(configuration).length === 0
       ? []
@@ -110,7 +110,7 @@ export async function restoreCommand(
   const { peer, at } = about
   const lines = [
     `${options.data}: peer ${shortPeer(peer)} as it was ${sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')}`,
-    `it belongs to ${await describeUser(owner)}, who has to run the peer`,
+    `the data belongs to ${await describeUser(owner)}, so run the peer as that user`,
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values are from the backups of other members`]),
@@ -136,13 +136,13 @@ function adviseOnConfiguration(
     const missing = paths.filter((path) => !existsSync(path))
     return missing.length === 0
       ? []
-      : [`this host lacks ${missing.join(', ')}; --configuration DIR writes the copies in the backup`]
+      : [`this host lacks ${missing.join(', ')}; to restore these files from the backup, add --configuration DIR`]
   }
   if (paths.length === 0) return ['the backup has no configuration, root or ticket, so you have to provide them']
   const moved = paths.filter((path) => !written.includes(path))
   return moved.length === 0
     ? []
-    : [`the peer was started with ${moved.join(', ')}; name the new paths in its configuration`]
+    : [`the peer was started with ${moved.join(', ')}; update these paths in its configuration`]
 }
 
 const run = promisify(execFile)
@@ -181,10 +181,11 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  */
 async function checkNotRunning(connect: Connect, { peer: id }: About, options: RestoreOptions): Promise<string[]> {
   const warning =
-    'if the peer still runs elsewhere, stop it before you start this one: when two peers share an identity, only one of them serves'
+    'if the peer still runs elsewhere, stop it before you start the restored copy, because only one of two peers with the same identity can serve'
   if (!canConnect(options)) return [warning]
   const status = await fetchStatus(connect, options).catch(toUnreachable)
-  if (status instanceof Refusal) return [`no peer could be asked whether it still runs elsewhere; ${warning}`]
+  if (status instanceof Refusal)
+    return [`the fleet could not be reached to check whether the peer still runs elsewhere; ${warning}`]
   const running = status.peers.find((one) => one.peer === id && (one.self || one.connected) && !one.left)
   if (running === undefined) return []
   const where = running.addresses[0] ?? 'an address that is not known'

@@ -66,12 +66,12 @@ function toRawOutput(value: Value): string | Uint8Array {
 function chooseTarget({ to, group, key, roster }: CallOptions): CallTarget['to'] {
   if (to !== undefined && roster !== undefined) throw conflict('--to and --roster both select the peer to call')
   if (roster !== undefined && (group === undefined || key === undefined))
-    throw new Refusal('Usage', '--roster needs --group, and --key, which chooses one of its members')
+    throw new Refusal('Usage', '--roster needs both --group and --key')
   if (to !== undefined) return { peer: to }
   if (group !== undefined)
     return { group, ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster }) }
   if (key !== undefined)
-    throw new Refusal('Usage', '--key chooses a member of a group', { fix: 'give the group with --group' })
+    throw new Refusal('Usage', '--key chooses a member of a group', { fix: 'specify the group with --group' })
   return 'any'
 }
 
@@ -130,7 +130,7 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
         .argument('<method>')
         .argument('[args...]', 'JSON values or plain strings')
     )
-      .requiredOption('--at <version>', 'version of the class that the arguments are for', version)
+      .requiredOption('--at <version>', 'version of the class to call', version)
       .option(
         '--to <peer>',
         'call this peer, by its name or the end of its id (default: any peer that serves the version)'
@@ -138,7 +138,7 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
       .option('--group <group>', 'call a member of this group')
       .option('--key <key>', 'prefer the member of the group that this key selects')
       .option('--roster <n>', 'call only the member that the key selects in this roster of the group', wholeNumber)
-      .option('--id <id>', 'id of the call, by which the object can recognise a retry')
+      .option('--id <id>', 'id of the call, which lets the object recognize a retry')
       .addOption(durationOption('--timeout <time>', 'time limit for the call, including all retries', '10s')),
     terminal,
     (options, args) => call(connect, args, options, terminal)

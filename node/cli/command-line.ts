@@ -13,7 +13,7 @@ import { fleetCommands } from './fleet-commands.ts'
 import { contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
 import { injectCommands } from './inject.ts'
-import { localPeerCommands } from './locks.ts'
+import { localPeerCommands } from './local-commands.ts'
 import { membershipCommands } from './membership.ts'
 import { hasOption } from './options.ts'
 import { pauseCommands } from './pauses.ts'
@@ -108,9 +108,9 @@ interface KeyOptions {
 async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptions, terminal: Terminal): Promise<void> {
   const paths = [...sign, ...(Array.isArray(key) ? key : []), ...(identity === undefined ? [] : [identity])]
   if (paths.length === 0) return
-  const { exposureOf } = await import('../keys/operator-keys.ts')
+  const { describeExposure } = await import('../keys/operator-keys.ts')
   for (const path of new Set(paths)) {
-    const exposure = await exposureOf(path)
+    const exposure = await describeExposure(path)
     if (exposure === undefined) continue
     if (strictKeys === true) throw new Refusal('Usage', exposure)
     printMessage(terminal, `upstart: ${exposure}`)
@@ -120,7 +120,7 @@ async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptio
 /** Returns the definitions of all commands for generating documentation. The commands cannot connect to a fleet. */
 export function programOf(): Command {
   const connect: Connect = async () => {
-    throw new Error('a description has no connection')
+    throw new Error('this program only describes the commands, and cannot connect to a fleet')
   }
   return createProgram({ connect, release: '' }, processTerminal, [])
 }

@@ -42,7 +42,7 @@ export async function connected<Result>(
   // `--peer "$PEER"` with an unset variable gives an empty address.
   const named = (peers ?? []).filter((address) => address !== '')
   if (named.length === 0) {
-    throw new Refusal('Usage', 'no peer to connect to: give --peer ADDRESS (or set UPSTART_PEER)', {
+    throw new Refusal('Usage', 'no peer to connect to: pass --peer ADDRESS (or set UPSTART_PEER)', {
       fix: '"upstart-peer" prints its addresses when it starts'
     })
   }
@@ -115,7 +115,7 @@ export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement', bytes: U
     'Lapsed',
     `the ${kind} is signed by keys of an earlier root, and root ${trust.root.version} does not vouch for it`,
     {
-      fix: `${kind === 'entry' ? 'pack the upgrade' : 'make it'} again, and sign it with keys of root ${trust.root.version}`
+      fix: `${kind === 'entry' ? 'pack the upgrade' : 'create the statement'} again, and sign it with keys from root ${trust.root.version}`
     }
   )
 }

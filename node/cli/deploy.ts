@@ -80,7 +80,7 @@ function isSameUpgrade(a: Manifest, b: Manifest): boolean {
 function adviseDeployFlags(error: unknown): never {
   if (!(error instanceof Refusal) || error.code !== 'CheckFailed') throw error
   const fix =
-    'the flags of "upstart deploy" for this are --no-strict (callers may notice a change) and --no-undo (there is no rollback)'
+    'with "upstart deploy", use --no-strict to allow a change that callers notice, or --no-undo to deploy without a rollback'
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
 }
 
@@ -149,7 +149,7 @@ class Deployment {
       const failure = await this.#fetch(parent)
       if (failure === undefined) flags.push('--parent', this.#fileOf(parent.version))
       else if (parent === parents.at(-1)) throw failure
-      else this.#steps.say(`note: version ${parent.version} is left out, because ${failure.problem}`)
+      else this.#steps.say(`note: version ${parent.version} is skipped, because ${failure.problem}`)
     }
     const retired = parents.findLast((one) => one.retired)
     return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
@@ -197,7 +197,7 @@ class Deployment {
     } finally {
       removeFile(draft)
     }
-    const problem = `the fleet already has a version ${version}, which differs from ${directory} or was packed with other flags or another release`
+    const problem = `the fleet already has a version ${version}, but it does not match ${directory}: either the code differs, or it was packed with other flags or another release`
     throw new Refusal('StaleParent', problem, {
       fix: `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
     })
@@ -278,7 +278,7 @@ class Deployment {
     const json = { outcome, version, path: this.#file, reason, next: [] }
     const { head } = this.#status
     if (outcome === 'done' && head.version > version) {
-      const note = `note: the fleet already has version ${head.version}; begin the next one with "upstart init ${service} --running"`
+      const note = `note: the fleet already has version ${head.version}; start the next version with "upstart init ${service} --running"`
       return { json, text: `${waited.text}\n${note}` }
     }
     const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
@@ -287,7 +287,7 @@ class Deployment {
     return {
       ...waited,
       json,
-      text: `${waited.text}\nnote: nothing was rolled back, because no halt blames version ${version}`
+      text: `${waited.text}\nnote: nothing was rolled back, because no guard has found version ${version} to be at fault`
     }
   }
 
@@ -333,7 +333,7 @@ class Deployment {
 
 export async function deploy(invocation: Invocation, path: string, options: DeployOptions): Promise<Answer> {
   if (options.undoOnFailure === true && !options.undo)
-    throw conflict('--undo-on-failure needs the rollback that --no-undo leaves out')
+    throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
   const sources = await findSources(path)
   const fleet = await steps.connected(options.peer, async (connection) => ({

@@ -52,7 +52,7 @@ async function findingsOfPeer(
   release: string
 ): Promise<{ findings: Finding[]; peer?: string }> {
   if (root === undefined)
-    throw new Refusal('Usage', '--peer needs the root.json of the fleet: give --root FILE (or set UPSTART_ROOT)')
+    throw new Refusal('Usage', '--peer needs the root.json of the fleet: pass --root FILE (or set UPSTART_ROOT)')
   const { peerFindings } = await import('../operator/doctor/peer-checks.ts')
   const rootBytes = await readRoot(root)
   let asked: Asked
@@ -99,7 +99,7 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
       if (data === undefined && peer === undefined)
         throw new Refusal(
           'Usage',
-          'no peer to examine: give --data DIR of a peer on this host, --peer ADDRESS, or both'
+          'no peer to examine: pass --data DIR for a peer on this host, --peer ADDRESS for a running peer, or both'
         )
       const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
       const ofHost =

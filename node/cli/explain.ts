@@ -6,7 +6,7 @@
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import { unreachedMembers } from '../operator/doctor/reachability.ts'
-import { caseOf } from '../operator/fleet-health.ts'
+import { findCase } from '../operator/fleet-health.ts'
 import { isGone, nameIn, namer } from '../operator/peer-status.ts'
 import { faultyNext, remediesOf, type Unreachable } from '../operator/remedies.ts'
 import type { PauseStatus, PeerStatus, Status } from '../operator/status.ts'
@@ -46,7 +46,7 @@ async function findStatus(
   }
   if (name!.length < LEAST_END)
     throw new Refusal('Usage', `the queried peer knows no peer called ${name}`, {
-      fix: `to select a peer by its id, give at least the last ${LEAST_END} characters`
+      fix: `to select a peer by its id, use at least the last ${LEAST_END} characters`
     })
   refuseFormer(name!, first)
   if (first.tally.by === 'records')
@@ -56,8 +56,8 @@ async function findStatus(
   const where = asked.map((one) => nameIn(first, one)).join(', ')
   throw new Refusal(
     'Unreachable',
-    `peer ${name} is not known at ${where}, since each peer knows only about a hundred others`,
-    { fix: `give the address of that peer, or of a member of its group, with --peer${similarPeer(name ?? '', first)}` }
+    `peer ${name} is not known at ${where}, because each peer knows only about a hundred others`,
+    { fix: `use --peer to connect to that peer or to a member of its group${similarPeer(name ?? '', first)}` }
   )
 }
 
@@ -85,7 +85,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
     const { version, target, phase, serving, reason, why, since } = record
     const failed = record.failed.filter((one) => one.version > version)
     const statement = status.pauses.find((one) => one.hash === why?.statement) ?? null
-    const unwell = caseOf(peer, object, record)?.reason ?? null
+    const unwell = findCase(peer, object, record)?.reason ?? null
     const concern = status.concerns?.find(
       (one) => one.affectsClients === true && (one.object ?? object) === object && one.peers.includes(peer.peer)
     )
@@ -138,9 +138,9 @@ function explanationText(
     : `${peer.connected ? '' : 'not '}connected to the peer that was asked`
   const name = peer.name == null ? '' : `${peer.name}  `
   const lines = [`${name}${peer.peer}`, [group, ...labels, place].join(', ')]
-  if (peer.left) return [...lines, 'has left the fleet; to undo it, run "upstart return" on its host'].join('\n')
+  if (peer.left) return [...lines, 'has left the fleet; to bring it back, run "upstart return" on its host'].join('\n')
   if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
-  if (peer.gone === true && !peer.left) lines.push('an operator excluded it: no peer waits for it')
+  if (peer.gone === true && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
   for (const { grade, text, fix } of peer.faults ?? [])
     lines.push(`${grade === 'bad' ? 'problem' : 'warning'}: ${text}; ${fix}`)
   const now = Date.parse(status.at)

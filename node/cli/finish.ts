@@ -40,7 +40,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
   const { log } = status
   if (log.some(({ servers }) => servers === undefined))
     throw new Refusal('Usage', `${nameOf(status)} runs release ${status.release}, which does not support servers`, {
-      fix: 'give --peer with the address of a member of the cluster'
+      fix: 'use --peer to connect to a member of the cluster'
     })
   if (name !== undefined) {
     const hash = await findEntryHash(name, ask)
@@ -86,13 +86,17 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   if (members.length === 0 || missing.length > 0) {
     const who = members.length === 0 ? 'no known peer runs it' : `${namePeers(missing)} must upgrade first`
     throw new Refusal('Usage', `version ${version} does not run on all members yet: ${who}`, {
-      fix: `wait for the roll-out with "upstart wait ${version}", and finish it then`
+      fix: `wait for the roll-out with "upstart wait ${version}", and then run this command again`
     })
   }
   if (members.every((one) => recordOf(one).version > version))
-    throw new Refusal('Usage', `all members run a later version than ${version}, so none would run its "finish" hook`, {
-      fix: 'leave out the version, or name the one that they run'
-    })
+    throw new Refusal(
+      'Usage',
+      `all members run a version later than ${version}, so none of them would run the "finish" hook of version ${version}`,
+      {
+        fix: 'omit the version, or specify the version that the members run'
+      }
+    )
 }
 
 interface Reading {
@@ -147,7 +151,7 @@ export async function finish(
     follows(`${count} the "finish" hook, and "upstart undo" is refused from now on`)
     const down = members.filter((one) => one.peer.missed || !recordOf(one).serving)
     if (down.length > 0)
-      note(`the hook runs only when all members are ready, and waits for ${namePeers(down.map(({ peer }) => peer))}`)
+      note(`the hook runs only when all members are ready, so it waits for ${namePeers(down.map(({ peer }) => peer))}`)
     return { what: 'approve', target: finishTarget(upgrade.hash) }
   })
   const json = { ...answer.json, version: upgrade.version }

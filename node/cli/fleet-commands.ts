@@ -48,7 +48,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       const context = invocation.context()
       if (context === undefined)
         throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was stopped`, {
-          fix: 'run this in the directory of "upstart fleet new", without UPSTART_ROOT'
+          fix: 'unset UPSTART_ROOT, and run this command in the directory where you ran "upstart fleet new"'
         })
       return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
     }
@@ -56,15 +56,16 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
   withAction<DeployOptions>(
     withSigning(withFleet(program.command('deploy')))
       .description(
-        'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are those of "upstart wait"; 5 also means that signatures are missing'
+        'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing'
       )
-      .argument('[directory]', 'directory of the service, whose newest version is deployed, or of one version', '.')
-      .option(
-        '--no-strict',
-        'also deploy a change that callers can notice and that upgrade.ts does not list under "changes"'
+      .argument(
+        '[directory]',
+        'directory of the version to deploy, or of the service to deploy its newest version',
+        '.'
       )
+      .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
       .option('--no-undo', 'deploy the version without a rollback')
-      .option('--undo-on-failure', 'roll the version back if the roll-out halts because of it')
+      .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
       .addOption(waitOption('30m', 'maximum time to wait for the outcome')),
     terminal,
     async (options, [directory = '.']) => (await import('./deploy.ts')).deploy(invocation, directory, options)
@@ -73,10 +74,10 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
     withSigning(withFleet(program.command('renew')))
       .description('sign new tickets for all current members and for you, and deliver them through the fleet')
       .option('--expires <time>', 'expiry of the new tickets, as a duration or a time', '90d')
-      .option('--operator <file>', "also renew this operator's ticket, in its file (repeatable)", collect)
+      .option('--operator <file>', 'also renew the operator ticket in this file (repeatable)', collect)
       .option(
         '--ssh <destination>',
-        'a host that the context file does not list, for a member that needs ssh (repeatable)',
+        'also deliver tickets over ssh to this host, if the context file does not list it (repeatable)',
         collect
       )
       .option('--dry-run', 'only list the tickets that would be renewed'),
@@ -91,23 +92,22 @@ function hostCommands(program: Command, invocation: Invocation): void {
   const host = program
     .command('host')
     .summary('manage hosts over ssh')
-    .description('install and manage the peers of hosts with systemd, over ssh')
+    .description('install and manage peers over ssh, on hosts that run systemd')
   const hostCommand = (name: string, description: string, usualWait?: string): Command =>
     withFleet(host.command(name).description(description))
       .addOption(waitOption(usualWait, 'maximum time to wait for each peer'))
-      .option('--force', 'stop or restart a peer without waiting until it and the other members of its group serve')
-  const archive = () =>
-    new Option('--archive <file>', 'install this archive of "upstart host archive" instead of building one')
+      .option('--force', 'stop or restart a peer without waiting for all members of its group to be serving')
+  const archive = () => new Option('--archive <file>', 'install this prebuilt archive from "upstart host archive"')
   const withPlacement = (command: Command): Command =>
     command
       .addOption(archive())
       .option(
         '--address <address>',
-        'where peers and commands reach the host, like /ip4/203.0.113.7/tcp/4001 (default: where ssh does)'
+        'address at which peers and commands reach the host, such as /ip4/203.0.113.7/tcp/4001 (default: the host that ssh connects to)'
       )
       .option(
         '--set <flag=value>',
-        'write this flag of upstart-peer into the configuration, like label=zone=a (repeatable)',
+        'add this upstart-peer flag to the configuration file, such as label=zone=a (repeatable)',
         collect
       )
   withAction<AddOptions>(
@@ -123,10 +123,13 @@ function hostCommands(program: Command, invocation: Invocation): void {
   )
   withAction<RemoveOptions>(
     withSigning(
-      hostCommand('remove', 'take a peer out of the fleet, revoke its ticket, and disable it; its data stays')
+      hostCommand(
+        'remove',
+        'remove a peer from the fleet, revoke its ticket, and disable its service; its data is kept'
+      )
     )
       .argument('<host>', 'name of the host')
-      .option('--failed', 'the peer will never serve again: exclude it without waiting for it to leave'),
+      .option('--failed', 'exclude a peer that has failed permanently, without waiting for it to leave'),
     terminal,
     async (options, [name]) => (await import('./host-remove.ts')).removeHost(invocation, name!, options)
   )
@@ -159,7 +162,9 @@ function archiveCommand(host: Command, invocation: Invocation): void {
   withAction<{ out: string; arch: Architecture }>(
     host
       .command('archive')
-      .description('build the archive for hosts: this release with node and exactly the packages of the lock file')
+      .description(
+        'build the archive that is installed on hosts; it contains this release, Node.js and the packages in the lock file'
+      )
       .addOption(new Option('--arch <cpu>', 'CPU architecture of the hosts').choices(['x64', 'arm64']).default('x64'))
       .addOption(outOption('archive to write').default('upstart-peer.tar.gz')),
     terminal,

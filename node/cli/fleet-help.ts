@@ -17,7 +17,7 @@ export const FLEET_ENTRIES = {
     summary: 'release the next version of a service',
     examples: {
       'deploy shop': 'deploy the newest version in the directory shop',
-      'deploy shop --undo-on-failure --for 2h': 'roll it back if the roll-out halts because of it'
+      'deploy shop --undo-on-failure --for 2h': 'roll the version back if it causes the roll-out to halt'
     },
     answer: {
       outcome: 'as for `upstart wait`, or `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
@@ -52,7 +52,8 @@ export const FLEET_ENTRIES = {
     },
     answer: {
       hosts: '`name`, `address`, `group`, `ssh`',
-      waiting: 'hosts that a replicated class keeps out of the roster for now; the exit code is then 5',
+      waiting:
+        'hosts that are not in the roster yet, because a replicated class accepts one new member at a time; the exit code is then 5',
       notes: ''
     }
   },

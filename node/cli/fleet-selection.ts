@@ -164,8 +164,8 @@ export class FleetSelection {
     // A command with `--data` acts on the peer in that directory, which may not be the first host in the context file.
     if (given.data !== undefined) return
     if (command.name() === 'leave' && command.args.length === 0 && given.peer === undefined)
-      throw new Refusal('Usage', 'you did not say which peer should leave', {
-        fix: 'give its name: upstart leave NAME'
+      throw new Refusal('Usage', 'the command does not specify which peer should leave', {
+        fix: 'specify the peer by name: upstart leave NAME'
       })
     if (hasOption(command, '--peer')) fill(command, 'peer', context.addresses)
     const role = roleOf(command)

@@ -18,7 +18,7 @@ export interface Entry {
 
 /** The fields that appear in the output of many commands. */
 export const COMMON_ANSWER = {
-  hash: 'SHA-256 of the signed document; other commands accept it as a name',
+  hash: 'SHA-256 of the signed document; other commands accept it as an identifier',
   path: 'the file or directory that the command wrote, signed or checked',
   version: 'version of the upgrade or root',
   fleet: 'hash that identifies the fleet',
@@ -153,7 +153,7 @@ const WRITE: Record<string, Entry> = {
       'init shop': 'create version 1 of a service in shop/v1',
       'init shop --class Cart': 'create version 1 with a class named Cart',
       'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
-      'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix it',
+      'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix the code',
       'init --service /srv/notes': 'create version 1 from an existing service',
       'init --server --unit redis-server.service': 'create version 1 from a server that clients connect to directly',
       'init --client lib --running':
@@ -186,13 +186,13 @@ const WRITE: Record<string, Entry> = {
       bundle: '`length`, number of `pieces`, `sha256`',
       contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
       signatures,
-      checked: 'extent of the short check against specifications, or null',
+      checked: 'what the short check against the specifications covered, or null',
       chains,
       rollback: 'whether `upstart undo` can roll the version back',
       hints: 'possible problems that the short check found',
       warnings: '',
-      typeErrors: 'what the compiler of your project reports; null if types were not checked',
-      schedules: 'faults that they do not detect, and the labels that they use'
+      typeErrors: 'errors from the TypeScript compiler of your project; null if types were not checked',
+      schedules: 'faults that the schedules do not detect, and the labels that they use'
     }
   },
   dev: {
@@ -222,7 +222,7 @@ const WRITE: Record<string, Entry> = {
     answer: {
       version,
       ok: 'whether the check passed',
-      verdict: 'the last line of the report, which says what the result rests on',
+      verdict: 'the last line of the report, which says what the result is based on',
       chains,
       classes: '`matrix` of methods, `differences`, `check` (passes, and the shortest history with a violation)',
       added: 'new classes',
@@ -274,7 +274,7 @@ const WRITE: Record<string, Entry> = {
     summary: 'roll back the newest version',
     examples: {
       'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
-      'undo --sign alice -o back.upgrade': 'only write the file, for another signer'
+      'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
     },
     answer: {
       path,
@@ -297,7 +297,7 @@ const WRITE: Record<string, Entry> = {
 const ROLL_OUT: Record<string, Entry> = {
   inject: {
     summary: 'send a signed file to the fleet',
-    examples: { 'inject v2.upgrade': 'send the upgrade to one peer, which passes it on to all others' },
+    examples: { 'inject v2.upgrade': 'send the upgrade to one peer, which forwards it to all others' },
     answer: {
       kind: '`entry`, `statement` or `root`',
       hash,
@@ -333,7 +333,7 @@ const ROLL_OUT: Record<string, Entry> = {
     'resume --sign operator': 'lift the only active pause; holds are not affected',
     'resume 2 --sign operator': 'lift the pause of version 2'
   }),
-  hold: statement('pause one peer, or one label', {
+  hold: statement('pause upgrades on one peer, or on all peers with a label', {
     'hold SCVe2Xo --sign operator': 'hold one peer, given by the end of its id',
     'hold region=eu --sign operator': 'hold all peers with this label'
   }),
@@ -342,7 +342,7 @@ const ROLL_OUT: Record<string, Entry> = {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries or delays'
   }),
   abort: statement('stop an upgrade permanently', {
-    'abort 2 --sign operator': 'stop further peers from installing version 2; peers that already run it keep it'
+    'abort 2 --sign operator': 'stop more peers from installing version 2; peers that already run it are not affected'
   }),
   retry: statement('try a failed upgrade again', {
     'retry 2 --sign operator': 'retry on every peer on which it failed',
@@ -403,7 +403,7 @@ const MEMBERS: Record<string, Entry> = {
     }
   },
   return: {
-    summary: 'undo "leave", on the host of the peer',
+    summary: 'bring the peer on this host back after "leave"',
     examples: {
       'return --data /var/lib/upstart-peer/data': 'rejoin the fleet; the peer may be running or stopped',
       'return --data /var/lib/upstart-peer/data --from /srv/shop':
@@ -452,7 +452,7 @@ const MEMBERS: Record<string, Entry> = {
       peer,
       at: 'time of the copy',
       owner: 'uid of the user who owns the data',
-      objects: '`version`, and the `groups` whose members bring it up to date before it votes',
+      objects: '`version`, and the `groups` from which the object catches up before it votes',
       merged: 'number of values from the backups of other members',
       notes
     }

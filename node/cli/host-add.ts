@@ -18,7 +18,7 @@ export interface AddOptions extends HostOptions {
   group?: string
 }
 
-export const NEXT_ROSTER = 'the log of every member has "the next roster may come" (upstart logs CLASS --data DIR)'
+export const NEXT_ROSTER = 'the log of every member shows "the next roster may come" (upstart logs CLASS --data DIR)'
 
 interface Candidate {
   remote: RemoteHost
@@ -37,7 +37,7 @@ export async function addHosts(
   const setup = new HostSetup(invocation, options)
   const { context, steps } = setup
   if (context.hosts.some(({ ssh }) => ssh === undefined))
-    throw new Refusal('Usage', `${context.name} is a practice fleet, whose peers other hosts cannot reach`, {
+    throw new Refusal('Usage', `${context.name} is a practice fleet, so other hosts cannot reach its peers`, {
       fix: 'create a fleet without --local in another directory'
     })
   if (destinations.length > 1 && (options.address !== undefined || options.set?.some((one) => one.startsWith('name='))))
@@ -49,7 +49,7 @@ export async function addHosts(
     candidates.push(await examine(setup, new RemoteHost(destination), options.group))
   const twice = candidates.find(({ name }, index) => candidates.findIndex((other) => other.name === name) !== index)
   if (twice !== undefined)
-    throw new Refusal('Usage', `two of the hosts would be called ${twice.name}`, { fix: 'name each host once' })
+    throw new Refusal('Usage', `two of the hosts would be called ${twice.name}`, { fix: 'list each host only once' })
 
   const hosts: FleetHost[] = []
   for (const candidate of candidates) hosts.push(await prepare(setup, candidate))
@@ -65,7 +65,7 @@ export async function addHosts(
   const json = { hosts, waiting: waiting.map(({ name }) => name), notes: setup.notes }
   const done = `fleet ${context.name}: peers run on ${names(hosts)}, with nightly backups`
   if (waiting.length === 0) return { json, text: setup.withNotes([done]) }
-  const next = `the roster does not name ${names(waiting)} yet, because a replicated class takes one new member at a time; run this command again when ${NEXT_ROSTER}`
+  const next = `the roster does not list ${names(waiting)} yet, because a replicated class accepts only one new member at a time; run this command again when ${NEXT_ROSTER}`
   return { json, text: setup.withNotes([done, next]), code: EXIT_CODES['waits for you'] }
 }
 
@@ -78,7 +78,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   if (hasStore && peer === undefined)
     throw new Refusal(
       'Usage',
-      `${destination} has the data of a peer without its key, as after "upstart host replace"`,
+      `${destination} has the data of a peer but not its key, which is the state after "upstart host replace"`,
       {
         fix: `move ${configuration!.data} aside on that host, and run this command again`
       }
@@ -91,13 +91,13 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   const name = listed?.name ?? (hasStore ? configuration!.name : null) ?? setup.nameFor(remote)
   const other = hosts.find((host) => host !== listed && (host.name === name || host.ssh === destination))
   if (other !== undefined)
-    throw new Refusal('Usage', `the fleet already has a host ${other.name}, whose peer is not on ${destination}`, {
-      fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or give --set name=NAME`
+    throw new Refusal('Usage', `the fleet already has a host ${other.name}, but its peer is not on ${destination}`, {
+      fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or choose another name with --set name=NAME`
     })
   const present = hasStore ? configuration!.group : null
   if (present !== null && wantedGroup !== undefined && present !== wantedGroup)
     throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its membership`, {
-      fix: `give --group ${present}`
+      fix: `pass --group ${present}`
     })
   return { remote, state, name, group: present ?? wantedGroup ?? listed?.group ?? setup.context.name, listed }
 }
@@ -167,7 +167,7 @@ async function admit(setup: HostSetup, { remote, state, name, listed }: Candidat
     if (signatures < threshold)
       throw new Refusal(
         'UnderThreshold',
-        `a ticket needs ${threshold} signatures, and the keys here give ${signatures}`,
+        `a ticket needs ${threshold} signatures, but the keys on this machine provide only ${signatures}`,
         {
           fix: `write one with "upstart admit ${state.peer}" and "upstart sign", copy it to ${state.ticketFile} on ${name}, and run this command again`
         }

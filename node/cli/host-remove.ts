@@ -60,9 +60,9 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
   if (record === undefined)
     throw new Refusal(
       'NotAdmitted',
-      `${host.name} runs, but the other peers do not know it, so it cannot be told to leave`,
+      `${host.name} is running, but it cannot be told to leave, because the other peers do not know it`,
       {
-        fix: 'renew its ticket with "upstart renew", or give --failed'
+        fix: 'renew its ticket with "upstart renew", or pass --failed'
       }
     )
   if (record.leaving !== true) {
@@ -79,7 +79,7 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
       : undefined
   })
   if (obstacle !== undefined)
-    throw new Refusal('StillNeeded', obstacle, { fix: 'run this command again, or give --failed' })
+    throw new Refusal('StillNeeded', obstacle, { fix: 'run this command again, or pass --failed' })
 }
 
 /**
@@ -101,7 +101,7 @@ async function exclude(
   if (others.length === 0 && (record === undefined || record.left || (isGone(record) && record.excluded))) return
   if (!hasFailed && record?.left !== true)
     throw new Refusal('Unreachable', `${host.name} does not respond, so it cannot leave by itself`, {
-      fix: 'start it, or give --failed if it will never serve again'
+      fix: 'start it, or pass --failed if it will never serve again'
     })
   const options = { peer: setup.addressesWithout(id), ...steps.signingFor('operator') }
   // After an interrupted attempt, the newest roster may no longer list the peer, so the group is taken from the context file.

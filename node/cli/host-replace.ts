@@ -45,7 +45,9 @@ export async function replaceHost(
   const isSameHost = old.ssh === destination
   const newName = isSameHost ? old.name : setup.nameFor(remote)
   if (context.hosts.some((host) => host !== old && (host.name === newName || host.ssh === destination)))
-    throw new Refusal('Usage', `${destination} is already a host of the fleet`, { fix: 'give a host without a peer' })
+    throw new Refusal('Usage', `${destination} is already a host of the fleet`, {
+      fix: 'choose a host that has no peer'
+    })
   setup.steps.say(`> examining ${destination}`)
   let state = await setup.inspect(remote)
   if (state.hasStore && state.peer !== id)
@@ -105,7 +107,7 @@ async function transfer(
   const state = found instanceof Refusal ? undefined : found
   if (state !== undefined && state.bootId === target.state.bootId)
     throw new Refusal('Usage', `${old.ssh} and ${target.remote.ssh.destination} are the same host`, {
-      fix: `write ${old.ssh} for both`
+      fix: `use ${old.ssh} as the destination`
     })
   const data = state?.peer === id && state.hasStore ? state.configuration!.data : undefined
   // An earlier, interrupted attempt has already restored the data and retired the old key.
@@ -137,7 +139,7 @@ async function transfer(
   const { peer } = (about ?? {}) as { peer?: string }
   if (peer !== id)
     throw new Refusal('Usage', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
-      fix: `give a backup of peer ${id}`
+      fix: `use a backup of peer ${id}`
     })
   // On a host that has only lost its disk, systemd keeps trying to start the peer.
   if (target.state.isEnabled) await target.remote.disable()
@@ -162,7 +164,7 @@ async function checkLost(
       'Unreachable',
       found instanceof Refusal ? found.problem : `${old.ssh} no longer has the data of ${old.name}`,
       {
-        fix: 'if that data is lost, give its newest backup with --backup DIR'
+        fix: 'if that data is lost, restore its newest backup with --backup DIR'
       }
     )
   const [own, fleet] = [
@@ -171,7 +173,7 @@ async function checkLost(
   ]
   const isConnected = !(fleet instanceof Refusal) && fleet.peers.some(({ peer, connected }) => peer === id && connected)
   if (!(own instanceof Refusal) || isConnected)
-    throw new Refusal('Locked', `the peer of ${old.name} is still running, and ssh cannot stop it`, {
+    throw new Refusal('Locked', `the peer of ${old.name} is still running, and cannot be stopped over ssh`, {
       fix: 'stop it first; if it has just stopped, run this command again in a minute'
     })
 }
@@ -195,9 +197,13 @@ function checkSettings(setup: HostSetup, host: FleetHost, state: HostState, isSa
   const { address, set = [] } = setup.options
   const isSet = (name: string): boolean => set.some((one) => one.startsWith(`${name}=`))
   if (!isSameHost && announce.length > 0 && address === undefined && !isSet('announce'))
-    throw new Refusal('Usage', `the old host announced ${announce.join(', ')}, which may not lead to ${host.name}`, {
-      fix: 'run this command again with --address'
-    })
+    throw new Refusal(
+      'Usage',
+      `the old host announced ${announce.join(', ')}, but that address may not reach ${host.name}`,
+      {
+        fix: 'run this command again with --address'
+      }
+    )
   const fixed = listen?.filter((one) => !/^\/(ip4\/(0\.0\.0\.0|127\.[\d.]+)|ip6\/::1?)\//.test(one)) ?? []
   if (!isSameHost && fixed.length > 0 && !isSet('listen'))
     throw new Refusal('Usage', `the old host listened on ${fixed.join(', ')}`, {

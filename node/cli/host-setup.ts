@@ -1,4 +1,7 @@
-/** The steps that `host add`, `host remove`, `host replace` and `host update` share (SPEC C64). */
+/**
+ * The steps that `host add`, `host remove`, `host replace` and `host update` share (SPEC C64). Unless `--force` is set, a running
+ * peer is stopped only when all other members of its group are serving and no member is upgrading.
+ */
 import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
@@ -54,7 +57,7 @@ export class HostSetup {
         'Usage',
         `no context file describes the fleet of ${options.root}, so its hosts cannot be recorded`,
         {
-          fix: 'run this in the directory of "upstart fleet new", or give --context FILE'
+          fix: 'run this command in the directory where you ran "upstart fleet new", or pass --context FILE'
         }
       )
     this.context = context
@@ -94,14 +97,16 @@ export class HostSetup {
   nameFor(remote: RemoteHost): string {
     const name = this.#setting('name') ?? remote.ssh.alias.replaceAll(':', '-').replace(/^-+/, '')
     if (peerNameSchema.safeParse(name).success) return name
-    throw new Refusal('Usage', `${name} cannot be the name of a peer`, { fix: 'give another one with --set name=NAME' })
+    throw new Refusal('Usage', `${name} cannot be the name of a peer`, {
+      fix: 'choose another name with --set name=NAME'
+    })
   }
 
   /** Returns the address at which other peers and commands reach a host, without the peer ID. */
   async addressFor(remote: RemoteHost, state: HostState): Promise<string> {
     const { address } = this.options
     if (address !== undefined && !/^\/(ip4|ip6|dns|dns4|dns6)\/[^/\s]+\/tcp\/\d+$/.test(address))
-      throw new Refusal('Usage', `--address ${address} is not an address`, {
+      throw new Refusal('Usage', `--address ${address} is not a valid address`, {
         fix: 'write it like /ip4/203.0.113.7/tcp/4001'
       })
     if (address !== undefined) return address
@@ -124,7 +129,7 @@ export class HostSetup {
     if (state.hasStore && other !== undefined && other !== fleet)
       throw new Refusal(
         'WrongFleet',
-        `${destination} has a peer of another fleet (${shortHash(other)}), and was not changed`,
+        `${destination} has a peer of another fleet (${shortHash(other)}), so nothing was changed there`,
         {
           fix: `stop that peer and move ${state.configuration!.data} away, or use another host`
         }
@@ -145,7 +150,7 @@ export class HostSetup {
     isRebuilt = false
   ): Promise<boolean> {
     const archive = this.options.archive ?? (await this.#provideArchive(remote, state, isRebuilt))
-    const fix = 'give the file that "upstart host archive" wrote'
+    const fix = 'specify the file that "upstart host archive" wrote'
     const checksum = this.#checksums.get(archive) ?? (await readChecksum(archive).catch(unreadable(archive, fix)))
     this.#checksums.set(archive, checksum)
     if (state.checksum === checksum && state.configuration !== undefined) return false
@@ -154,7 +159,7 @@ export class HostSetup {
     this.steps.say(`  ${release}`)
     if (isUnconfined)
       this.notes.push(
-        `bubblewrap could not be installed on ${host.name}, so it runs the code of upgrades without a sandbox; install it there, and restart the peer`
+        `bubblewrap could not be installed on ${host.name}, so that peer runs the code of upgrades without a sandbox; install bubblewrap there, and restart the peer`
       )
     return true
   }
@@ -164,7 +169,7 @@ export class HostSetup {
     if (architecture === undefined)
       throw new Refusal(
         'Usage',
-        `${remote.ssh.destination} is a ${machine} machine, and the lock file has no node for it`,
+        `${remote.ssh.destination} is a ${machine} machine, and the lock file has no Node.js build for that architecture`,
         {
           fix: 'use an x86_64 or aarch64 host'
         }
@@ -251,7 +256,7 @@ export class HostSetup {
     })
     if (obstacle === undefined) return status as Status
     throw new Refusal('NotJoined', obstacle, {
-      fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} is open from here and between the hosts, see "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
+      fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} can be reached from this machine and from the other hosts, look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
     })
   }
 
@@ -267,7 +272,7 @@ export class HostSetup {
     })
     if (obstacle !== undefined)
       throw new Refusal('StillNeeded', `${host.name} was not stopped, because ${obstacle}`, {
-        fix: 'see "upstart status" and run this command again, or give --force to continue anyway'
+        fix: 'see "upstart status" and run this command again, or pass --force to continue anyway'
       })
   }
 

@@ -32,7 +32,7 @@ export async function updateHosts(
   const updated: Updated[] = []
   for (const host of hosts) updated.push(await updateHost(setup, host, options.force === true))
   if (options.archive !== undefined)
-    notes.push(`give --archive ${options.archive} to "upstart host add" and "upstart host replace", too`)
+    notes.push(`also pass --archive ${options.archive} when you run "upstart host add" or "upstart host replace"`)
   const lines = updated.map(
     ({ name, release, restarted }) => `${name} ${restarted ? 'now runs' : 'already runs'} release ${release}`
   )

@@ -54,7 +54,7 @@ export async function beginAgain(
   const notes = [...next.notes]
   if (isWritten)
     notes.push(
-      `${undo} is a complete rollback written for version ${again}, so it was not copied: "upstart pack" generates the rollback of version ${version}; if the state has to be converted back, write ${relative('.', join(directory, 'undo/transform.ts'))}`
+      `${undo} is a complete rollback written for version ${again}, so it was not copied. "upstart pack" generates the rollback of version ${version}. If the state has to be converted back, write ${relative('.', join(directory, 'undo/transform.ts'))}`
     )
   const classes = undone.content.classes.map(({ to }) => to)
   const changed = changedSince(upgrades, undone)
@@ -70,8 +70,8 @@ function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): 
   if (found === undefined)
     throw new Refusal(
       'Usage',
-      `--again ${again}: there is no version ${again} among those given (${upgrades.map(({ content }) => content.version).join(', ')})`,
-      { fix: 'give the version that was rolled back' }
+      `--again ${again}: there is no version ${again} among the known versions (${upgrades.map(({ content }) => content.version).join(', ')})`,
+      { fix: 'specify the version that was rolled back' }
     )
   if (upgrades.some(({ content }) => content.replaces?.includes(found.hash) === true)) return found
   throw new Refusal('Usage', `--again ${again}: version ${again} was not rolled back`, {

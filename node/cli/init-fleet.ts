@@ -48,9 +48,11 @@ export async function findHistory(
     ]
   })
   if (!canConnect(options))
-    return root === undefined && findInstalledPeer() === undefined ? { notes: [] } : unknown('no peer was asked')
+    return root === undefined && findInstalledPeer() === undefined
+      ? { notes: [] }
+      : unknown('the fleet was not queried, because no peer was specified')
   const status = await fetchStatus(connect, options).catch(toRefusal)
-  if (status instanceof Refusal) return unknown(`the fleet could not be asked (${status.problem})`)
+  if (status instanceof Refusal) return unknown(`the fleet could not be queried (${status.problem})`)
   if (status.log.length === 0) return { notes: [] }
   return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
 }

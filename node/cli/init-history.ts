@@ -76,7 +76,7 @@ function failureNotes(status: Known): string[] {
   const { works, isBarred } = summarizeHealth(status, version)
   if (aborted || !works || !isBarred) return []
   return [
-    `version ${version} could not be installed on every peer, and the peers on which it failed cannot skip it: if the version is at fault, run "upstart abort ${version}" and then this command again, so that the next version replaces it`
+    `version ${version} could not be installed on every peer, and the peers on which it failed cannot skip it. If the version is at fault, run "upstart abort ${version}" and repeat this command. The new version then replaces version ${version}`
   ]
 }
 
@@ -90,7 +90,7 @@ export async function historyOfFleet(
   if (root === undefined)
     throw new Refusal(
       'Usage',
-      '--running needs a fleet: give --root FILE and --peer ADDRESS (or set UPSTART_ROOT and UPSTART_PEER)'
+      '--running needs a fleet: pass --root FILE and --peer ADDRESS (or set UPSTART_ROOT and UPSTART_PEER)'
     )
   return await withConnection(connect, { root, peer }, async (connection) => {
     const status = await connection.status()
@@ -113,7 +113,7 @@ function forkRefusal(fork: Status['fork']): Refusal {
   const fetches = fork.map(({ hash }) => `"upstart fetch ${hash}"`).join(', ')
   return new Refusal(
     'Usage',
-    `two upgrades were signed as version ${fork[0]!.version}, and the next one must replace both: run ${fetches}, then give all earlier versions and one of these two as --parent, without --running`
+    `two upgrades were signed as version ${fork[0]!.version}, and the next version must replace both. Run ${fetches}. Then repeat this command without --running, and pass all earlier versions and one of the two upgrades with --parent`
   )
 }
 
@@ -122,7 +122,7 @@ function forkNotes(fork: Status['fork']): string[] {
   if (fork.length === 0) return []
   const names = fork.map(({ hash }) => `'${hash.slice(0, 12)}'`).join(', ')
   return [
-    `two upgrades were signed as version ${fork[0]!.version}: write "replaces: [${names}]" into upgrade.ts, and give the other one to "upstart pack" with --rival`
+    `two upgrades were signed as version ${fork[0]!.version}: write "replaces: [${names}]" into upgrade.ts, and pass the other upgrade file to "upstart pack" with --rival`
   ]
 }
 

@@ -29,13 +29,9 @@ export async function beginNextServers(
   const others = classes.filter(({ upgrade }) => findServer(upgrade) === undefined)
   if (others.length > 0) {
     const options = (some: readonly RunningClass[]) => some.map(({ upgrade }) => `--class ${upgrade.to}`).join(' ')
-    throw new Refusal(
-      'Usage',
-      'this command writes a version either for servers or for other classes, but both kinds are selected',
-      {
-        fix: `give ${options(classes.filter((one) => !others.includes(one)))}, or ${options(others)}`
-      }
-    )
+    throw new Refusal('Usage', 'this command cannot generate one version for both servers and other classes', {
+      fix: `pass either ${options(classes.filter((one) => !others.includes(one)))}, or ${options(others)}`
+    })
   }
   const servers: (NextServer & { source: string })[] = []
   for (const one of classes) servers.push(await readServer(one, service))

@@ -49,7 +49,7 @@ export interface DescribedServer {
 const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
 const RETITLED =
-  'the process has overwritten its command line, and perhaps its variables, too; add those that it needs with --env NAME=VALUE'
+  'the process has overwritten its command line, and perhaps its variables, too; add the variables that it needs with --env NAME=VALUE'
 
 /**
  * Combines the facts from the systemd unit with the facts from the running process. The unit says how the server is started,
@@ -80,7 +80,7 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
       : undefined
   if (isDirectory(service) && resolve(service) !== '/') return resolve(service)
   throw new Refusal('Usage', `--service ${service}: this is not a valid server directory`, {
-    fix: 'name the directory with its files, or leave the option out if the server is installed on the host'
+    fix: 'specify the directory that contains the files of the server, or omit --service if the server is installed on the host'
   })
 }
 
@@ -135,9 +135,13 @@ export async function describeServer(
     included: new Set(options.include?.map((path) => relative(own ?? '.', resolve(own ?? '.', path))))
   })
   if (own !== undefined && existsSync(join(own, basename(READY_HOOK))))
-    throw new Refusal('Usage', `${own} has a file ready.sh, which is the name of the hook that this command writes`, {
-      fix: 'rename that file, and set it as the "ready" hook afterwards'
-    })
+    throw new Refusal(
+      'Usage',
+      `${own} already has a file ready.sh, but this command writes its own hook under that name`,
+      {
+        fix: 'rename that file, and set it as the "ready" hook afterwards'
+      }
+    )
   const { service, notes: ofProgram } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
   const { host } = variablesOf(service)
   const line = placeCommand(service)
@@ -155,14 +159,14 @@ export async function describeServer(
     needs
   })
   const notes = [
-    `review ${join(directory, READY_HOOK)} before you pack: it only tests that port ${port} accepts connections, so members may stop before the others have caught up`,
+    `review ${join(directory, READY_HOOK)} before you pack. The hook only tests that port ${port} accepts connections, so the next member may be stopped before this member has caught up`,
     ...facts.notes,
     ...(stopping?.notes ?? [
-      'the server will be stopped with SIGTERM, and killed after a minute; if it needs something else, write "stop"'
+      'the server will be stopped with SIGTERM, and killed after a minute; to change this, set "stop" in upgrade.ts'
     ]),
     ...ofProgram,
     ...adviseOnPlaces(service, needs),
-    `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; "ports" lets the peer hold them, but ${LOCALHOST_WARNING}`
+    `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; with "ports" the peer holds the connections instead, but ${LOCALHOST_WARNING}`
   ]
   const allowed = [...needs, ...(host === null ? [] : [host.file])]
   return { service, sources, notes, setup: describeSetup(service, allowed) }
@@ -199,25 +203,25 @@ function adviseOnPlaces(service: RunningService, needs: readonly string[]): stri
     .filter(({ path }) => !told.includes(path))
     .map(
       ({ path, name }) =>
-        `the command does not name ${path}, but under a peer that data is in ./${name}; set that path in "command" or in the settings of the server, or it will not find its data`
+        `under a peer, the data in ${path} moves to ./${name}, but the command does not mention that path; set the new path in "command" or in the settings of the server, or the server will not find its data`
     )
   for (const file of needs) {
     const text =
       statSync(file).size > MAX_SETTINGS_BYTES ? undefined : unlessUnreadable(() => readFileSync(file, 'utf8'))
     for (const { path, name } of dataOf(service).filter((one) => text?.includes(one.path)))
       notes.push(
-        `${file} names ${path}, which a confined server does not see; give the server a copy of that file that uses ./${name} instead`
+        `${file} refers to ${path}, which a sandboxed server cannot see; give the server a copy of that file that uses ./${name} instead`
       )
   }
   if (needs.length > 0)
     notes.push(
-      `each host has to provide ${needs.join(', ')}; a confined server can write only to its state directory, so check the log, pid and socket files that are configured there`
+      `each host has to provide ${needs.join(', ')}; a sandboxed server can write only to its state directory, so check the log, pid and socket files that are configured there`
     )
   if (OPERATORS.test(service.command))
-    notes.push('"command" is run by a shell; start the server with "exec" there, so that it receives the stop signal')
+    notes.push('"command" is run by a shell; start the server with "exec", so that the server receives the stop signal')
   return [
     ...notes,
-    'all members get the same "command"; put names and addresses of members into the file of "environment"'
+    'all members get the same "command"; put the name and address of each member into the file that "environment" specifies'
   ]
 }
 

@@ -60,7 +60,7 @@ type Ask = NonNullable<Terminal['ask']>
 async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
   if (service !== undefined && resolve(service) === '/')
     throw new Refusal('Usage', '--service /: the root directory cannot be packed', {
-      fix: 'name the directory with the code of the service'
+      fix: 'specify the directory that contains the code of the service'
     })
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
   const known = service ?? ofUnit.directory
@@ -90,7 +90,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
   const directory = known ?? facts.directory ?? (await askDirectory(facts, ask))
   if (!existsSync(directory) || !statSync(directory).isDirectory())
     throw new Refusal('Usage', `--service ${directory}: there is no such directory`, {
-      fix: 'name the directory with the code of the service'
+      fix: 'specify the directory that contains the code of the service'
     })
   const absolute = resolve(directory)
   return { own: absolute, facts, guessed: await guessFacts(absolute) }
@@ -108,7 +108,7 @@ async function askDirectory({ command = '' }: ServiceFacts, ask: Ask | undefined
   const answer = await ask?.('directory with its code', guess)
   if (answer !== undefined) return answer
   throw new Refusal('Usage', `--service ${guess} is missing`, {
-    fix: 'name the directory with the code of the service'
+    fix: 'specify the directory that contains the code of the service'
   })
 }
 
@@ -129,7 +129,7 @@ export function createPrompt(terminal: Terminal) {
   return { ask, missing }
 }
 
-const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; give --writes ${NOTHING} only if it has no data`
+const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; pass --writes ${NOTHING} only if it has no data`
 
 /**
  * Prompts for the values that neither the options nor the detected facts provide.
@@ -194,7 +194,7 @@ export async function readService(options: ServiceOptions, files: string, termin
   const advice = [
     needsNetwork && `${name} may use the network; ${DIRECT_CLIENTS} ("upstart init --server")`,
     unnamed.length > 0 &&
-      `the service writes to ${unnamed.join(', ')}, which --writes does not name; that data is not handed over`,
+      `the service writes to ${unnamed.join(', ')}, but --writes does not list that data, so it is not handed over`,
     others.length > 0 &&
       `the service also listens on port ${others.join(', ')}, and the peer serves only port ${service.port}; if clients need the other ports, use --server`
   ].filter((note) => note !== false)
@@ -221,14 +221,17 @@ async function readDotenv(directory: string, { include = [] }: ServiceOptions): 
 
 export function checkClassName(name: string): void {
   if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
-    throw new Refusal('Usage', `--class ${name}: write a name like ShoppingCart, of letters and digits`)
+    throw new Refusal(
+      'Usage',
+      `--class ${name}: use only letters and digits and start with a capital letter, as in ShoppingCart`
+    )
 }
 
 export function checkService(service: RunningService): RunningService {
   const { name, command, port, writes } = service
   checkClassName(name)
   if (command.trim() === '')
-    throw new Refusal('Usage', '--command is empty', { fix: 'give the command that starts the service' })
+    throw new Refusal('Usage', '--command is empty', { fix: 'specify the command that starts the service' })
   if (!Number.isInteger(port) || port < 1 || port > MAX_PORT)
     throw new Refusal('Usage', `--port ${port}: write a number from 1 to ${MAX_PORT}`)
   const unknown = writes.find((path) => !existsSync(path))

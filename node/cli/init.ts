@@ -61,7 +61,7 @@ const NO_SERVICE = 'none'
 async function writeSources(directory: string, sources: Sources): Promise<string[]> {
   if (existsSync(directory))
     throw new Refusal('Usage', `${directory} exists`, {
-      fix: 'to write the next version, give --parent with the last upgrade file, or --running'
+      fix: 'to write the next version, pass the newest upgrade file with --parent, or use --running'
     })
   for (const [name, text] of Object.entries(sources)) {
     const path = join(directory, name)
@@ -136,7 +136,7 @@ function versionsToReplace(files: readonly LocatedUpgrade[], { replacement }: Hi
   const { version } = replaced[0]!.envelope.content
   throw new Refusal(
     'StaleParent',
-    `version ${version} ${CAUSES[replacement.cause]}, and the next one must replace it: give the upgrade files of all versions as --parent, from version 1, or use --running`
+    `version ${version} ${CAUSES[replacement.cause]}, and the next version must replace it; pass the upgrade file of every version with --parent, starting with version 1, or use --running`
   )
 }
 
@@ -202,7 +202,7 @@ async function writeNext(service: string, history: History, options: InitOptions
   const unlinked = running.find(({ form }) => form?.acceptsRequests === false)?.name
   if (hasForms && options.repack !== true && unlinked !== undefined)
     notes.push(
-      `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, first deploy a version that only repacks the class, by adding --repack`
+      `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, run this command with --repack and deploy that version first`
     )
   return buildAnswer({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
 }
@@ -265,18 +265,20 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
       { fix: `write version ${version + 1} with --running, and copy in the code that you want to restore` }
     )
   if (version === 1)
-    throw new Refusal('Usage', 'version 1 has no version before it', { fix: 'to stop it, run: upstart abort 1' })
+    throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
+      fix: 'to stop it, run: upstart abort 1'
+    })
   if (files[0]!.envelope.content.version !== 1)
     throw new Refusal(
       'StaleParent',
-      'the rollback replaces a version, so all versions are needed: give their upgrade files as --parent, from version 1, or use --running'
+      'the rollback replaces a version, so all versions are needed; pass their upgrade files with --parent, starting with version 1, or use --running'
     )
   const before = classesAfter(files.slice(0, -1), [])
   const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
   if (server !== undefined)
     throw new Refusal(
       'Usage',
-      `${server.to} is or was a server, and only "upstart pack" makes the rollback of a server`,
+      `${server.to} is or was a server, and only "upstart pack" can generate the rollback of a server`,
       {
         fix: `run "upstart undo"; if version ${version} has no rollback, write the next version with "upstart init --running"`
       }
@@ -335,9 +337,9 @@ function replacementNote(version: number, replaces: readonly number[], { cause, 
       ? [`version ${replaces[0]} ${CAUSES[cause]}`, 'it']
       : [`versions ${replaces.join(', ')} were aborted`, 'them']
   const advice = isAdopted
-    ? 'fix the fault without changing the data format, because peers that wait for the data of a service begin with this version'
+    ? 'fix the fault without changing the data format, because peers that have yet to adopt the data of a service start at this version'
     : 'fix the fault, and check "ways" in upgrade.ts'
-  return `${one}: version ${version} replaces ${them} on all peers, whether they run it or not. It has the same code, so ${advice}`
+  return `${one}: version ${version} replaces ${them} on all peers. The new version starts with the same code, so ${advice}`
 }
 
 interface Written {
@@ -437,7 +439,7 @@ async function writeRunning(
     throw new Refusal('Usage', `the fleet already has a class ${name}`, {
       fix: `give the service another name with --class, or write the next version of ${name} with "upstart init --running --class ${name}"`
     })
-  const everywhere = `every peer of the fleet installs ${name}. Before you inject it, prepare the peer of each host that runs the service, or ${name} starts there without data; "where" in its schedule limits it to some hosts`
+  const everywhere = `every peer of the fleet installs ${name}. Before you inject the version, prepare the peer on each host that runs the service. Otherwise ${name} starts there without data. To install it only on some hosts, use "where" in its schedule`
   const notes = [
     ...described.notes,
     ...unknown,
@@ -486,7 +488,7 @@ async function writeService(
   const prepared = host === null ? [] : await writeVariables(upgrades, host, installed?.data)
   if (host !== null)
     notes.push(
-      `${host.names.join(', ')}: each host keeps these values in ${host.file}, which the user of the peer must be able to read; to put a value that is not secret into the bundle, use --env NAME`
+      `${host.names.join(', ')}: each host keeps these values in ${host.file}. The account that the peer runs as must be able to read that file. To put a value that is not secret into the bundle, use --env NAME`
     )
   const { peer, adopt } = listHostCommands(setup, installed)
   return buildAnswer({
@@ -508,7 +510,7 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables, d
   await writeFile(draft, text, { mode: 0o600 }).catch(unwritable(draft))
   // `writeFile` does not change the mode of an existing file.
   await chmod(draft, 0o600)
-  // The peer's user has to be able to read the file, so the file is given the same owner as the data directory.
+  // The account that the peer runs as has to be able to read the file, so the file is given the same owner as the data directory.
   const place = [data, data && dirname(data)].find((path) => path !== undefined && existsSync(path))
   const owner = place === undefined ? '' : `-o ${statSync(place).uid} `
   return [`install -D -m 600 ${owner}${relative('.', draft)} ${file}`]
@@ -519,13 +521,13 @@ function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
   if (options.server === true && other !== undefined)
-    throw conflict(`--server writes a server for every peer, so it cannot be used with --${other}`)
+    throw conflict(`--server generates a server that runs on every peer, so it cannot be used with --${other}`)
   const task = tasks.find((name) => name !== 'server') ?? (options.replicated === true ? 'replicated' : undefined)
   if (task !== undefined && isOfService(options))
     throw conflict(`--${task} cannot be combined with the options that describe a running service`)
   if (tasks.length > 1) throw conflict(`--${tasks[0]} and --${tasks[1]} cannot be used together`)
   if (options.class !== undefined && options.again !== undefined)
-    throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'leave out --class' })
+    throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'omit --class' })
 }
 
 async function writeVersion(
@@ -539,7 +541,7 @@ async function writeVersion(
   if (client !== undefined) return await initClient(connect, { ...options, client }, terminal)
   if (existsSync(join(service, 'upgrade.ts')))
     throw new Refusal('Usage', `${service} is the directory of one version`, {
-      fix: `give its parent directory, which holds all versions: ${join(service, '..')}`
+      fix: `specify the parent directory, which contains all versions: ${join(service, '..')}`
     })
   if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
@@ -548,7 +550,7 @@ async function writeVersion(
   if (options.undo === true && options.parent === undefined)
     throw new Refusal(
       'Usage',
-      '--undo needs the existing versions: give --running, or their upgrade files with --parent'
+      '--undo needs the existing versions: use --running, or pass their upgrade files with --parent'
     )
   if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
   return await write(service, await historyOfFiles(connect, options.parent, options), options)

@@ -17,6 +17,7 @@ import { nameOf } from '../operator/peer-status.ts'
 import type { Status } from '../operator/status.ts'
 import { endText } from '../operator/upgrade-end.ts'
 import { ofFile } from '../os/system-errors.ts'
+import { findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
 import {
   type Connect,
@@ -27,7 +28,6 @@ import {
   withConnection
 } from './connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from './options.ts'
-import { effectOf, findFinished, settledAnswer } from './order-effect.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -40,7 +40,7 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
   const { version, expires } = trust.root
   const why =
     expires <= Date.now()
-      ? `root ${version} of the fleet has expired, so no upgrade can be injected; make the next root with "upstart root rotate"`
+      ? `root ${version} of the fleet has expired, so no upgrade can be injected; create the next root with "upstart root rotate"`
       : 'the upgrade has expired, so it can no longer be injected; pack and sign it again with a later --expires'
   throw new Refusal('Expired', `${path}: ${why}`)
 }
@@ -64,7 +64,9 @@ function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): strin
   })
   if (held.length === 0) return []
   const names = formatSome(held.map(nameOf))
-  return [`its schedule is rolling by group, which blocks ${names}: restart peers that have no group with --group`]
+  return [
+    `the schedule limits the upgrades within each group, which blocks ${names}: these peers have no group, so restart them with --group`
+  ]
 }
 
 /**
@@ -88,7 +90,7 @@ async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection
   if (classes.every(({ schedule }) => namedPeers(schedule).length === 0)) return notes
   const { peers } = status
   const labels = peers.filter(({ left, gone }) => !left && gone !== true).map((one) => one.labels)
-  const fix = 'give the label to these peers (upstart-peer --label), or replace the upgrade'
+  const fix = 'add the label to these peers (upstart-peer --label), or replace the upgrade'
   const unknown = classes.flatMap(({ to, schedule }) =>
     unknownPeers(schedule, labels).map((text) => `${to}: ${text}; ${fix}`)
   )
@@ -132,10 +134,12 @@ async function injectRoot(
 
 async function injectDocument(connect: Connect, path: string, options: ConnectionOptions): Promise<Answer> {
   const rootBytes = await readRoot(options.root)
-  const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'give an upgrade file, a statement or the next root')
+  const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or the next root')
   if (isRoot(bytes)) return await injectRoot(connect, path, bytes, options)
   if (ofFile(path, () => documentKind(bytes)) === 'entry')
-    throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, { fix: 'give the upgrade file' })
+    throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, {
+      fix: 'specify the upgrade file instead'
+    })
   checkOffline(() => ofFile(path, () => openTrust(rootBytes).openStatement(bytes)))
   const { hash, content } = parseStatement(bytes)
   return await connected(connect, rootBytes, options.peer, async (connection) => {
@@ -143,7 +147,7 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
     ofFile(path, () => trust.openStatement(bytes))
     ofFile(path, () => refuseLapsed(trust, 'statement', bytes))
     const status = await connection.status().catch(toRefusal)
-    const settled = status instanceof Refusal ? undefined : settledAnswer(content, effectOf(content, status))
+    const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
       return { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
@@ -225,7 +229,7 @@ export function injectCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('inject')
-        .description('send an upgrade file, a statement or the next root to one peer, from which all peers receive it')
+        .description('send an upgrade file, a statement or the next root to one peer, which forwards it to all others')
         .argument('<file>')
     ),
     terminal,

@@ -20,13 +20,13 @@ import { type HeldData, readHeld } from '../relocation/export/held-objects.ts'
 import { isRunning, takeOut } from '../relocation/export/stopped-peer.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from './command-output.ts'
 import { askEach, type Connect, fetchStatus } from './connection.ts'
-import { orderToLeave } from './leave.ts'
+import { sendLeave } from './leave.ts'
 import { findPeer } from './named-peer.ts'
 import { conflict, readRoot } from './options.ts'
 import type { StatementOptions } from './statement.ts'
 
 /** How long to wait for a `leave` statement that was sent elsewhere to reach this peer. */
-const ORDER_MS = 5_000
+const STATEMENT_WAIT_MS = 5_000
 
 export interface LeaveOptions extends StatementOptions {
   export?: string
@@ -49,7 +49,7 @@ export async function leaveWithExport(
 ): Promise<Answer> {
   if (options.data === undefined)
     throw new Refusal('Usage', '--export copies the data of the peer on this host', {
-      fix: 'name its directory with --data, or omit --export'
+      fix: 'specify its data directory with --data, or omit --export'
     })
   if (options.out !== undefined) throw conflict('--out and --export cannot be used together')
   const [data, to] = [resolve(options.data), resolve(options.export)]
@@ -73,7 +73,7 @@ export async function leaveWithExport(
       known = await askFleet(connect, options, held)
       await copyAhead()
       if (!held.isLeaving) {
-        const { text } = await orderToLeave(connect, options, held.peer)
+        const { text } = await sendLeave(connect, options, held.peer)
         // The last line describes a plain `leave`, and does not apply to an export.
         say(text.split('\n').slice(0, -1).join('\n'))
       }
@@ -107,7 +107,7 @@ function afterLeaving(error: Error, data: string, draft: string): Refusal {
   const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
   const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'fix the cause'
   return new Refusal(code, `the peer has left and keeps its data, but nothing was exported: ${problem}`, {
-    fix: `${first}. Running this command again resumes the export from ${draft}. Or let the peer serve again with "upstart return --data ${data}", and delete that directory`,
+    fix: `${first}. Running this command again resumes the export from ${draft}. To let the peer serve again instead, run "upstart return --data ${data}" and delete the unfinished export`,
     cause: error
   })
 }
@@ -125,7 +125,7 @@ async function resolvePeerId(
 
 /** Reads the peer's state, and waits briefly in case a `leave` statement from another host is still in transit. */
 async function waitForLeaveStatement(data: string): Promise<HeldData> {
-  for (const end = performance.now() + ORDER_MS; ; await pause(ORDER_MS / 10)) {
+  for (const end = performance.now() + STATEMENT_WAIT_MS; ; await pause(STATEMENT_WAIT_MS / 10)) {
     const held = await readHeld(data)
     if (held.isAway || held.isLeaving || performance.now() > end || !isRunning(data)) return held
   }
@@ -134,25 +134,25 @@ async function waitForLeaveStatement(data: string): Promise<HeldData> {
 function checkHeld({ objects, peer, isAway }: HeldData, data: string, name: string | undefined): void {
   if (name !== undefined && !peer.endsWith(name))
     throw new Refusal('Usage', `${data} belongs to peer ${peer}, and not to ${name}`, {
-      fix: 'run the command on the host of the peer that is to leave'
+      fix: 'run the command on the host of the peer that should leave'
     })
   if (objects.length === 0)
-    throw new Refusal('Usage', `no object of the peer of ${data} has data`, { fix: 'omit --export' })
+    throw new Refusal('Usage', `the peer in ${data} has no data to export`, { fix: 'omit --export' })
   const earlier = readMark(data)
   if (isAway && earlier !== undefined && existsSync(earlier.to))
     throw new Refusal(
       'Usage',
-      `${earlier.to} already holds an export of this peer from ${earlier.at}, which may have changed since`,
+      `${earlier.to} already contains an export of this peer from ${earlier.at}, and the exported data may have changed since then`,
       {
-        fix: 'copy that directory; or move it away first, to export the data as the peer left it'
+        fix: 'copy that directory if you need its current data, or move it away to export the data as it was when the peer left'
       }
     )
 }
 
 function checkSigned({ sign, signWith, peer }: LeaveOptions, data: string): void {
   if ((sign === undefined && signWith === undefined) || peer === undefined)
-    throw new Refusal('Unsigned', `the peer of ${data} is running, so it only leaves on a signed command`, {
-      fix: 'give --sign KEYFILE and --peer ADDRESS, or stop the peer first'
+    throw new Refusal('Unsigned', `the peer in ${data} is running, so it needs a signed command to leave`, {
+      fix: 'pass --sign KEYFILE and --peer ADDRESS, or stop the peer first'
     })
 }
 
@@ -167,13 +167,13 @@ async function leaveStopped(
   data: string
 ): Promise<string[]> {
   if (!takeOut(data))
-    throw new Refusal('Locked', `the peer of ${data} was started during the export`, { fix: 'run the command again' })
+    throw new Refusal('Locked', `the peer in ${data} was started during the export`, { fix: 'run the command again' })
   const command = `upstart leave ${shortPeer(peer).replace('…', '')} --sign KEYFILE`
   const untold = (why: string) => [
     `the fleet still counts this peer (${why}); run this against another peer: ${command}`
   ]
   if (options.sign === undefined && options.signWith === undefined) return untold('no key was given')
-  const sent = await orderToLeave(connect, options, peer).catch(toRefusal)
+  const sent = await sendLeave(connect, options, peer).catch(toRefusal)
   return sent instanceof Refusal ? untold(sent.problem) : []
 }
 

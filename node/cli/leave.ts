@@ -12,27 +12,30 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
   const known = status.peers.find((one) => one.peer === peer)
   if (known === undefined)
     throw new Refusal('Usage', `${status.peer} does not know peer ${peer}`, {
-      fix: 'give the address of that peer itself with --peer'
+      fix: 'use --peer to connect to that peer directly'
     })
   if (known.left)
     throw new Refusal('Usage', `peer ${peer} has already left the fleet`, {
-      fix: 'to undo it, run "upstart return" on its host'
+      fix: 'to bring it back, run "upstart return" on its host'
     })
   return status.rosters.find(({ members }) => members.includes(peer) && members.length > 1)
 }
 
 /** A replicated class tolerates only one membership change at a time (SPEC E1). */
 const BEFORE_THE_NEXT =
-  'if the group has a replicated class, no other member may leave until the log of each remaining member has "the next roster may come"'
+  'if the group has a replicated class, no other member may leave until the log of each remaining member shows "the next roster may come"'
 
 /**
  * Signs a roster without the peer if necessary, and then the `leave` statement.
  * @param name The peer that should leave. The default is the peer that the command connects to.
  */
-export async function orderToLeave(connect: Connect, options: StatementOptions, name?: string): Promise<Answer> {
+export async function sendLeave(connect: Connect, options: StatementOptions, name?: string): Promise<Answer> {
   if (options.out !== undefined) {
     if (name === undefined)
-      throw new Refusal('Usage', '--out does not contact the fleet, so give the full id of the peer that should leave')
+      throw new Refusal(
+        'Usage',
+        '--out does not contact the fleet, so specify the full id of the peer that should leave'
+      )
     return await makeStatement(connect, options, async () => ({ what: 'leave', peer: name }))
   }
   const status = await fetchStatus(connect, options)
@@ -63,7 +66,7 @@ export async function orderToLeave(connect: Connect, options: StatementOptions, 
 
 function consequenceFor(peer: PeerStatus, roster: Status['rosters'][number] | undefined): string {
   if (!peer.missed)
-    return 'the peer finishes any running upgrade and then exits; its data is kept; to undo it, run "upstart return" on its host'
+    return 'the peer finishes any running upgrade and then exits. Its data is kept. To bring it back, run "upstart return" on its host'
   const gone = `${nameOf(peer)} cannot be reached, so the fleet no longer waits for it or counts it; if it still runs, it leaves when it receives the statement`
   if (roster === undefined) return gone
   const permit = `if it holds a permit of its group, the permit is released only when you exclude the peer: ${exclusionCommand(peer.peer, [roster])} --roster ${roster.number + 1}`

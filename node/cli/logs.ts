@@ -33,7 +33,7 @@ async function findObject(directory: string, name: string): Promise<string> {
     const lines = await lastLines(directory, object, Number.POSITIVE_INFINITY)
     if (lines.some(({ by }) => by.startsWith(`${name}@`))) return object
   }
-  const known = objects.length === 0 ? 'no object has started' : `there are ${objects.join(', ')}`
+  const known = objects.length === 0 ? 'no object has started' : `the objects are ${objects.join(', ')}`
   throw new Refusal(
     'Usage',
     `${name}: there is no output of this object in ${directory}; ${known}${didYouMean(name, objects)}`
@@ -46,13 +46,13 @@ export async function logs(
   terminal: Terminal
 ): Promise<Answer> {
   const { followLines, lastLines, outputDirectory } = await import('../host/output-log.ts')
-  const mend = 'name the --data directory of a peer on this host, as the user who runs it'
-  await readdir(data).catch(unreadable(data, mend))
+  const fix = 'specify the data directory of a peer on this host with --data, and use the account that the peer runs as'
+  await readdir(data).catch(unreadable(data, fix))
   const directory = outputDirectory(data)
   const object = await findObject(directory, name)
   if (follow === false) {
     const lines = await lastLines(directory, object, last)
-    return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'it has printed nothing' }
+    return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'the object has printed nothing' }
   }
   // A script that reads the output to its end would wait forever, so a hint is printed if stdout is not a terminal.
   if (follow === undefined && terminal.columns?.() === undefined)

@@ -69,7 +69,7 @@ async function buildRoster({ group, members, number, peer }: RosterOptions, stat
     throw new Refusal(
       'Usage',
       `the peer knows no member of group ${group} (it knows ${groups.join(', ') || 'no group'})`,
-      { fix: 'correct --group or give --members' }
+      { fix: 'correct --group or pass --members' }
     )
   }
   const newest = rosters.find((one) => one.group === group)?.number ?? 0
@@ -151,7 +151,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
   } catch (error) {
     // This is not fatal, because tickets are also issued before the first peer runs, and on offline machines.
     if (!(error instanceof Refusal)) throw error
-    const note = `no peer could be asked about revoked tickets, so this ticket is valid only if the clock of this host is correct: ${error.message}`
+    const note = `no peer could be queried for revoked tickets, so this ticket is valid only if the clock of this host is correct: ${error.message}`
     return { trust: known, now, above: 0, notes: [note] }
   }
 }
@@ -176,8 +176,7 @@ const newestTicket = ({ peers, operators = [] }: Status, peer: string): number =
 
 async function admit(connect: Connect, name: string, options: AdmitOptions): Promise<Answer> {
   const first = await readTrust(options.root)
-  if (!first.isPrivate)
-    throw new Refusal('Usage', `${options.root}: the fleet is open, so every peer takes part in it without a ticket`)
+  if (!first.isPrivate) throw new Refusal('Usage', `${options.root}: the fleet is open, so peers do not need a ticket`)
   const signers = await readSigners(options)
   const peer = await readPeerId(name)
   const { trust, now, above, notes } = await askTickets(connect, options, peer, first)
@@ -219,7 +218,7 @@ async function revoke(connect: Connect, name: string, options: StatementOptions)
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }
   })
   const after =
-    'if a roster lists the peer, sign a new roster without it ("upstart roster"); "upstart admit" admits it again'
+    'if a roster lists the peer, sign a new roster without it ("upstart roster"); to admit the peer again, use "upstart admit"'
   return { ...answer, text: `${answer.text}\n${after}` }
 }
 
@@ -234,7 +233,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
     statementCommand(
       program,
       'roster',
-      "sign the list of a group's members, who grant each other permits in a rolling upgrade"
+      "sign the list of a group's members; during a rolling upgrade, these members grant each other permits"
     ),
     terminal,
     (options) => signRoster(connect, options)
@@ -242,7 +241,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
     .requiredOption('--group <group>', 'name of the group')
     .option(
       '--members <peers>',
-      'peers by name or id, separated by commas (default: the members that the peer knows, without those that left or were excluded)',
+      'peers by name or id, separated by commas (default: all known members that have not left or been excluded)',
       collect
     )
     .option('--number <n>', 'number of the roster (default: one more than the newest that the peer knows)', wholeNumber)
@@ -255,7 +254,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
     .requiredOption('--group <group>', 'name of the group')
     .option(
       '--roster <n>',
-      'exclude it from rosters up to this number (default: the newest that the peer knows)',
+      'exclude the member from rosters up to this number (default: the newest that the peer knows)',
       wholeNumber
     )
   withAction<LeaveOptions>(
@@ -265,11 +264,14 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
       'remove a peer from its group and the fleet; it finishes any running upgrade and then exits'
     )
       .argument('[member]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
-      .option('--export <dir>', "export the peer's services so that they run without it, and its state as files")
+      .option(
+        '--export <dir>',
+        "export the peer's services so that they run without upstart-peer, and export the state of its classes as files"
+      )
       .addOption(dataOption()),
     terminal,
     async (options, [member]) => {
-      if (options.export === undefined) return await (await import('./leave.ts')).orderToLeave(connect, options, member)
+      if (options.export === undefined) return await (await import('./leave.ts')).sendLeave(connect, options, member)
       const { leaveWithExport } = await import('./leave-export.ts')
       return await leaveWithExport(connect, { ...options, export: options.export }, member, terminal)
     }
@@ -292,7 +294,7 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
           'let the peer host only objects of this class, given by its original name (repeatable)',
           collect
         )
-        .option('--label <k=v>', 'let the peer have only this label (repeatable; default: any)', collect)
+        .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)
         .option('--expires <time>', 'expiry of the ticket, as a duration or a time', '90d')
         .addOption(requiredRootOption())
         .addOption(peerOption())
@@ -302,7 +304,7 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
     (options, [peer]) => admit(connect, peer!, options)
   )
   withAction<StatementOptions>(
-    statementCommand(program, 'revoke', 'revoke all tickets that a peer or an operator has had until now').argument(
+    statementCommand(program, 'revoke', 'revoke all existing tickets of a peer or an operator').argument(
       '<peer>',
       'the peer, by its name or the end of its id; for an operator, a public key file'
     ),

@@ -69,9 +69,9 @@ export async function findPeer(text: string, askStatus: () => Promise<Status>): 
   if (found !== undefined) return found.peer
   refuseFormer(text, status)
   const short =
-    text.length < LEAST_END ? `; to select a peer by its id, give at least the last ${LEAST_END} characters` : ''
+    text.length < LEAST_END ? `; to select a peer by its id, use at least the last ${LEAST_END} characters` : ''
   const known = nameOf(findNamed(status, undefined) ?? status)
   throw new Refusal('Usage', `${known} knows no peer ${text}${short}`, {
-    fix: `give a name or the end of an id, as "upstart status" shows them, or the full id (a label is written NAME=VALUE)${similarPeer(text, status)}`
+    fix: `specify a peer by its name, its full id, or the end of its id as "upstart status" shows it (for a label, write NAME=VALUE)${similarPeer(text, status)}`
   })
 }

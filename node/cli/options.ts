@@ -35,7 +35,10 @@ function variable(name: 'ROOT' | 'DATA'): string {
 export const rootOption = (): Option => new Option('--root <file>', 'root.json of the fleet').env(variable('ROOT'))
 export const requiredRootOption = (): Option => rootOption().makeOptionMandatory().helpGroup(FLEET)
 export const peerOption = (): Option =>
-  new Option('--peer <address>', 'connect to this peer: /ip4/…/tcp/…/p2p/12D3KooW… (repeat it to give fallbacks)')
+  new Option(
+    '--peer <address>',
+    'connect to this peer: /ip4/…/tcp/…/p2p/12D3KooW… (repeat the option to add fallbacks)'
+  )
     .env('UPSTART_PEER')
     .argParser(collect)
     .helpGroup(FLEET)
@@ -66,7 +69,7 @@ export const withSigning = (command: Command, flag = '--sign'): Command =>
         'sign with this command: it reads the bytes to sign from stdin and writes the signature to stdout'
       ).helpGroup(SIGNING)
     )
-    .addOption(new Option('--as <keyfile>', 'public key of --sign-with').helpGroup(SIGNING))
+    .addOption(new Option('--as <keyfile>', 'public key that matches the signatures of --sign-with').helpGroup(SIGNING))
 
 /** Loads the signers one at a time, because each encrypted key may prompt for its passphrase. */
 export async function readSigners({ sign, signWith, as }: SigningOptions): Promise<Signer[]> {
@@ -96,7 +99,7 @@ export function commandSigner(command: string, key: PublicKey): Signer {
           fix: 'it must be 64 bytes, either raw or encoded as hex or base64'
         })
       throw new Refusal('WrongSignature', '--sign-with: the signature does not match the key given by --as', {
-        fix: 'give the public key that the command signs with'
+        fix: 'specify the public key that the command signs with'
       })
     }
   }
@@ -142,14 +145,14 @@ export async function readBounded(path: string, limit: number, fix: string): Pro
  * starts with the name `entry.json`.
  */
 export async function isDocument(path: string): Promise<boolean> {
-  const failed = unreadable(path, 'give an upgrade file, a statement or a root.json')
+  const failed = unreadable(path, 'specify an upgrade file, a statement or a root.json')
   await using handle = await open(path, 'r').catch(failed)
   const { bytesRead, buffer } = await handle.read(Buffer.alloc(64), 0, 64, 0).catch(failed)
   return buffer.toString('latin1', 0, bytesRead).trimStart().startsWith('{')
 }
 
 export async function readRoot(path: string): Promise<Uint8Array> {
-  const bytes = await readBounded(path, MAX_ROOTS_BYTES, 'give the root.json that "upstart root new" wrote')
+  const bytes = await readBounded(path, MAX_ROOTS_BYTES, 'specify the root.json that "upstart root new" wrote')
   ofFile(path, () => openTrust(bytes))
   return bytes
 }

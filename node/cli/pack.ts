@@ -54,7 +54,7 @@ async function checkBeforePacking(
     const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`
     const what = `${back.includes(wrong) ? 'the rollback to ' : ''}class ${wrong.becomes}`
     throw new Refusal('CheckFailed', `${what} violates its specification: ${historyText(wrong)}`, {
-      fix: `"${again}" shows more; to pack it anyway, give --no-check`
+      fix: `"${again}" shows more; to pack it anyway, pass --no-check`
     })
   }
   const passes = reports.flatMap((one) => one.check?.passes ?? [])
@@ -83,8 +83,8 @@ async function checkInvisibility(
   if (failures.length === 0) return reports
   const isBroken = failures.some(({ finding }) => finding.severity === 'broken')
   const lines = failures.flatMap(({ report, finding }) => findingLines(report, finding))
-  const problem = isBroken ? 'the upgrade is broken' : 'callers can notice the upgrade, and you gave --strict'
-  const skip = isBroken ? 'To pack it without any check, give --no-check.' : 'Without --strict it is packed.'
+  const problem = isBroken ? 'the upgrade is broken' : 'callers can notice the upgrade, and --strict is set'
+  const skip = isBroken ? 'To pack it without any check, pass --no-check.' : 'To pack it anyway, omit --strict.'
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
@@ -118,7 +118,9 @@ function scheduleNotes({ classes }: Manifest): string[] {
       const order =
         first.length === 0
           ? []
-          : [`peers upgrade in the order of ${names}; if no peer has one of these labels, the later ones do not start`]
+          : [
+              `peers upgrade in the order of ${names}; if one of these labels matches no peer, the peers that come after it never upgrade`
+            ]
       const blind = `these faults do not stop the roll-out: ${blindSpots(schedule).join('; ')}`
       return [...order, blind].map((text) => ({ to, text }))
     })
@@ -131,7 +133,7 @@ const SHOWN_TYPE_ERRORS = 5
 
 /** Type-checks the sources. Type errors are reported but do not stop packing, because the code may still be correct. */
 async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport> {
-  if (!isAsked) return { errors: [], unchecked: 'you gave --no-check' }
+  if (!isAsked) return { errors: [], unchecked: '--no-check is set' }
   const upgrade = await findUpgrade(source)
   const { classes, programs } = await readDefinition(upgrade)
   const specifications = classes.flatMap(({ spec }) => (spec === null ? [] : [spec]))
@@ -152,7 +154,7 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   removeFile(path)
   const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
-    fix: 'to release it without one, leave out --require-undo'
+    fix: 'to release it without one, omit --require-undo'
   })
 }
 

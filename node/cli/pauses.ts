@@ -117,7 +117,7 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
     })
   }
   if (pauses.length === 0)
-    throw new Refusal('Usage', `no hold or pause is in force, so ${name} is not held`, { fix: 'see "upstart status"' })
+    throw new Refusal('Usage', `no hold or pause is active, so ${name} is not held`, { fix: 'see "upstart status"' })
   const all = pauses.map((one) => listed(one, known)).join('; ')
   throw new Refusal('Usage', `no hold applies to exactly ${name}; to lift the active pauses, run: ${all}`)
 }
@@ -137,9 +137,10 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
   if (found.length === 1) return found[0]!.hash
   const all = pauses.map((one) => listed(one, known)).join('; ')
   if (pauses.length === 0)
-    throw new Refusal('Usage', 'no pause is in force, so there is nothing to lift', { fix: 'see "upstart status"' })
-  if (found.length > 1) throw new Refusal('Usage', `${found.length} pauses are in force`, { fix: `name one: ${all}` })
-  const what = name === undefined ? 'no pause is in force, only holds' : `no pause in force is called ${name}`
+    throw new Refusal('Usage', 'no pause is active, so there is nothing to lift', { fix: 'see "upstart status"' })
+  if (found.length > 1)
+    throw new Refusal('Usage', `${found.length} pauses are active`, { fix: `lift one of them: ${all}` })
+  const what = name === undefined ? 'there are active holds, but no pauses' : `no active pause matches ${name}`
   throw new Refusal('Usage', `${what}; to lift the active pauses, run: ${all}`)
 }
 
@@ -219,7 +220,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
   )
     .argument('[upgrade]', 'version or entry hash', 'all')
     .option('--node <peer>', 'pause only this peer, by its name or the end of its id')
-    .option('--label <k=v>', 'pause only peers with this label (repeatable: peers with all of them)', collect)
+    .option('--label <k=v>', 'pause only peers with this label (repeatable; a peer must have all the labels)', collect)
     .option('--class <class>', 'pause only objects of this class')
     .option(...FORCE)
   statement('resume', 'lift a pause; "upstart release" ends holds', async ({ peer }, [pause], status, making) => {
@@ -228,7 +229,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     return { what: 'resume', lifts }
   }).argument(
     '[pause]',
-    'the version that is paused, or the hash of the pause or its first 8 or more characters (default: the only pause in force)'
+    'the version that is paused, or the hash of the pause or its first 8 or more characters (default: the only active pause)'
   )
   statement<ForceOptions & { upgrade: string }>(
     'hold',
@@ -248,5 +249,5 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     const lifts = await findHold(whom!, status)
     describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
-  }).argument('<whom>', 'the label or peer of "upstart hold"')
+  }).argument('<whom>', 'the label or peer that was passed to "upstart hold"')
 }

@@ -21,7 +21,7 @@ export interface ReadyOptions {
 export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, terminal: Terminal): Promise<Answer> {
   if (!existsSync(storeFile(data)))
     throw new Refusal('Usage', `no peer was ever started in ${data}, or this user cannot read that directory`, {
-      fix: 'name the --data directory of the peer, and run the command as root or as the user of the peer'
+      fix: 'specify the data directory of the peer with --data, and run the command as root or with the account that the peer runs as'
     })
   for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
     const report = await readServerReport(data)
@@ -34,7 +34,7 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     // There is no report if the peer has no servers or was just restored. In that case the peer counts as running if a process
     // has the peer's store open. The store's lock is not probed, because a probe could prevent the peer from starting.
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
-    const reason = isRunning ? waits.join('; ') : `the peer of ${data} is not running`
+    const reason = isRunning ? waits.join('; ') : `the peer in ${data} is not running`
     if (reason === '') {
       const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no server'
       return { json: { outcome: 'done', servers }, text }

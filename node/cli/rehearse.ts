@@ -66,7 +66,7 @@ function rehearsalText(one: Rehearsal): string {
 function requestsText({ played, refused, lacking }: NonNullable<Rehearsal['requests']>): string {
   const sent = `${played} sent, ${refused === 0 ? 'none newly refused' : `${refused} refused`}`
   if (lacking.length === 0) return sent
-  return `${sent}; others need ${lacking.join(', ')}: write NAME=VALUE lines into a file, and give it with --credentials`
+  return `${sent}; others need ${lacking.join(', ')}: write NAME=VALUE lines into a file, and pass that file with --credentials`
 }
 
 const entriesText = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`
@@ -77,7 +77,7 @@ function convertedLines({ rules, unmatched, files }: RehearsedForm): string[] {
     const rule = prefix === '' ? 'all keys' : `'${prefix}'`
     if (entries === 0) return `${rule}: no entry matches, so this rule was not tried`
     const outcome = changed === 0 ? 'all unchanged' : `${changed} of them changed, such as ${example}`
-    return `${rule}: ${entriesText(entries)} converted there and back, ${outcome}`
+    return `${rule}: ${entriesText(entries)} converted and converted back, ${outcome}`
   })
   if (unmatched > 0) lines.push(`${entriesText(unmatched)} copied as stored, since no rule matches`)
   if (files > 0)
@@ -107,7 +107,9 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
     throw new Refusal('Usage', `--sandbox ${sandbox}: write auto, bwrap or none`)
   if (options.record === true) await checkUnsigned(upgrade)
   if (credentials !== undefined && requests === undefined)
-    throw new Refusal('Usage', '--credentials is for recorded requests', { fix: 'name their file with --requests' })
+    throw new Refusal('Usage', '--credentials applies only to recorded requests', {
+      fix: 'specify their file with --requests'
+    })
   const sent = requests === undefined ? undefined : await readRequests(requests, credentials)
   // This is loaded on demand. It imports the object runtime, which other commands do not need.
   const { rehearse } = await import('../authoring/rehearse/rehearse.ts')
@@ -128,7 +130,9 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
   let hash: string | null = null
   if (options.record === true) {
     hash = ok ? await record(upgrade, results) : null
-    lines.push(hash === null ? 'nothing recorded, since the rehearsal failed' : `recorded in ${upgrade}; entry ${hash}`)
+    lines.push(
+      hash === null ? 'nothing was recorded, because the rehearsal failed' : `recorded in ${upgrade}; entry ${hash}`
+    )
   }
   return { json: { ok, objects: results, recorded: hash }, text: lines.join('\n'), failed: !ok }
 }
@@ -138,9 +142,9 @@ async function readRequests(path: string, credentials: string | undefined): Prom
   const { parseRequests } = await import('../http1/recorded-request.ts')
   const textOf = async (file: string, fix: string): Promise<string> =>
     new TextDecoder().decode(await readBounded(file, MAX_RECORD_BYTES, fix))
-  const sent = parseRequests(await textOf(path, 'name the file that "upstart-peer --record-requests" wrote'), path)
+  const sent = parseRequests(await textOf(path, 'specify the file that "upstart-peer --record-requests" wrote'), path)
   if (credentials === undefined) return { sent, credentials: {} }
-  return { sent, credentials: parseEnv(await textOf(credentials, 'name a file with lines NAME=VALUE')) }
+  return { sent, credentials: parseEnv(await textOf(credentials, 'specify a file of NAME=VALUE lines')) }
 }
 
 /** The maximum size of a file of recorded requests. Peers stop recording slightly below this size. */
@@ -181,7 +185,10 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
         'data directory of a stopped peer, or the state of one object, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
       )
       .option('--parent <file>', 'upgrade file of an earlier version (repeatable)', collect)
-      .option('--source <directory>', 'directory of upgrade.ts: compare the results of all observers before and after')
+      .option(
+        '--source <directory>',
+        'compare the results of all observers before and after the upgrade, using the upgrade.ts in this directory'
+      )
       .option(
         '--requests <file>',
         'replay the client requests from "upstart-peer --record-requests" before and after the upgrade'
@@ -202,7 +209,7 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--allow <what>',
-        'grant this if the upgrade asks for it: "network", or an absolute path (repeatable)',
+        'allow the upgrade to access "network" or an absolute path, if it asks for that (repeatable)',
         collect
       )
       .option('--sandbox <how>', 'bwrap, none, or auto (bwrap if the host has it)', 'auto'),

@@ -40,7 +40,7 @@ const GRACE_MS = 600_000
 const MAX_FORWARDERS = 3
 
 async function readTicketFile(path: string): Promise<string> {
-  const bytes = await readBounded(path, MAX_TICKET_BYTES, 'give the ticket that "upstart admit --operator" wrote')
+  const bytes = await readBounded(path, MAX_TICKET_BYTES, 'specify the ticket that "upstart admit --operator" wrote')
   return new TextDecoder().decode(bytes).trim()
 }
 
@@ -109,7 +109,7 @@ class Renewal {
       const ticket = ofFile(path, () => this.#init.survey.trust.openTicket(text))
       if (ticket.as !== 'operator')
         throw new Refusal('Usage', `${path} is the ticket of a member`, {
-          fix: 'members are renewed without --operator'
+          fix: 'omit --operator, because the tickets of all members are renewed anyway'
         })
       if (ticket.number > this.#init.survey.revokedUpTo(ticket.peer)) tickets.set(path, ticket)
       else this.skipped.push({ peer: ticket.peer, name: path, reason: 'this ticket was revoked' })
@@ -160,7 +160,7 @@ class Renewal {
           : 'no peer has a valid ticket for it'
     const fix = this.#init.hosts.has(peer)
       ? 'its host has no ticket that is valid under the newest root; admit it again with "upstart host add"'
-      : 'name its host with --ssh root@HOST'
+      : 'specify its host with --ssh root@HOST'
     return `${cause}; ${fix}`
   }
 
@@ -186,7 +186,7 @@ class Renewal {
     const host = this.#init.hosts.get(peer)
     if (host !== undefined) return await this.#deliverBySsh(member, host, ticket)
     const cause = failure?.problem ?? (contact === 'earlier' ? 'it runs an earlier release' : 'it cannot be reached')
-    throw new Refusal('Unreachable', cause, { fix: 'name its host with --ssh root@HOST' })
+    throw new Refusal('Unreachable', cause, { fix: 'specify its host with --ssh root@HOST' })
   }
 
   async #deliverBySsh(member: SurveyedPeer, host: RemoteHost, ticket: Ticket): Promise<string> {
@@ -197,7 +197,7 @@ class Renewal {
     const written = `its new ticket was written to ${destination}`
     if (!state.isActive)
       throw new Refusal('Unreachable', `${written}, but the peer is not running`, {
-        fix: 'it uses the ticket when you start it'
+        fix: 'the peer will use the new ticket when you start it'
       })
     const witnesses = [
       member,
@@ -251,7 +251,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
   if (!trust.isPrivate) throw new Refusal('Usage', 'the fleet is open, so it has no tickets to renew')
   if (ticket === undefined || identity === undefined || addresses.length === 0)
     throw new Refusal('Usage', "renew needs a peer to ask, and an operator's ticket", {
-      fix: 'give --peer ADDRESS, --ticket FILE and --identity KEYFILE, or run it where the context file is'
+      fix: 'pass --peer ADDRESS, --ticket FILE and --identity KEYFILE, or run the command in the directory of the context file'
     })
   const signers = await readSigners(steps.signingFor('admission'))
   const credential = extendIfExpired(ticket, await readTicketFile(ticket), signers)
@@ -265,7 +265,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     const now = chooseSigningTime(survey.first!, notes)
     const expiresMs = expiry(options.expires, now)
     if (expiresMs <= now)
-      throw new Refusal('Usage', `--expires ${options.expires}: this time has passed`, { fix: 'give a later one' })
+      throw new Refusal('Usage', `--expires ${options.expires}: this time has passed`, { fix: 'specify a later time' })
     const sender = new TicketSender(wires, credential)
     const renewal = new Renewal({ steps, survey, sender, signers, hosts, expiresMs })
     const members = await renewal.listMembers()
@@ -293,7 +293,7 @@ function describeRenewal(
   { until, notes, isDryRun }: { until: string; notes: string[]; isDryRun: boolean }
 ): Answer {
   const summary = isDryRun
-    ? 'nothing was renewed, because you gave --dry-run'
+    ? 'nothing was renewed, because --dry-run is set'
     : `${members.length - failed.length} of ${members.length} members confirmed a ticket that is valid until ${until.slice(0, 10)}`
   const lines = [summary, ...failed.map((one) => `${nameOf(one)} did not confirm: ${one.reason}`), ...noteLines(notes)]
   const json = { expires: until, members: members.map(({ peer }) => peer), renewed, skipped, failed, notes }

@@ -38,8 +38,8 @@ export function retirementNotes(target: string, status: Status): string[] {
   if (entry === undefined) return []
   const called = recentCall(entry, status)
   return [
-    `it ends ${endedVersions(entry, status).join(', ')}`,
-    ...listNeeds(entry, status).map(({ text }) => `it cuts off a known caller: ${text}`),
+    `this retires ${endedVersions(entry, status).join(', ')}`,
+    ...listNeeds(entry, status).map(({ text }) => `this cuts off a known caller: ${text}`),
     ...(called === undefined ? [] : [`one of these versions was called ${called}; such calls will fail with Retired`]),
     ...listDoubts(entry, status)
   ]
@@ -55,10 +55,10 @@ export function retirementText(status: Status): string | undefined {
   const { version } = candidate
   const needs = listNeeds(candidate, status).map(({ text }) => text)
   if (needs.length > 0) return `version ${version} is still needed: ${[...new Set(needs)].join('; ')}`
-  const unused = 'no class in force calls it, and no known peer runs it'
+  const unused = 'no current class calls it, and no known peer runs it'
   const called = recentCall(candidate, status)
   if (called !== undefined)
-    return `version ${version} is still called by programs outside of the fleet, last ${called}; ${unused}`
+    return `version ${version} is still called by programs outside the fleet, most recently ${called}; ${unused}`
   const doubts = listDoubts(candidate, status)
   if (doubts.length > 0) return `version ${version} may still be needed: ${doubts.join('; ')}`
   const lastCall = candidate.evidence?.lastCall ?? null
@@ -91,7 +91,7 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
 function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => nameIn(status, peer)): Need[] {
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
-    const where = one.peer === null ? 'which is in force' : `which runs at ${nameOf(one.peer)}`
+    const where = one.peer === null ? 'which is current' : `which runs at ${nameOf(one.peer)}`
     const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
     return { text, fix: 'upgrade that class first' }
   })

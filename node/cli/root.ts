@@ -1,4 +1,9 @@
-/** Implements `root new`, `rotate`, `show` and `verify` (SPEC C3, C19), which manage the keys that hold each role in a fleet. */
+/**
+ * Implements `root new`, `rotate`, `show` and `verify` (SPEC C3, C19), which manage the keys that hold each role in a fleet.
+ *
+ * When a rotation replaces keys, the upgrades and statements that those keys signed lapse unless the new root vouches for them.
+ * `rotate` vouches for all of them, except for those that the operator drops with `--lapse` or `--lapse-all`.
+ */
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
@@ -103,7 +108,8 @@ async function readRoles(options: RoleOptions): Promise<Partial<RootInit['roles'
     if (text === undefined) continue
     if (text !== 'none') changes[role] = await readHolders(`--${option}`, text)
     else if (OPTIONAL_ROLES.has(role)) changes[role] = undefined
-    else throw new Refusal('Usage', `--${option} none: every fleet needs this role`, { fix: 'give a public key file' })
+    else
+      throw new Refusal('Usage', `--${option} none: every fleet needs this role`, { fix: 'specify a public key file' })
   }
   if (options.open === true && options.admission !== undefined)
     throw conflict('--open and --admission cannot be used together: an open fleet admits every peer')
@@ -128,11 +134,11 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   if (options.holders !== undefined) changes.root = await readHolders('--holders', options.holders)
   const roles = withoutEmpty({ ...holdersByRole(before), ...changes })
   if (options.vouch === true && signed === undefined)
-    throw new Refusal('Usage', '--vouch needs the list of what was signed: give --peer ADDRESS')
+    throw new Refusal('Usage', '--vouch needs the list of signed documents: pass --peer ADDRESS')
   if (signed === undefined && options.lapseAll !== true && Object.keys(changes).some((role) => role !== 'root'))
     throw new Refusal(
       'Usage',
-      'documents signed by the old keys lapse unless the new root vouches for them: give --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
+      'documents signed by the old keys lapse unless the new root vouches for them: pass --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
     )
   const { lapsing, marks } = selectLapsing(signed ?? [], roles, trust, options)
   const { vouched, left } = limitVouched(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
@@ -231,7 +237,7 @@ function selectLapsing(
   if (lasting !== undefined)
     throw new Refusal(
       'Usage',
-      `--lapse ${lasting.hash.slice(0, 16)}: ${vouched.has(lasting.hash) ? 'an earlier root vouches for it, so it does not lapse; leave the option out' : `its signers keep their role in the new root, so it does not lapse; give other keys (--${lasting.what === 'upgrade' ? 'release' : 'operator'})`}`
+      `--lapse ${lasting.hash.slice(0, 16)}: ${vouched.has(lasting.hash) ? 'an earlier root vouches for it, so it does not lapse; omit the option' : `its signers keep their role in the new root, so it does not lapse; specify other keys (--${lasting.what === 'upgrade' ? 'release' : 'operator'})`}`
     )
   const lapsing = items.filter(
     (item) =>
@@ -257,7 +263,7 @@ function limitVouched(
     const roots = Math.max(1, Math.ceil(most / MAX_VOUCHED) - 1)
     throw new Refusal(
       'Oversize',
-      `${items.length} entries and statements would lapse, but one root vouches for at most ${MAX_VOUCHED} of each: first make ${roots === 1 ? 'one root' : `${roots} roots`} with "upstart root rotate --vouch" and without new keys`
+      `${items.length} entries and statements would lapse, but one root vouches for at most ${MAX_VOUCHED} of each: first create ${roots === 1 ? 'one root' : `${roots} roots`} with "upstart root rotate --vouch" and without new keys`
     )
   }
   const vouched = { entries: entries.slice(0, MAX_VOUCHED), statements: statements.slice(0, room) }
@@ -356,10 +362,14 @@ function holderLines(root: ParsedRoot, names: KeyNames): string[] {
 }
 
 async function verify(connect: Connect, path: string, options: Partial<ConnectionOptions>): Promise<Answer> {
-  const bytes = await readBounded(path, MAX_ROOTS_BYTES, 'give a root.json, a next root, or all roots of a fleet')
+  const bytes = await readBounded(
+    path,
+    MAX_ROOTS_BYTES,
+    'specify a file that contains one root or all roots of a fleet'
+  )
   const trust = await openVerified(connect, path, bytes, options)
   const { version, hash, expires } = trust.root
-  const late = expires <= Date.now() ? '; it has expired: make the next one with "upstart root rotate"' : ''
+  const late = expires <= Date.now() ? '; it has expired: create the next root with "upstart root rotate"' : ''
   return {
     json: { path, fleet: trust.fleet, version, hash, expires: new Date(expires).toISOString() },
     text: `${path}: root ${version} of fleet ${trust.fleet} is signed correctly${late}`
@@ -377,7 +387,7 @@ async function openVerified(
   if (root === undefined)
     throw new Refusal(
       'Usage',
-      `${path} follows another root: give --root FILE with the roots before it (or set UPSTART_ROOT)`
+      `${path} follows another root: specify the earlier roots with --root FILE (or set UPSTART_ROOT)`
     )
   const { trust } = await readTrustAndSigned(connect, await readRoot(root), peer)
   return ofFile(path, () => trust.withRoot(bytes))
@@ -397,7 +407,7 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
   const root = program
     .command('root')
     .summary('show or change which keys may do what')
-    .description('make, change and show the trust root of a fleet: which keys may do what')
+    .description('create, change and show the trust root of a fleet, which defines what each key may do')
   withAction<NewOptions>(
     withSigning(
       withRoles(
@@ -427,13 +437,13 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
       )
         .option(
           '--lapse <hash>',
-          'let this upgrade or statement of the old keys lapse: peers no longer accept it (repeatable)',
+          'let this upgrade or statement lapse, so that peers no longer accept its signatures from the old keys (repeatable)',
           collect
         )
         .option('--lapse-all', 'let all documents signed by the old keys lapse')
         .option(
           '--vouch',
-          `vouch for all documents signed so far, before you change keys; one root lists ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several`
+          `vouch for all documents signed so far, before you change keys; one root lists ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several roots`
         )
         .addOption(outOption('file to write (default: VERSION.root.json)'))
     ),

@@ -19,7 +19,7 @@ export function describeServers({ classes }: Manifest): string[] {
       ports.length === 0
         ? 'the peer holds no ports for it'
         : `the peer forwards ${ports.map(([outer, inner]) => `port ${outer} to ${inner}`).join(', ')}`,
-      ...(older === undefined ? [] : [`this brings back the code of version ${older}`]),
+      ...(older === undefined ? [] : [`this restores the code of version ${older}`]),
       ...(undo === undefined || older !== undefined ? [] : [UNDO_RULES[undo]]),
       ...(finish === true && one.from !== null ? ['the next version waits for "upstart finish"'] : [])
     ]

@@ -51,7 +51,7 @@ function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Ar
   const { fleet } = envelope.content
   if (trust !== null && fleet !== trust.fleet) {
     const text = `the ${kind} is for fleet ${fleet.slice(0, 16)}…, but --root belongs to fleet ${trust.fleet.slice(0, 16)}…`
-    throw new Refusal('WrongFleet', text, { fix: 'give the root.json of its fleet' })
+    throw new Refusal('WrongFleet', text, { fix: 'specify the root.json of the right fleet' })
   }
   const found = trust?.signatures(findSigningRole(trust, roles, envelope) ?? roles[0]!, envelope)
   return { kind, hash: envelope.hash, present: envelope.keys.length, threshold: found?.threshold ?? null }
@@ -80,7 +80,7 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
   const { envelope, roles } = openDocument(kind, bytes)
   if (trust === null || envelope.keys.length === 0 || envelope.content.fleet !== trust.fleet) return
   if (findSigningRole(trust, roles, envelope) !== undefined) return
-  const again = kind === 'entry' ? 'pack the upgrade' : 'make it'
+  const again = kind === 'entry' ? 'pack the upgrade' : `create the ${kind}`
   const text = `the ${kind} is signed by a key that does not have the required role in root ${trust.root.version}`
   throw new Refusal('Lapsed', text, { fix: `${again} again, and sign the new file` })
 }
@@ -114,7 +114,7 @@ async function signRootFile(
 }
 
 async function signDocument(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
-  const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'give an upgrade file, a statement or a root.json')
+  const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or a root.json')
   if (isRoot(bytes)) return await signRootFile(path, bytes, signers, trust)
   const kind = ofFile(path, () => documentKind(bytes))
   checkEarlier(trust, kind, bytes)
@@ -132,14 +132,14 @@ interface SignOptions extends Omit<SigningOptions, 'sign'> {
 async function sign(path: string, { key, root, ...external }: SignOptions): Promise<Answer> {
   const signers = await readSigners({ ...external, ...(key === undefined ? {} : { sign: key }) })
   if (signers.length === 0)
-    throw new Refusal('Usage', 'no key to sign with: give --key KEYFILE, or --sign-with COMMAND --as KEYFILE.pub')
+    throw new Refusal('Usage', 'no key to sign with: pass --key KEYFILE, or --sign-with COMMAND --as KEYFILE.pub')
   const trust = root === undefined ? null : await readTrust(root)
   const signed = await ((await isDocument(path)) ? signDocument : signUpgradeFile)(path, signers, trust)
   const { needs, isPreviousKnown, ...counted } = signed
   if (needs !== undefined) {
     const more = isPreviousKnown
       ? ''
-      : '; to count the signatures that the previous root requires, give that root with --root'
+      : '; to count the signatures that the previous root requires, pass that root with --root'
     return { json: { path, ...counted, needs }, text: `${path} signed: ${signaturesText(needs)}${more}` }
   }
   const { present, threshold } = signed

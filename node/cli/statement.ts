@@ -17,6 +17,7 @@ import { parseStatement, signStatement } from '../../src/trust/signed-metadata.t
 import { openTrust } from '../../src/trust/trust.ts'
 import { type KeyNames, keyNamesFor } from '../keys/key-names.ts'
 import type { Status } from '../operator/status.ts'
+import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import { type Answer, type Terminal, withAction, withNotes } from './command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, connected, refuseLapsed } from './connection.ts'
 import {
@@ -29,7 +30,6 @@ import {
   withSigning,
   writeWhole
 } from './options.ts'
-import { type Content, effectOf, findFinished, settledAnswer } from './order-effect.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -82,7 +82,10 @@ export function statementCommand(program: Command, name: string, description: st
   const duration = PAUSE_DURATIONS[name]
   const expires =
     duration === undefined
-      ? new Option('--expires <time>', 'expiry in the signed metadata; the statement stays in force after it')
+      ? new Option(
+          '--expires <time>',
+          'expiry time recorded in the signed metadata; the statement remains in effect even after this time'
+        )
           .default('366d')
           .helpGroup(STATEMENT)
       : new Option(
@@ -135,19 +138,20 @@ export async function makeStatement(
   if (options.out === undefined && options.peer === undefined)
     throw new Refusal(
       'Usage',
-      'no destination for the statement: give --peer ADDRESS to send it, or --out FILE to write it'
+      'no destination for the statement: pass --peer ADDRESS to send it, or --out FILE to write it'
     )
   if (options.out === undefined && signers.length === 0)
     throw new Refusal(
       'Unsigned',
-      'the statement has no signature: give --sign KEYFILE, or --out FILE to have others sign the file'
+      'the statement has no signature: pass --sign KEYFILE, or --out FILE to have others sign the file'
     )
   const make = async (connection: Connection | null): Promise<Answer> => {
     const notes: string[] = []
     const consequences: string[] = []
     let asked: ReturnType<AskStatus> | undefined
     const ask: AskStatus = async () => {
-      if (connection === null) throw new Refusal('Usage', 'this needs the status of a peer: give --peer ADDRESS')
+      if (connection === null)
+        throw new Refusal('Usage', 'this command needs the status of a peer: pass --peer ADDRESS')
       asked ??= connection.status().then(async (one) => ({ ...one, keyNames: await keyNamesFor(options) }))
       return await asked
     }
@@ -163,7 +167,9 @@ export async function makeStatement(
     if ('settled' in said) return said.settled
     // A statement that is written to a file may be sent much later, so its current effect is not checked.
     const settled =
-      connection === null || options.out !== undefined ? undefined : settledAnswer(said, effectOf(said, await ask()))
+      connection === null || options.out !== undefined
+        ? undefined
+        : settledAnswer(said, predictEffect(said, await ask()))
     if (settled !== undefined) return settled
     const common = { format: 1, fleet: openTrust(rootBytes).fleet, sequence: sequenceAt(now), note: options.note }
     const body = statementBodySchema.safeParse({ ...common, ...said })
@@ -171,7 +177,7 @@ export async function makeStatement(
     const expires = expiry(options.expires, now)
     if (body.data.what === 'pause' && expires <= now)
       throw new Refusal('Usage', `--expires ${options.expires}: this time has passed, so nothing would be paused`, {
-        fix: 'give a later one'
+        fix: 'specify a later time'
       })
     const bytes = signStatement(body.data, expires, signers)
     const { hash } = parseStatement(bytes)
@@ -208,6 +214,6 @@ export async function findEntryHash(name: string, status: AskStatus): Promise<st
   throw new Refusal(
     'Usage',
     `${name} is not a version in the peer's upgrade log (${log.map((one) => one.version).join(', ') || 'empty'})`,
-    { fix: 'give a version or an entry hash' }
+    { fix: 'specify a version or an entry hash' }
   )
 }

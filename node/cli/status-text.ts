@@ -95,11 +95,11 @@ function rootLines({ root, at }: Status): string[] {
   if (version > 1) lines.push(`root ${version} (${shortHash(hash)}…), until ${expires.slice(0, 10)}`)
   if (expires <= at)
     lines.push(
-      `ROOT ${version} EXPIRED on ${expires.slice(0, 10)}: no new upgrade can be injected; make the next root with "upstart root rotate"`
+      `ROOT ${version} EXPIRED on ${expires.slice(0, 10)}: no new upgrade can be injected; create the next root with "upstart root rotate"`
     )
   if (lapsed.length > 0)
     lines.push(
-      `${lapsed.length} entries or statements on this peer have lapsed, so other peers do not accept them: ${lapsed.slice(0, 4).map(shortHash).join(', ')}; make a root that vouches for them with "upstart root rotate"`
+      `${lapsed.length} entries or statements on this peer have lapsed, so other peers do not accept them: ${lapsed.slice(0, 4).map(shortHash).join(', ')}; create a root that vouches for them with "upstart root rotate"`
     )
   return lines
 }
@@ -180,7 +180,9 @@ function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
   const names = Object.values(objects).flatMap((one) => (one.version > 0 ? [one.className] : []))
   if (sandbox !== 'none' || names.length === 0) return []
   const why = unconfined == null ? '' : ` (${unconfined.reason}); to confine it, ${unconfined.fix}`
-  return [`the code of ${names.join(', ')} runs unconfined here, with all permissions of the peer’s user${why}`]
+  return [
+    `the code of ${names.join(', ')} runs unconfined here, with all permissions of the account that the peer runs as${why}`
+  ]
 }
 
 /** Lists aborted, replaced and retired upgrades that still matter to some peer. `upstart history` shows all of them. */

@@ -172,7 +172,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     terminal,
     async ({ peers, ...options }, [upgrade]) => {
       if (peers === undefined) return await (await import('./wait.ts')).wait(connect, upgrade, options, terminal)
-      if (upgrade !== undefined) throw new Refusal('Usage', 'give an upgrade or --peers, not both')
+      if (upgrade !== undefined) throw new Refusal('Usage', 'specify either an upgrade or --peers, not both')
       return await (await import('./wait-peers.ts')).waitForPeers(connect, peers, options, terminal)
     }
   )

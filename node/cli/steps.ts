@@ -91,7 +91,7 @@ export class Steps {
     const sign = this.#invocation.context()?.keysOf(role) ?? []
     if (sign.length > 0) return { sign }
     throw new Refusal('Unsigned', `this command needs a key of the ${role} role, and none is on this machine`, {
-      fix: `give --sign KEYFILE, or list the key under keys.${role} in the context file`
+      fix: `pass --sign KEYFILE, or list the key under keys.${role} in the context file`
     })
   }
 

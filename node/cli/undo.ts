@@ -35,7 +35,9 @@ function findVersionToUndo({ log, fork }: Status): LoggedUpgrade {
   const newest = log.at(-1)
   if (newest === undefined) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
   if (newest.version === 1)
-    throw new Refusal('Usage', 'version 1 has no version before it', { fix: 'to stop it, run: upstart abort 1' })
+    throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
+      fix: 'to stop it, run: upstart abort 1'
+    })
   return newest
 }
 
@@ -63,7 +65,7 @@ export async function undo(connect: Connect, options: UndoOptions, terminal: Ter
     const forbidden = forbidRollback(status, newest)
     if (forbidden !== undefined)
       throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}`, {
-        fix: 'write a corrected version that runs on the present data (upstart init --running), or restore a backup'
+        fix: 'write a corrected version that runs on the current data (upstart init --running), or restore a backup'
       })
     const upgrade = await connection.upgrade(hash)
     const trust = await connection.trust()
@@ -99,7 +101,8 @@ function describeReturningCallers({ version, classes }: Manifest): string[] {
   return classes
     .filter((one) => findDowngrade(one) !== undefined && findServer(one) === undefined)
     .map(
-      ({ to }) => `${to} serves calls only at version ${version}; its callers and --proxy must name ${to}@${version}`
+      ({ to }) =>
+        `${to} serves calls only at version ${version}; its callers and --proxy listeners must use ${to}@${version}`
     )
 }
 
@@ -135,10 +138,10 @@ function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollba
   const text = `version ${version} was packed without a rollback`
   if (replaces.length > 0 || servers.length > 0)
     return new Refusal('Usage', text, {
-      fix: `stop version ${version} with "upstart abort ${version}", and write a version that replaces it, with the code that you want back: upstart init --running`
+      fix: `stop version ${version} with "upstart abort ${version}", and use "upstart init --running" to write a replacement with the code that you want to restore`
     })
-  return new Refusal('Usage', `${text}, which would convert its state to that of the previous version`, {
-    fix: `write one with "upstart init --running --undo", and stop version ${version} meanwhile with "upstart abort ${version}"`
+  return new Refusal('Usage', `${text}, so its state cannot be converted back to the previous version`, {
+    fix: `write a rollback with "upstart init --running --undo". In the meantime, stop version ${version} with "upstart abort ${version}"`
   })
 }
 

@@ -58,7 +58,9 @@ async function buildDeletion(upgrade: string, force: boolean | undefined, status
   const behind = objects.find((one) => one.version > 0 && one.version < version)
   if (behind === undefined) return { what: 'forget', target }
   const problem = `${behind.peer} runs version ${behind.version} and still needs the bundle of version ${version}`
-  throw new Refusal('StillNeeded', problem, { fix: 'wait until it has upgraded, or forget it with --force' })
+  throw new Refusal('StillNeeded', problem, {
+    fix: 'wait until it has upgraded, or delete the bundle anyway with --force'
+  })
 }
 
 /** Returns the version of an upgrade, and the objects that it affects on all known peers that are still in the fleet. */
@@ -156,8 +158,9 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
   const statement = statementAdder(program, terminal, connect)
   const decisions = {
     approve: 'approve an upgrade whose schedule waits for manual()',
-    hasten: 'skip the conditions in the schedule of an upgrade; its constraints and pauses still hold',
-    abort: 'stop an upgrade and its successors permanently; peers that have committed it keep it'
+    hasten: 'skip the conditions in the schedule of an upgrade; its constraints and pauses still apply',
+    abort:
+      'stop an upgrade and its successors permanently; peers that have already committed the upgrade are not affected'
   }
   for (const [what, description] of Object.entries(decisions))
     statement(what, description, async (options, [upgrade], status, making) => {
@@ -167,7 +170,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     }).argument('<upgrade>', 'version or entry hash')
   statement<RetryOptions>(
     'retry',
-    'let peers on which an upgrade failed try it again',
+    'retry an upgrade on the peers on which it failed',
     async (options, [upgrade], status, making) => {
       const { node, discardFuture } = options
       const target = await findEntryHash(upgrade!, status)
@@ -191,10 +194,10 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     (options, [upgrade], status, making) => buildRetirement(upgrade!, options, status, making)
   )
     .argument('<upgrade>', 'version or entry hash')
-    .option('--callers', 'let peers keep these versions for their own calls')
+    .option('--callers', 'let peers keep the adapters of these versions for their own outgoing calls')
     .option(
       '--force',
-      'retire it even if a known class calls it, a known peer runs it, or a listener for it has clients'
+      'retire the version even if it is still called by a known class, run by a known peer, or used by the clients of a listener'
     )
   statement<StatementOptions & { force?: boolean }>(
     'forget',
@@ -202,7 +205,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     ({ force }, [upgrade], status) => buildDeletion(upgrade!, force, status)
   )
     .argument('<upgrade>', 'version or entry hash')
-    .option('--force', 'forget it even if a known peer has yet to install it')
+    .option('--force', 'delete the bundle even if a known peer has yet to install the upgrade')
 }
 
 export function finishCommand(program: Command, terminal: Terminal, connect: Connect): void {

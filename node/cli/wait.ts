@@ -1,6 +1,10 @@
 /**
  * Implements `wait` (SPEC C35), which blocks until the outcome of an upgrade is certain. Each outcome has a one-line message
  * and its own exit code, so scripts do not have to poll the status.
+ *
+ * The outcome is `done` if every known peer that hosts a class of the upgrade serves that version or a later one, and no problem
+ * affects its clients. It is `rolled back` if a peer has failed to install the version, and `aborted` if the version was aborted or
+ * replaced. It is `waits for you` if only an operator can make the roll-out continue. `Settling` decides when an outcome is final.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -323,6 +327,6 @@ async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promi
   if (upgrade !== undefined) return await findEntryHash(upgrade, async () => status)
   if (status.head.version > 0) return status.head.hash
   throw new Refusal('Usage', 'the fleet has no upgrade yet', {
-    fix: 'inject one, or give the number of the version that you expect'
+    fix: 'inject an upgrade, or specify the number of the version that you expect'
   })
 }

@@ -140,7 +140,7 @@ export class FleetContext {
 }
 
 async function parseFile(file: string): Promise<{ document: Document; fields: ContextFields }> {
-  const text = await readFile(file, 'utf8').catch(unreadable(file, 'give the file that "upstart fleet new" wrote'))
+  const text = await readFile(file, 'utf8').catch(unreadable(file, 'specify the file that "upstart fleet new" wrote'))
   const fix = 'correct the file, or ignore it with --context none'
   const document = parseDocument(text)
   const [mistake] = document.errors

@@ -57,7 +57,7 @@ async function runProgram(program: string, args: readonly string[], cwd: string)
   child.stdin.end()
   child.stdout.resume()
   const fix =
-    'building the archive needs npm and its registry; without them, give a prebuilt archive with --archive FILE'
+    'building the archive needs npm and access to its registry; if they are unavailable, pass a prebuilt archive with --archive FILE'
   await awaitProgram(
     child,
     (_, message) => new Refusal('HostFailed', `${program} ${args[0]} failed: ${message}`, { fix })

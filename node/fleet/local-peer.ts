@@ -71,7 +71,7 @@ export class LocalPeer {
       if (!(await this.isRunning())) break
     }
     const last = readFileSync(this.log, 'utf8').trim().split('\n').at(-1)
-    throw new Refusal('HostFailed', `the peer of ${this.data} did not start: ${last}`, { fix: `see ${this.log}` })
+    throw new Refusal('HostFailed', `the peer in ${this.data} did not start: ${last}`, { fix: `see ${this.log}` })
   }
 
   /** Stops the peer and waits until it has exited. @returns Whether the peer was running. */
@@ -80,7 +80,7 @@ export class LocalPeer {
     if (pid !== undefined) signal(pid, 'SIGTERM')
     for (const end = performance.now() + STOP_MS; await this.isRunning(); await delay(POLL_MS))
       if (performance.now() > end)
-        throw new Refusal('HostFailed', `process ${pid}, the peer of ${this.data}, does not stop`, {
+        throw new Refusal('HostFailed', `the peer in ${this.data} (process ${pid}) did not stop`, {
           fix: `see ${this.log}`
         })
     removeFile(this.#record)

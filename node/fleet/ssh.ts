@@ -115,7 +115,7 @@ export class Ssh {
             fix: `check that "ssh ${this.destination}" works, and run this command again`
           })
         : new Refusal('HostFailed', `${this.destination}: ${step} failed: ${message}`, {
-            fix: 'correct that, and run this command again'
+            fix: 'fix the cause, and run this command again'
           })
     )
   }

@@ -87,11 +87,14 @@ function parse(text: string, path: string): Sealed {
   try {
     value = JSON.parse(text)
   } catch (cause) {
-    throw new Refusal('Malformed', `${path}: not a key file`, { fix: 'give one that "upstart keygen" wrote', cause })
+    throw new Refusal('Malformed', `${path}: not a key file`, {
+      fix: 'specify a file that "upstart keygen" wrote',
+      cause
+    })
   }
   const parsed = sealedSchema.safeParse(value)
   if (parsed.success) return parsed.data
   throw new Refusal('Malformed', `${path}: not a key file: ${explain(parsed.error)}`, {
-    fix: 'give one that "upstart keygen" wrote'
+    fix: 'specify a file that "upstart keygen" wrote'
   })
 }

@@ -23,7 +23,7 @@ async function writeExclusively(path: string, text: string, mode: number): Promi
   await using handle = await open(path, 'wx', mode).catch((cause: NodeJS.ErrnoException) => {
     if (cause.code !== 'EEXIST') return unwritable(path)(cause)
     throw new Refusal('Usage', `${path} exists, and keys are never overwritten`, {
-      fix: 'choose another name, or move it away',
+      fix: 'choose another name, or move the existing file',
       cause
     })
   })
@@ -41,7 +41,7 @@ export async function generateKeyFiles(path: string, passphrase?: string): Promi
   return { privatePath: path, publicPath: `${path}.pub`, keyid: keyIdOf(publicKeyOf(publicKey)) }
 }
 
-const KEY_FIX = 'give a key file that "upstart keygen" wrote'
+const KEY_FIX = 'specify a key file that "upstart keygen" wrote'
 
 const readText = (path: string): Promise<string> => readFile(path, 'utf8').catch(unreadable(path, KEY_FIX))
 
@@ -51,7 +51,7 @@ function parsed(path: string, text: string, parse: () => KeyObject, what: string
   } catch (cause) {
     const isPublic = what === 'a private key' && text.includes('BEGIN PUBLIC KEY')
     const mistaken = isPublic
-      ? { problem: 'it is a public key', fix: `give the private one, ${path.replace(/\.pub$/, '')}` }
+      ? { problem: 'it is a public key', fix: `use the private key ${path.replace(/\.pub$/, '')}` }
       : mistakenFor(Buffer.from(text))
     const { problem, fix } = mistaken ?? { problem: `not ${what} in PEM`, fix: KEY_FIX }
     throw new Refusal('Malformed', `${path}: ${problem}`, { fix, cause })
@@ -76,7 +76,7 @@ async function readPrivateKey(path: string): Promise<KeyObject> {
 const OTHERS_READ = 0o044
 
 /** Returns a warning with a fix if the file is an unencrypted private key that other users can read, and otherwise undefined. */
-export async function exposureOf(path: string): Promise<string | undefined> {
+export async function describeExposure(path: string): Promise<string | undefined> {
   // A missing file is not reported here, because the command may not need the key at all.
   if (!existsSync(path)) return undefined
   const { mode } = await stat(path).catch(unreadable(path, KEY_FIX))

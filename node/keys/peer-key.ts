@@ -54,7 +54,9 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
 export async function readPeerKey(path: string): Promise<PeerKey> {
   const seed = await readSeed(path)
   if (seed === undefined)
-    throw new Refusal('Usage', `${path} is missing`, { fix: 'give the --data directory of a running peer' })
+    throw new Refusal('Usage', `${path} is missing`, {
+      fix: 'specify the data directory of a running peer with --data'
+    })
   return createPeerKey(seed)
 }
 
@@ -64,7 +66,7 @@ export function localToken(seed: Uint8Array): string {
 }
 
 const RESTORE =
-  'restore it from a backup, or move the whole directory away and start a new peer, which must then be added to the roster'
+  'restore the key from a backup. Otherwise move the whole directory away, start a new peer, and add that peer to the roster'
 
 function lost(path: string, what: string, known: string): Refusal {
   return new Refusal('DamagedStore', `${path} ${what}, but its directory has been in use by peer ${known}`, {

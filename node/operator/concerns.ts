@@ -1,12 +1,13 @@
 /**
  * Collects the concerns, the list of everything that needs an operator's attention, with the most severe first (SPEC C42). The
- * CLI, the dashboard and the alert rules all use this list.
+ * CLI, the dashboard and the alert rules all use this list. It is sorted by grade (`bad`, `poor`, `asks`), and then by the order of
+ * `KINDS`.
  */
 import { formatCount } from '../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../src/overlay/gossip/roots.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findDecisions } from './decision-concerns.ts'
-import { caseOf, explains } from './fleet-health.ts'
+import { explains, findCase } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import { type HostProblem, hostProblemsOf } from './host-problems.ts'
 import { exclusionCommand, isGone, namesIn } from './peer-status.ts'
@@ -46,7 +47,7 @@ const concern = (found: Found): Concern => ({
   peers: (found.peers ?? []).slice(0, MAX_PEERS)
 })
 
-export function concernsOf(status: Known): Concern[] {
+export function findConcerns(status: Known): Concern[] {
   const problems = hostProblemsOf(status)
   const found = [
     ...findVersionConcerns(status, problems),
@@ -103,7 +104,7 @@ function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []
   if (others.length === 0 || upMs < JOINING_MS) return []
   const text = `the peer that was asked knows no other peer, although its group has ${formatCount(others.length, 'other member')}`
-  const fix = `start it with the address of another member: upstart-peer --bootstrap ADDRESS; if they do not come back: upstart roster --group ${group} --members ${peer}`
+  const fix = `restart the peer with --bootstrap and the address of another member. If the other members are gone permanently, run: upstart roster --group ${group} --members ${peer}`
   return [{ kind: 'isolated', grade: 'bad', text, fix, peers: others }]
 }
 
@@ -121,14 +122,14 @@ function findRootConcerns({ root, at, log }: Known): Found[] {
       kind: 'root',
       grade: 'poor',
       text,
-      fix: `make a root that vouches for them: upstart root rotate; or drop them permanently: upstart root rotate --lapse ${root.lapsed[0]!.slice(0, 16)}`
+      fix: `to keep them, sign a root that vouches for them with "upstart root rotate". To drop them permanently, run: upstart root rotate --lapse ${root.lapsed[0]!.slice(0, 16)}`
     })
   }
   const [holder, ...others] = root.replaced ?? []
   if (holder !== undefined) {
     const keys =
       others.length === 0 ? 'a key that was replaced' : `each of ${others.length + 1} keys that were replaced`
-    const text = `${keys} may have a ticket, which still lets its holder read the status and call objects`
+    const text = `${keys} may still have a valid ticket, so its holder can read the status and call objects`
     const next = others.length === 0 ? '' : '; then do the same for the next key'
     found.push({ kind: 'ticket', grade: 'asks', text, fix: `revoke the ticket: upstart revoke ${holder}${next}` })
   }
@@ -155,7 +156,7 @@ function findHostConcerns(status: Known, problems: readonly HostProblem[]): Foun
 function describeFailures(problem: HostProblem, { peers }: Known): string[] {
   const host = peers.find(({ peer }) => peer === problem.peer)
   return Object.entries(host?.objects ?? {}).flatMap(([object, record]) => {
-    const found = explains(problem, problem.peer, object) ? caseOf(host!, object, record) : undefined
+    const found = explains(problem, problem.peer, object) ? findCase(host!, object, record) : undefined
     return found === undefined ? [] : [`${object} ${record.version} has a fault there (${found.reason})`]
   })
 }

@@ -51,12 +51,12 @@ function fixForHold({ kind, group }: Wait, { rosters }: Known): string {
   if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'
   if (kind === 'unknown') return 'install a newer release of upstart-peer there'
   if (kind === 'allow')
-    return 'to allow it there, add it to "allow" in the configuration file, which the peer reloads automatically, or restart the peer with --allow'
+    return 'to grant the permission there, add it to "allow" in the configuration file (the peer reloads the file automatically), or restart the peer with --allow'
   if (group === null) return 'start it with --group'
   const roster = rosters.find((one) => one.group === group)
   if (roster?.disputed === true)
-    return `sign the next roster, which ends the dispute once all members have it: upstart roster --group ${group}`
-  const sign = `sign a roster that names its members: upstart roster --group ${group}`
+    return `two rosters have the same number, so sign the next roster to resolve the conflict: upstart roster --group ${group}`
+  const sign = `sign a roster that lists the members of the group: upstart roster --group ${group}`
   return roster === undefined ? `if its --group is wrong, start it with the correct group; otherwise ${sign}` : sign
 }
 

@@ -94,7 +94,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     concern: 'setting',
     fields: z.object({ newest: word.optional(), inUse: z.boolean() }),
     fix: ({ newest = 'CLASS@VERSION' }) =>
-      `if that listener is wrong, write ${newest} in the configuration of the peer, or whichever version its clients need; otherwise inject the upgrade that it names`,
+      `if the listener is wrong, write ${newest} in the configuration of the peer, or whichever version its clients need. Otherwise inject the version that the listener refers to`,
     affectsClients: ({ inUse }) => inUse,
     isListedLocally: true
   }),
@@ -109,7 +109,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
   file: kind({
     concern: 'setting',
     fields: z.object({ object: nameSchema, path: word }),
-    fix: ({ path }) => `on its host, create ${path} so that the user of the peer can read it, and restart the peer`,
+    fix: ({ path }) => `on its host, create ${path} so that the peer can read it, and restart the peer`,
     explainsFailures: always,
     isListedLocally: true
   })

@@ -1,6 +1,7 @@
 /**
  * Assesses the health of each version of each object across all known peers, using their records and annexes (SPEC C41). The
- * assessment continues after an upgrade has been committed.
+ * assessment continues after an upgrade has been committed. Each object gets at most one symptom per peer, the most severe one in
+ * `SYMPTOMS`. `estimateOrigin` then decides whether the fault more likely lies with a host or with the version.
  */
 
 import { formatCount } from '../../src/format.ts'
@@ -32,7 +33,7 @@ const MANY_FAILED = 10
 const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
-export function caseOf(
+export function findCase(
   { peer, health, traffic }: Pick<PeerStatus, 'peer' | 'health' | 'traffic'>,
   object: string,
   record: PeerStatus['objects'][string]
@@ -98,7 +99,7 @@ export const healthOfVersion = (
  * Describes the evidence that a version is faulty, as a clause. Returns undefined if nothing should keep other peers from
  * installing it.
  */
-export function faultOf(known: VersionHealth): string | undefined {
+export function describeFault(known: VersionHealth): string | undefined {
   const { failed, run, well, cases } = known
   if (failed > 0) return `${formatCount(failed, 'peer')} rolled back from it`
   const isSick = cases.some(({ symptom }) => symptom !== 'failing')
@@ -141,7 +142,7 @@ function versionHealth(
   const running = installed.filter(({ missed }) => !missed)
   const isExplained = (peer: string): boolean => problems.some((one) => explains(one, peer, object))
   const cases = running
-    .flatMap((peer) => caseOf(peer, object, peer.objects[object]!) ?? [])
+    .flatMap((peer) => findCase(peer, object, peer.objects[object]!) ?? [])
     .map((one) => (isExplained(one.peer) ? { ...one, isExplained: true } : one))
   const failed = hosting.filter(
     ({ objects }) =>
@@ -170,12 +171,12 @@ function versionHealth(
     ),
     calls: totalOf(counted.map(({ now }) => now)),
     before: totalOf(counted.map(({ before }) => before)),
-    cases: cases.sort((a, b) => rankOf(a) - rankOf(b)).slice(0, MAX_CASES)
+    cases: cases.sort((a, b) => rankCase(a) - rankCase(b)).slice(0, MAX_CASES)
   }
 }
 
 /** Cases that are explained by a host problem come last, so that they never hide another case. */
-const rankOf = ({ symptom, isExplained }: Case): number =>
+const rankCase = ({ symptom, isExplained }: Case): number =>
   SYMPTOMS.indexOf(symptom) + (isExplained === true ? SYMPTOMS.length : 0)
 
 /**

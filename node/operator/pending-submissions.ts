@@ -62,10 +62,10 @@ export class PendingSubmissions {
         fix: 'inject the entry first'
       })
     if (index >= table.pieces.length)
-      throw new Refusal('WrongBundle', `${name} has ${table.pieces.length} pieces, there is no piece ${index}`)
+      throw new Refusal('WrongBundle', `${name} has ${table.pieces.length} pieces, so there is no piece ${index}`)
     if (await this.#init.bundles.store(table, index, bytes)) return
-    const cause = `piece ${index} of ${name} does not have the hash that the entry names`
-    throw new Refusal('WrongBundle', cause, { fix: 'the upgrade file is damaged, copy or pack it again' })
+    const cause = `piece ${index} of ${name} does not match its hash in the entry`
+    throw new Refusal('WrongBundle', cause, { fix: 'the upgrade file is damaged, so copy or pack it again' })
   }
 
   /** @throws Refusal */

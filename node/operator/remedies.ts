@@ -2,7 +2,7 @@
 import { shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { endOfPause, isHold } from '../../src/statements/describe.ts'
-import { faultOf, healthOfVersion } from './fleet-health.ts'
+import { describeFault, healthOfVersion } from './fleet-health.ts'
 import { isDown } from './peer-status.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 
@@ -16,7 +16,7 @@ export const REPLACE_IT = 'inject a version that replaces it: upstart init --run
 
 /** Returns the fix for an object that fails on one host for a reason that its peer does not know. */
 export const fixForHost = (object: string, peerName: string): string =>
-  `look for the cause on the host of ${peerName}: upstart logs ${object} --data DIR, and: upstart doctor --data DIR; remove the cause, and restart that peer if the object does not recover`
+  `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer`
 
 /** A peer that others cannot reach, with cause and fix. */
 export interface Unreachable {
@@ -46,7 +46,7 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
     ({ version, aborted, classes }) => version > current && !aborted && classes.some((one) => one.object === object)
   )
   const known = next && healthOfVersion(health, object, next.version)
-  const fault = known && faultOf(known)
+  const fault = known && describeFault(known)
   if (known === undefined || fault === undefined) return undefined
   return { version: known.version, fault, newest: log.at(-1)!.version, isOfHost: known.origin === 'host' }
 }
@@ -60,7 +60,7 @@ function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): str
     return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); see its fix: upstart status`
   const behind = newest > version ? `, and version ${newest} waits behind it` : ''
   const all = newest > version ? `${version} to ${newest}` : `${version}`
-  return `version ${version} is faulty (${fault})${behind}: upstart abort ${version}; then make an upgrade that \`replaces\` ${all}: upstart init --running`
+  return `version ${version} is faulty (${fault})${behind}. Stop it with "upstart abort ${version}", and then write an upgrade that replaces ${all}: upstart init --running`
 }
 
 /** Returns the fix for a server whose wait needs an operator, or undefined for any other wait. */
@@ -68,7 +68,7 @@ export function fixForServer({ why, version }: Pick<ObjectRecord, 'why' | 'versi
   if (why?.kind === 'unfinished') return `give up the rollback and finish the upgrade: upstart finish ${version}`
   if (why?.kind === 'downgrade') return `keep the newer server, and ${REPLACE_IT}`
   if (why?.kind !== 'hook') return undefined
-  return `the peer retries the hook every 30 s, and "upstart logs" has its output; if the hook is wrong, ${REPLACE_IT}`
+  return `the peer retries the hook every 30 s, and "upstart logs" shows its output; if the hook is wrong, ${REPLACE_IT}`
 }
 
 /**
@@ -96,11 +96,11 @@ export function remediesOf(
     if (one.peer === peer) remedies.push(`it ${one.text}; ${one.fix}`)
     else if (about.why?.peers.includes(one.peer)) remedies.push(`${shortPeer(one.peer)} ${one.text}; ${one.fix}`)
   // The first version has no predecessor to return to.
-  const undo = current > 1 ? 'upstart undo, or ' : ''
+  const undo = current > 1 ? 'run "upstart undo", or ' : ''
   if (faultFix !== undefined) remedies.push(faultFix)
   else if (isDown(about))
     remedies.push(
-      `the peer restarts it whenever it exits, and its log has the cause; if version ${current} is faulty: ${undo}upstart abort ${current}, then replace it (upstart init --running)`
+      `the peer restarts the object whenever it exits, and the log of the object shows the cause. If version ${current} is faulty, ${undo}stop it with "upstart abort ${current}" and replace it with "upstart init --running"`
     )
   for (const { version } of failed) {
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)

@@ -40,7 +40,7 @@ export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | 
     return `the author of version ${upgrade.version} has ruled out a downgrade of ${never.object} (undo: 'never')`
   const finished = listUndone(status, upgrade).find(({ ordered }) => ordered?.includes('finish'))
   if (finished !== undefined)
-    return `"upstart finish ${finished.version}" was given, so the previous version may no longer be able to open the data`
+    return `"upstart finish ${finished.version}" was run, so the previous version may no longer be able to open the data`
   const complete = findCompleteGroups(status, upgrade).find(({ isAll }) => isAll)
   if (complete === undefined) return undefined
   return `version ${complete.version} of ${complete.object} can be undone only while some member runs the previous version (undo: 'while-mixed'), and all members have upgraded`

@@ -15,7 +15,7 @@ import type { SettingProblem } from '../config/setting-problems.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
 import type { RelaysReport } from '../network/relays.ts'
-import { concernsOf } from './concerns.ts'
+import { findConcerns } from './concerns.ts'
 import { entranceOf } from './entrances.ts'
 import { adviseOn } from './fault-kinds.ts'
 import { healthOf } from './fleet-health.ts'
@@ -80,7 +80,7 @@ export interface StatusInit
 export function statusOf(init: StatusInit): Status {
   const status = withNames(applyUndoRules(plainStatus(init)))
   const health = healthOf(status.peers, status.tally.objects, hostProblemsOf(status))
-  const concerns = concernsOf({ ...status, health })
+  const concerns = findConcerns({ ...status, health })
   const rollouts = rolloutSteps(init.peer, status)
   return {
     headline: headlineOf(status, concerns),

@@ -10,7 +10,7 @@ export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | '
   unobserved ?? [
     {
       kind: 'release',
-      text: 'the peer that was asked runs an earlier release, which does not know all problems and listeners of other peers',
+      text: 'the peer that was asked runs an earlier release, so it does not know all problems and listeners of other peers',
       fix: `ask another peer, or ${INSTALL}`,
       peers: [peer]
     }
@@ -64,7 +64,7 @@ function unseenPeers(status: Status): Unobserved[] {
     members.filter((member) => !known.has(member) && !excluded.includes(member))
   )
   if (tally.by !== 'records' || unseen.length === 0) return []
-  const text = `a roster names ${namesIn(status, unseen)}, of which the peer that was asked has no record`
+  const text = `the peer that was asked has no record of ${namesIn(status, unseen)}, although a roster lists them`
   const fix = 'start the missing peers, or sign a roster without them: upstart roster --group GROUP'
   return [{ kind: 'unseen', text, fix, peers: unseen }]
 }

@@ -86,7 +86,7 @@ function chooseFix(status: Known, lineage: LineageHealth, health: VersionHealth,
   const search = fixForHost(object, peer === undefined ? 'a peer that runs it' : nameIn(status, peer))
   const rollback = fixForFaulty(version, status)
   if (isShared(status, lineage, health))
-    return `another version is affected too, so check what both use, such as a database; ${search}`
+    return `another version is affected too, so check the dependencies that both versions share, such as a database; ${search}`
   const otherwise = `if the version is at fault: ${rollback}`
   if (haltOf(status, object, version)?.cause === 'no-baseline') return `${search}; ${otherwise}`
   const fixes: Record<Origin, string> = {
@@ -122,7 +122,7 @@ function fixForFaulty(version: number, { log }: Known): string {
     return `version ${successor.version} replaces it and is being rolled out: upstart wait ${successor.version}`
   if (version === 1 || log.at(-1)?.version !== version) return REPLACE_IT
   if (faulty?.rollback === true) return 'roll back: upstart undo'
-  const stop = faulty?.aborted === true ? '' : `upstart abort ${version}, then `
+  const stop = faulty?.aborted === true ? '' : `stop it with "upstart abort ${version}", then `
   if (faulty?.rollback === false) return `${stop}${REPLACE_IT}`
   return `roll back: upstart undo; if it was packed without a rollback: ${stop}${REPLACE_IT}`
 }

@@ -1,6 +1,6 @@
 /** Derives the dashboard's peer rows from the status: what each object on each peer is doing, why it is waiting, and what to do. */
 import { formatCount } from '../../../src/format.ts'
-import { caseOf } from '../../operator/fleet-health.ts'
+import { findCase } from '../../operator/fleet-health.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { faultyNext, remediesOf } from '../../operator/remedies.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
@@ -53,7 +53,7 @@ export function buildPeerRows(status: Status): Row[] {
         const last = failed.at(-1)
         const statement = status.pauses.find((one) => one.hash === why?.statement) ?? null
         const failure = last === undefined ? '' : `failed at version ${last.version}: ${last.reason}`
-        const own = caseOf(peer, object, record)?.reason ?? (failure || (peer.faults?.[0]?.text ?? ''))
+        const own = findCase(peer, object, record)?.reason ?? (failure || (peer.faults?.[0]?.text ?? ''))
         const share = peer.self && phase === 'transforming' ? (status.objects[object]?.progress ?? 0) : 0
         const done = share === 0 ? '' : `${Math.floor(100 * share)} % done`
         return {

@@ -33,7 +33,7 @@ const BUSY = 5
 export async function hostFindings(data: string, asked?: string): Promise<Finding[]> {
   // The trailing "/." makes the check fail if the path is a regular file.
   if (!existsSync(`${data}/.`))
-    return [bad('data', `there is no directory ${data}`, 'name the --data directory of the peer')]
+    return [bad('data', `there is no directory ${data}`, 'specify the data directory of the peer with --data')]
   const daemon = checkDaemon(data)
   const settings = checkSettings(data, daemon.grade === 'good')
   return [
@@ -54,10 +54,10 @@ function checkPermissions(data: string): Finding {
   try {
     // The root user may check peers that run as other users.
     ownDirectory(data, process.getuid?.() === 0 ? statSync(data).uid : undefined)
-    return good('rights', `only its user can read ${data}`)
+    return good('rights', `only its owner can read ${data}`)
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
-    return bad('rights', error.problem, error.fix ?? 'name another directory')
+    return bad('rights', error.problem, error.fix ?? 'choose another directory')
   }
 }
 
@@ -81,8 +81,8 @@ function checkDaemon(data: string): Finding {
     database.prepare('SELECT count FROM whole').get()
     return bad(
       'daemon',
-      `no upstart-peer runs on ${data}`,
-      'start it; if it exits immediately, its last line on stderr names the cause'
+      `no upstart-peer is running on ${data}`,
+      'start it; if it exits immediately, its last line on stderr shows the cause'
     )
   } catch (error) {
     if (((error as { errcode?: number }).errcode ?? 0) % 256 === BUSY)
@@ -90,7 +90,7 @@ function checkDaemon(data: string): Finding {
     return bad(
       'daemon',
       `${file} cannot be read: ${obstacle(error)}`,
-      'start the peer, which will report the fix without changing anything'
+      'start the peer; it reports how to fix the problem, and does not change the data'
     )
   }
 }
@@ -166,6 +166,6 @@ function syncTimes(probe: string): number[] {
 async function checkSandbox(): Promise<Finding> {
   const sandbox = await trySandbox()
   if (sandbox.bwrap !== null) return good('sandbox', 'bubblewrap works here')
-  const text = `${sandbox.reason}: the code of upgrades has all the permissions of the peer’s user`
+  const text = `${sandbox.reason}: the code of upgrades has all the permissions of the account that the peer runs as`
   return poor('sandbox', text, sandbox.fix)
 }

@@ -21,7 +21,7 @@ export function objectFindings(report: ConcernsReport): Finding[] {
 function checkServing(name: string, object: ExaminedObject): Finding[] {
   const { version, phase, serving, reason, entrance } = object
   const because = reason === '' ? '' : `: ${reason}`
-  const explain = 'see why, and what to do: upstart explain'
+  const explain = 'run "upstart explain" for the cause and the fix'
   if (serving) {
     const only = entrance === 'calls' ? '; it has no listener here, so only peers and client libraries can call it' : ''
     return entrance === 'none' ? [] : [good(name, `it serves version ${version}${only}`)]

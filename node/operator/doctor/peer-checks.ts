@@ -59,15 +59,15 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
 
 function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
   const known = peers.filter((one) => !isGone(one) && !one.self).length
-  const text = `connected with ${neighbours.length} of ${known} other peers known`
+  const text = `connected to ${neighbours.length} of ${known} other known peers`
   if (neighbours.length > 0) return good('neighbours', text)
   if (joined === false)
-    return bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the peers that it names')
+    return bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the bootstrap peers')
   if (known === 0)
     return poor(
       'neighbours',
       'it knows no other peer',
-      'give --bootstrap with the address of another peer, unless this is the first peer'
+      'unless this is the first peer, start it with --bootstrap and the address of another peer'
     )
   return bad('neighbours', text, 'make the ports of other peers reachable from its host')
 }
@@ -85,11 +85,11 @@ function checkGroups({ peers, rosters }: Status): Finding[] {
     const name = `${shortPeer(peer)} runs in group ${group}`
     const sign = `upstart roster --group ${group}`
     if (other !== undefined) {
-      const mend = `start it with --group ${other.group}; or, if it moved, sign the roster of its new group: ${sign}`
-      return [[`${name}, and is on the roster of ${other.group}`, mend]]
+      const mend = `start it with --group ${other.group}. If the peer has moved, sign the roster of its new group instead: ${sign}`
+      return [[`${name}, but is on the roster of ${other.group}`, mend]]
     }
-    const text = own === undefined ? `group ${group} has no roster` : `${name}, and is not on its roster`
-    return [[text, `sign the roster with its members: ${sign}; or start the peer with the right --group`]]
+    const text = own === undefined ? `group ${group} has no roster` : `${name}, but is not on its roster`
+    return [[text, `start the peer with the correct --group, or sign a roster that lists the members: ${sign}`]]
   })
   if (wrong.length === 0)
     return here.length === 0 ? [] : [good('groups', 'every known member is on the roster of its group')]
@@ -104,10 +104,10 @@ async function checkPort(address: string): Promise<Finding> {
   const socket = dial({ host, port: Number(port) })
   try {
     await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
-    return good('port', `${host} port ${port} answers`)
+    return good('port', `${host} port ${port} accepts connections`)
   } catch (error) {
     const why = (error as Error).name === 'AbortError' ? 'no response' : obstacle(error)
-    const mend = 'open the port in any firewalls on the way, unless this host is blocked on purpose'
+    const mend = 'open the port in all firewalls between the hosts, unless this host is blocked on purpose'
     return poor('port', `${host} port ${port} cannot be reached from this host: ${why}`, mend)
   } finally {
     socket.destroy()
@@ -121,8 +121,9 @@ function checkDialable({ addresses, peers, problems }: Status): Finding | null {
   const isFar = peers.some((one) => !one.self && one.addresses.some(isBeyondLoopback))
   if (!isFar || addresses.some(isBeyondLoopback)) return null
   const text = addresses.length === 0 ? 'it announces no address' : 'it listens on loopback only'
-  const fix = 'give --listen /ip4/ADDRESS/tcp/PORT, or --announce with the address that leads to it'
-  return bad('reach', `${text}, so that peers on other hosts cannot dial it`, fix)
+  const fix =
+    'restart the peer with --listen /ip4/ADDRESS/tcp/PORT, or with --announce and the address at which others can reach it'
+  return bad('reach', `${text}, so peers on other hosts cannot connect to it`, fix)
 }
 
 /** Reports the members that other peers cannot reach. An unreachable member makes its group wait (SPEC J12). */
@@ -167,7 +168,7 @@ function checkOwnTicket({ ticket, at, peer }: Status): Finding | null {
 function checkConfinement({ sandbox, unconfined }: Status): Finding {
   if (sandbox !== 'none') return good('confinement', `the code of upgrades is confined by ${sandbox}`)
   const { reason, fix } = unconfined ?? { reason: 'not confined', fix: 'install bubblewrap' }
-  const text = `the code of upgrades has all the permissions of the peer’s user: ${reason}`
+  const text = `the code of upgrades has all the permissions of the account that the peer runs as: ${reason}`
   return poor('confinement', text, `${fix}; then restart the peer`)
 }
 
@@ -176,7 +177,7 @@ function checkBundleQuota({ bundles: { usedBytes, quotaBytes } }: Status): Findi
   const text = `bundles take ${share} % of their quota`
   return share < 90
     ? good('bundles', text)
-    : poor('bundles', text, 'raise it (--bundle-quota), or remove old bundles: upstart forget')
+    : poor('bundles', text, 'raise the quota with --bundle-quota, or remove old bundles: upstart forget')
 }
 
 /** Reports the concerns that no other check covers, and the concerns that unreachable members reported directly to this command. */

@@ -120,7 +120,7 @@ function explainReached(
     return {
       cause,
       text: `does not receive packets to ${places.join(', ')}: they are dropped`,
-      fix: 'open that port in any firewalls on the way'
+      fix: 'open that port in all firewalls between the hosts'
     }
   const text = `cannot be reached${failure === undefined ? ` by ${peersInReason(...missedBy)}` : `: ${failure.text}`}`
   return {
@@ -137,11 +137,11 @@ function explainDown(
   isCertain: boolean
 ): Explanation {
   const cause = failure?.cause ?? 'other'
-  const text = `cannot be reached: ${failure?.text ?? 'no peer that was asked is connected with it'}`
+  const text = `cannot be reached: ${failure?.text ?? 'no peer that was asked is connected to it'}`
   const gone = `if it will not return: ${exclusionCommand(peer, rosters)}`
   if (cause === 'other-peer')
     return { cause, text, fix: `if its host was reinstalled, the new peer replaces it; ${gone}` }
-  const others = `to see whether others reach it: upstart explain ${peer.slice(-8)} --peer ADDRESS of another peer`
+  const others = `to see whether others can reach it, ask another peer: upstart explain ${peer.slice(-8)} --peer ADDRESS`
   return { cause, text, fix: `start it again; ${isCertain ? gone : others}` }
 }
 
@@ -155,6 +155,8 @@ function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerS
     if (waiting.length === 0) return []
     const fix = `start it, or sign a roster without it: upstart roster --group ${waiting[0]!.group}`
     const missedBy = [...new Set(waiting.map((one) => one.peer))]
-    return [{ peer, missedBy, isReached: false, cause: 'never-seen', text: 'is on the roster and was never seen', fix }]
+    return [
+      { peer, missedBy, isReached: false, cause: 'never-seen', text: 'is on the roster, but was never seen', fix }
+    ]
   })
 }

@@ -42,8 +42,16 @@ function checkReadiness(name: string, member: Member): Finding[] {
   if (serving) return [good(name, `the server runs version ${version} and is ready`)]
   const text = `the server is not ready${reason === '' ? '' : ` (${reason})`}`
   if (isDown(member))
-    return [bad(name, text, `see its output with "upstart logs ${name}", and check that a quorum of members runs`)]
-  return [poor(name, text, 'stop no other member until it is ready; "upstart ready --data DIR" waits for that')]
+    return [
+      bad(name, text, `see its output with "upstart logs ${name}", and check that a quorum of members is running`)
+    ]
+  return [
+    poor(
+      name,
+      text,
+      'do not stop another member until this server is ready; to wait for it, run "upstart ready --data DIR"'
+    )
+  ]
 }
 
 /**

@@ -114,7 +114,9 @@ describe('upstart check (SPEC Q11)', function () {
     const wrong = await changed('future-color-set.ts', "static intercepts = ['insert', 'delete'] as const", '')
     const refused = await upstart('pack', wrong, ...rest)
     assert.equal(refused.code, 1)
-    assert.match(JSON.parse(refused.out).error.message, /^class ColorSet violates.*upstart check .*--no-check/)
+    const { name, message } = JSON.parse(refused.out).error
+    assert.equal(name, 'CheckFailed')
+    assert.match(message, /ColorSet .*upstart check .*--no-check/)
     assert.equal(JSON.parse((await upstart('pack', wrong, ...rest, '--no-check')).out).checked, null)
   })
 
@@ -130,7 +132,7 @@ describe('upstart check (SPEC Q11)', function () {
   it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
     const odd = await changed('future-color-set.ts', "intercepts = ['insert', 'delete']", "intercepts = ['contains']")
     const { error } = await upstart('check', odd, '--parent', parent)
-    assert.match(error, /Malformed: .*intercepts contains, .* delete, insert\)/)
+    assert.match(error, /Malformed: .*contains, .* delete, insert\)/)
     const lost = await changed('upgrade.ts', './transform.ts', './transfrom.ts')
     assert.match((await upstart('check', lost, '--parent', parent)).error, /"\.\/transfrom\.ts", which upgrade\.ts /)
   })
@@ -141,7 +143,7 @@ describe('upstart check (SPEC Q11)', function () {
       'getColor(x: number): string | null {',
       'async getColor(x: number) {\nawait new Promise(() => {})'
     )
-    assert.match((await upstart('check', waits, '--parent', parent)).error, /getColor@2 waits for a promise that never/)
+    assert.match((await upstart('check', waits, '--parent', parent)).error, /getColor@2 .*promise/)
     const loops = await changed('transform.ts', '(context: TransformContext): void {', '$&\nfor (;;);')
     const effort = { calls: 1, histories: 1, killed: 0, seed: 1 }
     const check = withPlan(loops, [parent], (plan) =>

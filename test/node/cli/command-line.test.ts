@@ -165,7 +165,7 @@ describe('upstart', function () {
     const warned = async (...members: string[]) =>
       /warning: .*/.exec((await upstart('roster', '--group', 'g', '--members', members.join(), ...rest)).out)?.[0]
     assert.equal(await warned(...MEMBERS), undefined)
-    assert.match((await warned(...MEMBERS, `12D3KooW${'a'.repeat(44)}`))!, /adds 2 members at once; .*--members/)
+    assert.match((await warned(...MEMBERS, `12D3KooW${'a'.repeat(44)}`))!, /adds 2 .*--members/)
   })
 
   it('C7: a statement is kept, signed by others, and injected later', async () => {
@@ -226,7 +226,7 @@ describe('upstart', function () {
       }
     })
     const failed = await runUpstart(['leave', MEMBERS[1]!, ...rest], half)
-    assert.match(failed.error, /^upstart: Unreachable: roster 5 .* was accepted, but .* leave/)
+    assert.match(failed.error, /^upstart: Unreachable: roster 5 .*accepted/)
     await refused('Usage', 'leave', 'nobody1234', ...rest)
     fleet.status.peers[1]!.left = true
     await refused('Usage', 'leave', MEMBERS[1]!, ...rest)
@@ -245,7 +245,7 @@ describe('upstart', function () {
     const caller = { class: 'Bag', version: 2, peer: MEMBERS[0]!, calls: 'IntSet', at: 1 }
     entry!.evidence = { callers: [caller], behind: [], lastCall: null }
     const text = await refused('StillNeeded', 'retire', '1', ...rest)
-    assert.match(String(text), /class Bag of version 2, which runs at .*, calls IntSet at version 1; .*--force/)
+    assert.match(String(text), /Bag .*version 2.* IntSet .*version 1.*--force/)
     assert.equal((await json('retire', '1', '--force', '--callers', ...rest)).statement.callers, true)
     const last = { peer: MEMBERS[1]!, object: 'IntSet', version: 1, heardAt: fleet.status.at }
     entry!.evidence = { callers: [], behind: [last], lastCall: null }
@@ -259,7 +259,7 @@ describe('upstart', function () {
     const [first] = fleet.status.log
     fleet.status.log.push({ ...first!, version: 2, hash: 'c'.repeat(64) })
     const text = await refused('StillNeeded', 'forget', '2', ...rest)
-    assert.match(String(text), /version 1 .*bundle of version 2; .*--force/)
+    assert.match(String(text), /version 1 .* version 2\b.*--force/)
     assert.equal((await json('forget', '2', '--force', ...rest)).statement.target, 'c'.repeat(64))
     await refused('Usage', 'forget', 'all', ...rest)
     fleet.status.log.pop()
@@ -292,15 +292,15 @@ describe('upstart', function () {
       assert.equal(JSON.parse(out).injected, false)
       return JSON.parse(out).notes[0]
     }
-    assert.match(await idle('retry', '1'), /^version 1 has not failed on any known peer/)
-    assert.match(await idle('resume', 'd'.repeat(64)), /^no pause d+ is in force: /)
+    assert.match(await idle('retry', '1'), /^version 1 .*not failed/)
+    assert.match(await idle('resume', 'd'.repeat(64)), /^no pause d{16} /)
     entry!.aborted = true
     for (const order of ['approve', 'hasten', 'retry', 'pause'])
-      assert.match(await idle(order, '1'), /^version 1 is aborted, so no peer will install it; /, order)
+      assert.match(await idle(order, '1'), /^version 1 .*aborted/, order)
     const again = await json('abort', '1', ...rest.slice(0, -1))
     assert.deepEqual([again.already, again.what], [true, 'abort'])
     fleet.status.log.push({ ...entry!, version: 2, hash: 'c'.repeat(64), aborted: false, replaces: [entry!.hash] })
-    assert.match(await idle('retry', '1'), /^version 1 is replaced by version 2, so /)
+    assert.match(await idle('retry', '1'), /^version 1 .*replaced.* version 2\b/)
     fleet.status.log.pop()
     entry!.aborted = false
     assert.equal(fleet.injected.length, before)

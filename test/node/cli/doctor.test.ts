@@ -31,7 +31,7 @@ describe('upstart doctor --peer', () => {
 
   it('J4: a peer that does not answer may be behind a firewall', async () => {
     const silent = await examine('Unreachable', 'no answer', 'try another')
-    assert.match(silent.out, /BAD .*no answer; try another\n.*open its port in the firewall/s)
+    assert.match(silent.out, /BAD .*no answer; try another\n.*firewall/s)
     assert.equal(silent.code, 1)
   })
 

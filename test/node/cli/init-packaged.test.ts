@@ -67,8 +67,7 @@ describe('upstart init of a packaged service', function () {
     const { notes } = await json(`${INIT} --writes nothing --service code`)
     await makeRoot()
     const { warnings } = await json('pack up/v1 --root root.json --sign me -o v1.upgrade')
-    for (const said of [notes, warnings])
-      assert.match(said.join(), /starts \/opt\/vendor\/bin\/notesd, which is installed/)
+    for (const said of [notes, warnings]) assert.match(said.join(), /starts \/opt\/vendor\/bin\/notesd\b/)
     const ofHost = [
       'notesd',
       'export A=1; exec env B=2 /usr/bin/notesd',

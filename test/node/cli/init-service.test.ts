@@ -129,7 +129,7 @@ describe('upstart init of a service that runs already', function () {
     const { code, out } = await upstart('pack', 'up/v1', '--root', 'root.json', '--sign', 'me', '-o', 'v1.upgrade')
     assert.equal(code, 0, out)
     const unknown = await upstart('init', 'other', ...own, '--each-host', '--include', 'nothing')
-    assert.match(unknown.error, /--include nothing: there is no such file/)
+    assert.match(unknown.error, /Usage: --include nothing: /)
   })
 
   it('C31: a service that is installed as a package has secrets, too', async () => {
@@ -256,7 +256,7 @@ describe('upstart init of a service that runs already', function () {
     process.env['PATH'] = `${directory}/bin:${path}`
     try {
       const { notes } = await init('--unit', 'notes@a', '--port', '8123', '--writes', 'data', '--each-host')
-      assert.match(notes.join('\n'), /the unit has ExecStartPre=/)
+      assert.match(notes.join('\n'), /ExecStartPre=/)
     } finally {
       process.env['PATH'] = path
     }
@@ -279,7 +279,7 @@ describe('upstart init of a service that runs already', function () {
     try {
       await untilStarted(service)
       const { error } = await upstart('init', 'up', '--pid', String(service.pid))
-      assert.match(error, /--service \S+\/my-notes is missing/)
+      assert.match(error, /Usage: --service \S+\/my-notes /)
       const whole = await upstart('init', 'up', '--service', '/', '--pid', String(service.pid))
       assert.match(whole.error, /Usage: --service \/: /)
     } finally {

@@ -190,7 +190,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const parents = '--parent v1.upgrade --parent way2.upgrade'
     const next = await json(`init way ${parents}`)
     assert.deepEqual(next.replaces, [2])
-    assert.match(next.notes.join(), /^version 2 was aborted: version 3 replaces it/)
+    assert.match(next.notes.join(), /^version 2 .*aborted.* version 3 /)
     const { classes } = await json(`pack way/v3 ${parents}`)
     assert.equal(classes.length, 2)
 
@@ -203,7 +203,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     assert.deepEqual(made, [['made', [2, 'what callers of 2 wrote']]])
 
     const without = await upstart(`init way ${parents} --class Cart`)
-    assert.match(without.error, /Usage: version 2 was aborted, .* add --class PriceList/)
+    assert.match(without.error, /Usage: version 2 .*--class PriceList/)
     const partly = await upstart('init way --parent way2.upgrade')
     assert.match(partly.error, /StaleParent: version 2 .*aborted.* --parent/)
   })
@@ -237,7 +237,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const waiting: any = { Cart: { version: 0, failed: [], why: { kind: 'adoption', peers: [] }, reason } }
     const failed: any = { Cart: { version: 1, failed: [{ version: 1, reason }], reason } }
     const states: [what: string, more: object, objects: any, replaces: number[], notes: RegExp][] = [
-      ['it ends again and again', {}, {}, [1], /^version 1 does not work on any peer: version 2 replaces it/],
+      ['it ends again and again', {}, {}, [1], /^version 1 does not work.* version 2 /],
       ['peers went back', { run: 0, failed: 2 }, {}, [1], /"ways" in upgrade\.ts/],
       ['a service could not be adopted', { run: 0 }, waiting, [1], /data format/],
       ['it works here, and not there', { run: 2, well: 1 }, failed, [], /"upstart abort 1"/],
@@ -302,7 +302,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     assert.match((await upstart('init shop --class cart')).error, /Usage: --class cart: /)
     assert.match(
       (await upstart('init x --parent v1.upgrade --class Carts')).error,
-      /have Cart, PriceList; did you mean Cart\?/
+      /UnknownClass: .*Cart, PriceList.* Cart\?/
     )
   })
 })

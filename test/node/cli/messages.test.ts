@@ -224,7 +224,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
         alarms
       )
       const [alarm] = await alarms()
-      assert.match(alarm!.text, /state\.sqlite is missing; restore it from a backup/)
+      assert.match(alarm!.text, /state\.sqlite .*backup/)
       assert.equal((await client.status()).objects['IntSet']?.serving, false)
       await client.close()
     } finally {

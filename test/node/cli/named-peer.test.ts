@@ -21,16 +21,13 @@ describe('how a command is told which peer is meant (SPEC C40)', () => {
     for (const text of ['web-2', SECOND.slice(-4), `…${SECOND.slice(-8)}`, `web-2 …${SECOND.slice(-8)}`, SECOND])
       assert.equal(await meant(text), SECOND, text)
     assert.equal(findNamed(status, undefined)?.peer, FIRST)
-    assert.match(await refusal(`web-1 …${SECOND.slice(-8)}`), /knows no peer/)
+    assert.match(await refusal(`web-1 …${SECOND.slice(-8)}`), /no peer web-1 /)
   })
 
   it('two peers of one name are refused, with what tells them apart', async () => {
     Object.assign(status.peers[1]!, { name: 'web-1', connected: false })
     const message = await refusal('web-1')
-    assert.match(
-      message,
-      /matches several peers: web-1 …EZ73FwWK \(connected\), web-1 …kSCVe2Xo \(not connected\); select/
-    )
+    assert.match(message, /web-1 …EZ73FwWK \(connected\), web-1 …kSCVe2Xo \(not connected\)/)
     status.peers[1]!.gone = true
     assert.equal(await meant('web-1'), FIRST, 'its host was installed again, and the old peer is written off')
   })
@@ -44,7 +41,7 @@ describe('how a command is told which peer is meant (SPEC C40)', () => {
   it('who was renamed is found by the message, and a slip of the pen', async () => {
     status.peers[1]!.formerName = 'shop-7'
     assert.match(await refusal('shop-7'), /shop-7 .* web-2 …kSCVe2Xo; .*web-2$/)
-    assert.match(await refusal('wbe-2'), /did you mean web-2\?$/)
+    assert.match(await refusal('wbe-2'), / web-2\?$/)
     assert.match(await refusal('xy'), /4 characters/)
   })
 })

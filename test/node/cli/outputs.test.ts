@@ -43,7 +43,7 @@ describe('outputs', function () {
     ] as const) {
       const { code, error } = await onFullDisk(program, ...args)
       assert.equal(code, 1, program)
-      assert.match(error, /^upstart(-peer)?: ENOSPC: the output could not be written.*\n$/m)
+      assert.match(error, /^upstart(-peer)?: ENOSPC: .*\n$/m)
     }
   })
 

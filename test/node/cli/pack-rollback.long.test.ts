@@ -52,7 +52,7 @@ describe('the rollback in a pipeline (SPEC U14)', function () {
     fake.status.log.push({ ...fake.status.log[0]!, version: 2, hash, rollback })
     assert.match(
       (await run('inject sets2.upgrade --root root.json --peer /ip4/127.0.0.1/tcp/1', fake.connect)).out,
-      /note: version 2 has no rollback/
+      /note: version 2 .*no rollback/
     )
   })
 })

@@ -65,7 +65,7 @@ describe('a service on a copy of its data', function () {
     assert.match((await sent(others)).text, /would be sent: .* Library 1, .* serves Shelf 1/)
     const { code, object } = await sent(lines.filter((line) => line.includes('{{')))
     assert.equal(code, 1)
-    assert.match(object.failure.reason, /^none of the recorded requests was sent, .* authorization_/)
+    assert.match(object.failure.reason, /^none .* authorization_/)
   })
 
   it('fails the rehearsal if it refuses clients of release 1', async () => {
@@ -78,7 +78,7 @@ describe('a service on a copy of its data', function () {
     await writeFile(shelf.at('up/v2/past-shelf.ts'), past)
     assert.equal(code, 1)
     assert.equal(object.failure.step, 'requests after the upgrade')
-    assert.match(object.failure.reason, /fail now, such as (GET|POST) \/books at/)
+    assert.match(object.failure.reason, /(GET|POST) \/books /)
   })
 
   it('is served to clients of both releases while it is written', async () => {

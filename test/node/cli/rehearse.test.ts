@@ -148,7 +148,7 @@ describe('upstart rehearse', function () {
     assert.equal(far.code, 1)
     assert.match(far.error, /^upstart: StaleParent: .*PermFS .* version 1, .* version 2/)
     assert.match((await rehearse(ahead, data)).error, /^upstart: StaleParent: version 3 /)
-    assert.match((await rehearse(v1, data)).error, /^upstart: Usage: version 1 has only new classes/)
+    assert.match((await rehearse(v1, data)).error, /^upstart: Usage: version 1 .*new classes/)
     assert.equal((await upstart('rehearse', v2.path, '--state', data, '--sandbox', 'steel')).code, 2)
   })
 
@@ -189,9 +189,8 @@ describe('upstart rehearse', function () {
     const { fleet: id } = v1.envelope.content
     await pack({ source: throws, fleet: id, parents: [v1.envelope], expiresMs: FAR, out })
     const before = await readFile(out)
-    const told = await upstart('rehearse', out, '--state', data, '--sandbox', 'none', '--record')
-    assert.equal(told.code, 1)
-    assert.match(told.out, /nothing recorded, since the rehearsal failed/)
+    const told = await upstart('rehearse', out, '--state', data, '--sandbox', 'none', '--record', '--json')
+    assert.deepEqual([told.code, JSON.parse(told.out).recorded], [1, null])
     assert.deepEqual(await readFile(out), before)
   })
 

@@ -29,14 +29,14 @@ describe('who needs a version that is to be retired', () => {
 
   it('R8: the notes list every class and version that ends, without those that are retired already', () => {
     assert.equal(isRecommended(), true)
-    assert.deepEqual(retirementNotes(second.hash, status), ['it ends IntSet@1, ColorSet@2, Queue@1, Queue@2'])
+    assert.deepEqual(retirementNotes(second.hash, status), ['this retires IntSet@1, ColorSet@2, Queue@1, Queue@2'])
     status.log[0]!.retired = true
-    assert.deepEqual(retirementNotes(second.hash, status), ['it ends ColorSet@2, Queue@2'])
+    assert.deepEqual(retirementNotes(second.hash, status), ['this retires ColorSet@2, Queue@2'])
   })
 
   it('R8: a listener in use at another peer refuses it, also for an older version under a former name', () => {
     listen('IntSet', 1, true)
-    assert.match(neededBy(second.hash, status)!, /^--proxy IntSet@1 of …\S+ had clients/)
+    assert.match(neededBy(second.hash, status)!, /^--proxy IntSet@1 of …/)
     assert.equal(isRecommended(), false)
     status.peers[1]!.left = true
     assert.equal(neededBy(second.hash, status), undefined)

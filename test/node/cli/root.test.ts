@@ -92,10 +92,7 @@ describe('upstart root', () => {
       signed.needs.map((one: any) => one.present),
       [2, 2]
     )
-    assert.match(
-      (await upstart('root', 'verify', at('2.json'), '--root', at('root.json'))).out,
-      /root 2 of fleet .* is signed/
-    )
+    assert.equal((await json('root', 'verify', at('2.json'), '--root', at('root.json'))).hash, made.hash)
     assert.equal((await json('inject', at('2.json'), ...asked())).hash, made.hash)
     assert.deepEqual(fleet.injected, ['root 2'])
     assert.deepEqual(fleet.trust!.root.rotation!.statements, [lapseMarkOf(second), first])
@@ -106,7 +103,7 @@ describe('upstart root', () => {
     const rotate = ['root', 'rotate', ...asked(), '--out', at('later.json')]
     const [first, second] = fleet.signed.map(({ hash }) => hash)
     assert.deepEqual((await json(...rotate, '--operator', pub('carl'))).statements, [])
-    assert.match(await refused('Usage', ...rotate, '--lapse', first!), /an earlier root vouches for it/)
+    assert.match(await refused('Usage', ...rotate, '--lapse', first!), /^--lapse \w{16}: .*earlier root/)
     assert.deepEqual((await json(...rotate, '--vouch')).statements, [second])
   })
 
@@ -157,12 +154,12 @@ describe('upstart root', () => {
 
   it('C19: what would be wrong is refused, with the mend', async () => {
     const rotate = ['root', 'rotate', '--root', at('roots.json'), '--out', at('never.json')]
-    assert.match(await refused('Usage', ...rotate, '--operator', pub('old')), /give --peer ADDRESS/)
+    assert.match(await refused('Usage', ...rotate, '--operator', pub('old')), /--peer ADDRESS.*--lapse-all/)
     assert.match(await refused('Usage', ...rotate, '--operator', 'none'), /--operator none: /)
     assert.match(await refused('Usage', ...rotate, '--peer', ADDRESS, '--lapse', 'abc'), /upstart history/)
-    assert.match(await refused('Usage', 'root', 'verify', at('2.json')), /give --root/)
+    assert.match(await refused('Usage', 'root', 'verify', at('2.json')), /2\.json .*--root FILE/)
     assert.match(await refused('StaleParent', 'root', 'show', '--root', at('2.json')), /root show --out/)
-    assert.match(await refused('Usage', ...rotate, '--vouch'), /give --peer ADDRESS/)
+    assert.match(await refused('Usage', ...rotate, '--vouch'), /^--vouch .*--peer ADDRESS/)
   })
 
   it('C19: who may not sign a root is told so at once: its signature would spoil it for all who sign after', async () => {

@@ -291,10 +291,7 @@ describe('status and explain', () => {
       /still called by programs outside .* 2030-01-01 10:00Z/
     )
     assert.match(await said({ lastCall: '2029-12-20T10:00:00.000Z' }), /may be retired: .*last call 13d ago/)
-    assert.match(
-      await said({}),
-      /version 1 may be retired: no class in force calls it, and no known peer runs it; no call/
-    )
+    assert.match(await said({}), /version 1 may be retired: .*; no call/)
   })
 
   it('C8: how much of a state is converted, at the peer where it is, also while its object serves', async () => {
@@ -333,15 +330,16 @@ describe('status and explain', () => {
     assert.match(await mends(why('pause', 'b'.repeat(64))), /upstart resume b{16}/)
     assert.match(await mends(why('manual')), /upstart approve 2/)
     assert.match(await mends(why('canary')), /upstart hasten 2/)
-    assert.match(await mends({ phase: 'transforming' }), /roll back: upstart abort 2/)
+    assert.match(await mends({ phase: 'transforming' }), /upstart abort 2/)
     assert.match(
       await mends({ failed: [{ version: 2, reason: 'x' }] }),
       new RegExp(`upstart retry 2 --node ${SECOND.slice(-8)}$`, 'm')
     )
-    assert.match(await mends(why('permit')), /^if the roster does not match .*upstart roster --group g$/m)
+    assert.match(await mends(why('permit')), /upstart roster --group g$/m)
     const fallen = { phase: 'idle', target: 0, serving: false, reason: 'it exited with code 7' }
-    assert.match(await mends(fallen), /if version 1 is faulty: upstart abort 1, then replace it/)
-    assert.match(await mends({ ...fallen, version: 2 }), /if version 2 is faulty: upstart undo, or upstart abort 2/)
+    assert.match(await mends(fallen), /"upstart abort 1".*"upstart init --running"/)
+    assert.doesNotMatch(await mends(fallen), /upstart undo/)
+    assert.match(await mends({ ...fallen, version: 2 }), /"upstart undo".*"upstart abort 2"/)
   })
 
   it('J12: a member that another peer reaches is not to be excluded; one that no peer reaches may be', async () => {
@@ -369,7 +367,7 @@ describe('status and explain', () => {
       return { ...(await connect()), status }
     }
     const mends = async () => (await json('explain', SECOND)).objects[0].mends.join('\n')
-    assert.match(await mends(), new RegExp(`start it again; .*upstart exclude ${OTHER.slice(-8)} --group g`))
+    assert.match(await mends(), new RegExp(`upstart exclude ${OTHER.slice(-8)} --group g`))
     Object.assign(elsewhere.peers[2]!, { connected: true, missed: false })
     assert.match(await mends(), /^…\S+ cannot be reached by .*; it is running/)
     assert.doesNotMatch(await mends(), /exclude/)
@@ -385,7 +383,7 @@ describe('status and explain', () => {
     fleet.status.health = healthOf(fleet.status.peers, fleet.status.tally.objects)
     assert.match(
       await mends(),
-      /^version 2 is faulty \(1 peer rolled back from it\), and version 3 waits behind it: upstart abort 2; then make an upgrade that `replaces` 2 to 3: upstart init --running$/
+      /^version 2 .*\(1 peer .* version 3 .*"upstart abort 2".* 2 to 3: upstart init --running$/
     )
   })
 
@@ -477,7 +475,7 @@ describe('status and explain', () => {
     assert.equal((await signed('release', 'region=eu')).statement.lifts, 'd'.repeat(64))
     fleet.status.pauses.push({ ...pause!, hash: 'e'.repeat(64), of: { labels: { region: 'eu' } } })
     const several = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
-    assert.match(several.error, /2 statements hold region=eu; .*resume d{16}" .*resume e{16}"/)
+    assert.match(several.error, /Usage: 2 .*region=eu; .*resume d{16}" .*resume e{16}"/)
     assert.equal((await upstart('hold', 'nobody1234', '--sign', join(directory, 'key'))).code, 2)
   })
 
@@ -497,7 +495,7 @@ describe('status and explain', () => {
     assert.equal(refused.code, 2)
     assert.match(
       refused.error,
-      /no pause is in force, only holds; .*"upstart release kSCVe2Xo" for every upgrade on \S+ \(on hold: new disk, by key c{8}\)/
+      /Usage: .*holds.*"upstart release kSCVe2Xo" for every upgrade on \S+ \(on hold: new disk, by key c{8}\)/
     )
     assert.match(statusText(fleet.status), /end it with "upstart release kSCVe2Xo"/)
     assert.equal((await signed('release', SECOND.slice(-8))).statement.lifts, hold.hash)
@@ -505,7 +503,7 @@ describe('status and explain', () => {
     fleet.status.pauses = [hold, narrow]
     assert.equal((await signed('resume')).statement.lifts, narrow.hash, 'a pause of one peer is no hold')
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64) })
-    assert.match((await upstart('resume', ...key)).error, /2 pauses are in force; name one: /)
+    assert.match((await upstart('resume', ...key)).error, /Usage: 2 pauses /)
     assert.equal((await signed('resume', '1')).statement.lifts, narrow.hash)
     assert.equal(
       (await signed('resume', hold.hash.slice(0, 16))).statement.lifts,
@@ -581,6 +579,6 @@ describe('status and explain', () => {
     assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
     assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })
     const unknown = await upstart('retry', '1', '--node', 'nobody1234', '--sign', join(directory, 'key'))
-    assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: \S+ knows no peer nobody1234; .*full id/)
+    assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: .* nobody1234; /)
   })
 })

@@ -174,7 +174,7 @@ describe('the rollback of a published service', function () {
     assert.deepEqual(await comments(), ['before'])
     assert.equal(peer!.status().log.at(-1)!.rollback, false, 'so that "status" does not advise what is refused')
     const repeated = await inProcess(directory, ['undo', '--sign', 'nobody'], 'upstart')
-    assert.match(repeated.error, /version 3 is itself a rollback.*upstart init --again 2/)
+    assert.match(repeated.error, /Usage: version 3 .*upstart init --again 2/)
 
     await upstart('init up --running')
     const begun = JSON.parse(await readFile(at('up/v4/service/node_modules/json-server/package.json'), 'utf8'))

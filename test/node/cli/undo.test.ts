@@ -62,7 +62,7 @@ describe('upstart undo', function () {
     await write({ ...ROLLBACK, 'transform.ts': wrong })
     const pack = 'pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade'
     const broken = await run(pack)
-    assert.match(broken.error, /^upstart: CheckFailed: the rollback to class IntSet violates its specification/)
+    assert.match(broken.error, /^upstart: CheckFailed: .*rollback .*IntSet .*specification/)
     await write({ 'upgrade.ts': ROLLBACK['upgrade.ts'].replace(/ {2}replaces.*\n| {6}ways.*\n/g, '') })
     assert.match((await run(`${pack} --no-check`)).error, /v2\/undo: .*write "replaces: \[2\]"/)
   })
@@ -93,12 +93,12 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     const [hash] = fake.upgrades.keys()
     fake.status.log.push({ ...fake.status.log[0]!, version: 2, hash: hash! })
     const refused = await inProcess(directory, ['undo', '--sign', 'nobody'], 'upstart', fake.connect)
-    assert.match(refused.error, /version 2 .*without a rollback.*"upstart init --running --undo"/)
+    assert.match(refused.error, /Usage: version 2 .*"upstart init --running --undo"/)
     const { directory: made, notes } = JSON.parse(
       await upstart('init . --undo --parent v1.upgrade --parent plain.upgrade --json')
     )
     assert.equal(made, 'v3')
-    assert.match(notes[0], /write v3\/transform\.ts, which converts it back/)
+    assert.match(notes[0], /v3\/transform\.ts/)
     const parents = '--parent v1.upgrade --parent plain.upgrade'
     const packed = JSON.parse(await upstart(`pack v3 ${parents} --no-check --sign alice -o v3.upgrade --json`))
     assert.deepEqual(packed.classes, [{ from: 'ColorSet', to: 'IntSet' }])
@@ -126,10 +126,15 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     assert.deepEqual([short.injected, short.version, short.replaces], [false, 3, 2])
     assert.deepEqual(short.classes, [{ from: 'ColorSet', to: 'IntSet' }])
     // Who signs next need not know of "upstart sign".
-    assert.match(await upstart('undo --sign bob'), /^version 3 restores the code from before version 2/)
+    assert.partialDeepStrictEqual(JSON.parse(await upstart('undo --sign bob --json')), {
+      injected: true,
+      version: 3,
+      replaces: 2
+    })
     assert.equal(first.status().head.hash, short.hash, 'whoever undoes it makes the same upgrade')
     await upstart(`release ${second.id} --sign root`)
-    assert.match(await upstart('wait 3 --for 60s --interval 50ms'), /^version 3 runs on 2 of 2 peers$/)
+    const waited = JSON.parse(await upstart('wait 3 --for 60s --interval 50ms --json'))
+    assert.partialDeepStrictEqual(waited, { outcome: 'done', version: 3, done: 2, of: 2 })
 
     for (const id of both) {
       assert.equal(await upstart(`call IntSet contains 2 --at 1 --to ${id}`), 'true')
@@ -139,6 +144,6 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     }
     const object = first.status().objects['IntSet']!
     assert.deepEqual([object.version, object.className], [3, 'IntSet'])
-    assert.match((await run('undo --sign nobody')).error, /version 3 is itself a rollback.*upstart wait 3/)
+    assert.match((await run('undo --sign nobody')).error, /Usage: version 3 .*upstart wait 3/)
   })
 })

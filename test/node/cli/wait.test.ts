@@ -55,12 +55,9 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}], {}), 2), undefined, 'an upgrade may still be on its way')
     const unaware = statusOf([{}], {})
     Object.assign(unaware.peers[1]!, { head: { version: 0, hash: '' }, objects: {} })
-    const { outcome: unfinished, text } = readOutcome(unaware, '1')
-    assert.deepEqual(
-      [unfinished, /runs on 1 of 2 peers; \S+ has yet to receive it$/.test(text)],
-      [undefined, true],
-      text
-    )
+    const reading = readOutcome(unaware, '1')
+    assert.deepEqual([reading.outcome, reading.done, reading.of], [undefined, 1, 2])
+    assert.ok(reading.text.includes(MEMBERS[1]!.slice(-8)), reading.text)
     Object.assign(unaware.peers[1]!, { excluded: true, connected: false })
     assert.equal(outcome(unaware), 'done')
   })
@@ -79,7 +76,7 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}, { aborted: true }, {}], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{ aborted: true }, {}], {}), 2), 'done', 'aborted when every peer had passed it')
     const replaced = statusOf([{}, { aborted: true }, { replaces: [hashOf(2)] }], {})
-    assert.match(readOutcome(replaced, '2').text, /was replaced by version 3; .*upstart wait 3$/)
+    assert.match(readOutcome(replaced, '2').text, /upstart wait 3$/)
   })
 
   it('C35: it waits for a person once all that is left does', () => {
@@ -142,7 +139,7 @@ describe('wait', () => {
   it('C51: a success names what the peer that was asked cannot know', () => {
     const status = statusOf([{}, {}], {})
     delete status.unobserved
-    assert.match(readOutcome(status, '2').text, /runs on 2 of 2 peers; .*earlier release/)
+    assert.match(readOutcome(status, '2').text, /2 of 2 .*earlier release/)
   })
 
   it('C35: in a fleet larger than one peer knows the census must have found nobody behind', () => {
@@ -238,7 +235,7 @@ describe('wait', () => {
       assert.deepEqual([found.code, JSON.parse(found.out), asked], [0, { outcome: 'done', peers: 2 }, 3])
       const missed = await wait('--peers', '3', '--for', '5ms')
       assert.equal(missed.code, 6)
-      assert.match(JSON.parse(missed.out).reason, /^after 5ms 2 of 3 peers are connected$/)
+      assert.partialDeepStrictEqual(JSON.parse(missed.out), { outcome: 'time is over', peers: 2 })
       assert.equal((await wait('2', '--peers', '2')).code, 2)
     })
   })

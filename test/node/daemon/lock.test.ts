@@ -28,7 +28,7 @@ describe('locks of programs on a peer’s host (SPEC S26, N19; real peers)', fun
     assert.match(said, /^lock backup is held until /)
     const [refused, why] = await upstart('free', ...take)
     assert.equal(refused, 2, 'the key of another peer')
-    assert.match(why, /belongs to peer .*; give the address of that peer/)
+    assert.match(why, /belongs to peer .*--peer/)
     await assert.rejects(client.lock('0'.repeat(64), 'mine', null), { name: 'Unsigned' })
     assert.deepEqual(
       held.status().locks.map(({ name, reason }) => [name, reason]),

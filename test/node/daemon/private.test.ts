@@ -78,7 +78,7 @@ describe('a private fleet (real libp2p)', function () {
     const connect = (bytes: Uint8Array, addresses: readonly string[]) => createClient({ root: bytes, peers: addresses })
     const { code, out } = await runUpstart(['lock', '--reason', 'a backup', '--for', '1h', ...where], connect)
     assert.deepEqual([code, peers[0]!.status().locks.length], [0, 1])
-    assert.match(out, /note: it is not known whether an upgrade has begun/)
+    assert.match(out, /note: could not check whether an upgrade/)
     assert.equal((await runUpstart(['unlock', ...where], connect)).code, 0)
   })
 

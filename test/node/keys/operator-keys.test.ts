@@ -82,7 +82,10 @@ describe('keys at rest and elsewhere', () => {
         env: { ...environment, ...env } as NodeJS.ProcessEnv
       })
     await writeFile(at('root.json'), '{}')
-    await assert.rejects(upstart({}, 'sign', at('root.json'), '--key', at('sealed')), /set UPSTART_PASSPHRASE_FILE/)
+    await assert.rejects(
+      upstart({}, 'sign', at('root.json'), '--key', at('sealed')),
+      /Usage: .*UPSTART_PASSPHRASE_FILE/
+    )
     await assert.rejects(upstart({ UPSTART_PASSPHRASE: 'short' }, 'keygen', at('x'), '--encrypt'), /8 to 1024/)
     const secret = { UPSTART_PASSPHRASE: PASSPHRASE }
     await upstart(secret, 'keygen', at('second'), '--encrypt')

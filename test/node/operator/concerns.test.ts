@@ -1,6 +1,6 @@
 /** What the status says first (SPEC C41, C42), derived from the status of one peer that knows its fleet. */
 import assert from 'node:assert/strict'
-import { concernsOf } from '../../../node/operator/concerns.ts'
+import { findConcerns } from '../../../node/operator/concerns.ts'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
 import { headlineOf } from '../../../node/operator/headline.ts'
 import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
@@ -11,7 +11,7 @@ type Record = PeerStatus['objects'][string]
 describe('what needs an operator', () => {
   let status: Status
   const records = (): Record[] => status.peers.map(({ objects }) => objects['IntSet']!)
-  const concerns = (): Concern[] => concernsOf({ ...status, health: healthOf(status.peers, status.tally.objects) })
+  const concerns = (): Concern[] => findConcerns({ ...status, health: healthOf(status.peers, status.tally.objects) })
   const headline = () => headlineOf(status, concerns())
   /** All peers run the newest version, and it serves. */
   beforeEach(() => {
@@ -36,7 +36,8 @@ describe('what needs an operator', () => {
 
   it('an aborted version stops the later ones that do not replace it', () => {
     status.log[0]!.aborted = true
-    assert.match(headline().text, /^version 1 is aborted, along with every later version that does not replace it$/)
+    assert.partialDeepStrictEqual(concerns(), [{ kind: 'aborted', version: 1 }])
+    assert.match(headline().text, /later version/)
     status.log[1]!.replaces = [status.log[0]!.hash]
     assert.deepEqual(concerns(), [])
   })
@@ -57,19 +58,19 @@ describe('what needs an operator', () => {
     [
       'does not serve',
       (_, one) => Object.assign(one, { serving: false, reason: 'out of memory' }),
-      /does not serve: out of memory/
+      /not serve: out of memory/
     ],
-    ['died in a row', (_, one) => Object.assign(one, { crashes: 4 }), /crashed 4 times in a row/],
+    ['died in a row', (_, one) => Object.assign(one, { crashes: 4 }), /crashed 4 /],
     [
       'fails more calls than before',
       (_, one) =>
         Object.assign(one, { calls: { now: { calls: 1000, failed: 90 }, before: { calls: 1000, failed: 1 } } }),
-      /9 % of its calls fail, compared with 0.1 % before the upgrade/
+      / 9 % .* 0\.1 % /
     ],
     [
       'restarts, and serves in between',
       (peer) => Object.assign(peer, { health: { IntSet: { version: 2, restarts: 20, reason: 'out of memory' } } }),
-      /its process exited 20 times within a day, last: out of memory/
+      /exited 20 .*out of memory/
     ]
   ]
   for (const [what, change, cause] of SICK)
@@ -79,7 +80,7 @@ describe('what needs an operator', () => {
       assert.equal(worst?.grade, 'bad')
       assert.deepEqual([worst.kind, worst.version, worst.peers], ['version', 2, [status.peers[1]!.peer]])
       assert.match(worst.cause!, cause)
-      assert.match(headline().text, /^ColorSet 2 has a fault on 1 of the 2 peers that run it$/)
+      assert.match(headline().text, /^ColorSet 2 .* 1 of the 2 /)
     })
 
   it('restarts of a version that the peer no longer runs, and of a peer that is gone, count for nothing', () => {
@@ -105,7 +106,7 @@ describe('what needs an operator', () => {
       concerns().map(({ kind, grade }) => `${grade} ${kind}`),
       ['bad version', 'bad peer', 'poor disk', 'asks pause']
     )
-    assert.match(concerns()[1]!.text, /^web-2 …\S{8} cannot be reached$/)
+    assert.match(concerns()[1]!.text, /^web-2 …\S{8} /)
   })
 
   it('one fault of many hosts is one thing to do', () => {
@@ -145,7 +146,8 @@ describe('what needs an operator', () => {
   it('failures that only the census of a large fleet tells need an operator', () => {
     const [object] = status.tally.objects
     Object.assign(object!, { peers: 1000, versions: [{ version: 2, run: 995, simulate: 0, failed: 5, phases: {} }] })
-    assert.match(headline().text, /^5 peers rolled back from \w+ 2$/)
+    assert.partialDeepStrictEqual(concerns(), [{ kind: 'failed', version: 2 }])
+    assert.match(headline().text, /^5 peers /)
   })
 
   it('a ticket that expires soon needs an operator while the peer is still admitted', () => {
@@ -176,7 +178,7 @@ describe('what needs an operator', () => {
     assert.deepEqual(concerns(), [])
     wait('permit', 'roster 3 of group typo is not known')
     status.peers[1]!.group = 'typo'
-    assert.match(headline().fix!, /^if its --group is wrong, .*--group typo; /)
+    assert.match(headline().fix!, /--group .*upstart roster --group typo; /)
   })
 
   it('a version that needs what a peer does not allow needs an operator', () => {
@@ -184,7 +186,7 @@ describe('what needs an operator', () => {
       const reason = `version 2 needs the network, which this peer does not allow${end}`
       Object.assign(records()[1]!, { version: 1, target: 2, phase: 'fetching', reason })
       assert.equal(headline().state, 'asks')
-      assert.match(headline().fix!, /^to allow it there, /)
+      assert.match(headline().fix!, /--allow\b/)
     }
   })
 })

@@ -43,7 +43,7 @@ const troubleOfHost = (what: string, defect: Defect, host: Row['host'], alerts: 
   what,
   host,
   begin: (_, { etc }) => writeFileSync(join(etc, 'trouble'), defect),
-  advice: /look for the cause on the host of (web-\d) \S+: upstart (logs Shop) --data DIR/,
+  advice: /host of (web-\d) \S+ with "upstart (logs Shop) --data DIR"/,
   async follow(shop, _, [name, command]) {
     const { data, etc } = shop.hosts.find((one) => one.name === name)!
     const output = await shop.succeed(...command!.split(' '), '--data', data, '--no-follow')
@@ -88,7 +88,7 @@ const ROWS: Row[] = [
         squatter = createServer((socket) => socket.destroy()).listen(host.port, '127.0.0.1')
         await once(squatter, 'listening')
       }),
-    advice: /stop the program that listens on 127\.0\.0\.1:(\d+)/,
+    advice: /stop .* 127\.0\.0\.1:(\d+)/,
     follow(_, host, [port]) {
       assert.equal(Number(port), host.port)
       squatter!.close()
@@ -99,7 +99,7 @@ const ROWS: Row[] = [
     what: 'a peer is restarted without the --allow that its service needs',
     host: 1,
     begin: (shop, host) => shop.restart(host, () => shop.configure(host, { allow: [] })),
-    advice: /restart the peer with --allow (\S+),/,
+    advice: /--allow (\S+),/,
     follow: (shop, host, [path]) => shop.restart(host, () => shop.configure(host, { allow: [path!] })),
     alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
@@ -107,7 +107,7 @@ const ROWS: Row[] = [
     what: 'a file that the service needs is missing on one host',
     host: 2,
     begin: (_, { etc }) => rmSync(join(etc, 'settings')),
-    advice: /create (\S+) so that the user of the peer can read it, and restart the peer/,
+    advice: /create (\S+) .*restart the peer/,
     follow: (shop, host, [path]) => shop.restart(host, () => writeFileSync(path!.replace(shop.etc, host.etc), 'open')),
     alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
@@ -154,7 +154,7 @@ const ROWS: Row[] = [
     what: 'a listener names a version that the fleet does not have',
     host: 2,
     begin: (shop, host) => listenAt(shop, host, 'Shop@99'),
-    advice: /write (Shop@\d+) in the configuration of the peer/,
+    advice: /write (Shop@\d+) /,
     follow: (shop, host, [pinned]) => listenAt(shop, host, pinned!),
     alerts: ['UpstartFault']
   },
@@ -173,12 +173,9 @@ const ROWS: Row[] = [
       await until('only one listener needs the old version', isNeededThereOnly, BOUND_MS)
       const refused = await shop.upstart(...retire, '--json')
       assert.match(refused.text, /StillNeeded/)
-      assert.match(
-        await shop.succeed(...retire, '--force'),
-        /note: it ends Shop@1[\s\S]*note: it cuts off a known caller/
-      )
+      assert.match(await shop.succeed(...retire, '--force'), /note: .*Shop@1[\s\S]*note: .*known caller/)
     },
-    advice: /write (Shop@\d+) in the configuration of the peer/,
+    advice: /write (Shop@\d+) /,
     follow: (shop, host, [pinned]) => listenAt(shop, host, pinned!),
     alerts: ['UpstartFault']
   }
@@ -297,10 +294,7 @@ describe('clients that suffer on one peer out of three', function () {
     await slowly('doctor objects', async () => (await doctorOfAsked()).code === 1, doctorOfAsked)
     const { code, text } = await shop.upstart('doctor', ...shop.fleet)
     assert.equal(code, 1)
-    assert.match(
-      text,
-      /BAD +Shop +it is an HTTP service without a listener.*\n +fix: add Shop@\d+=HOST:PORT to "proxy"/
-    )
+    assert.match(text, /BAD +Shop +.*listener.*\n +fix: add Shop@\d+=HOST:PORT to "proxy"/)
     shop.configure(shop.asked, { proxy })
     await awaitHealth()
     await assertCalm()

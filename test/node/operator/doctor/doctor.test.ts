@@ -92,13 +92,13 @@ describe('upstart doctor (SPEC J4)', () => {
         (await found(change)).filter(({ about }) => about === 'groups').map(({ text }) => text)
       const stray = `…${two!.slice(-8)} runs in group`
       assert.deepEqual(await texts({ peers, rosters: rosters(one!, two!) }), [
-        `${stray} shopp, and is on the roster of shop`
+        `${stray} shopp, but is on the roster of shop`
       ])
       const moved = (await found({ peers, rosters: rosters(one!, two!) })).find(({ about }) => about === 'groups')
-      assert.match(moved!.mend!, /^start it with --group shop; .*: upstart roster --group shopp$/)
+      assert.match(moved!.mend!, /--group shop\b.*: upstart roster --group shopp$/)
       assert.deepEqual(await texts({ peers, rosters: rosters(one!) }), ['group shopp has no roster'])
       const all = peers.map((peer) => ({ ...peer, group: 'shop' }))
-      assert.deepEqual(await texts({ peers: all, rosters: rosters(one!) }), [`${stray} shop, and is not on its roster`])
+      assert.deepEqual(await texts({ peers: all, rosters: rosters(one!) }), [`${stray} shop, but is not on its roster`])
       assert.deepEqual(graded(await found({ peers: all, rosters: rosters(one!, two!) }), 'groups'), ['good'])
       const gone = all.map((peer) => ({ ...peer, connected: peer.peer !== two, excluded: peer.peer === two }))
       assert.deepEqual(graded(await found({ peers: gone, rosters: rosters(one!) }), 'groups'), ['good'])
@@ -165,10 +165,7 @@ describe('upstart doctor (SPEC J4)', () => {
       )
       for (const about of ['rights', 'daemon', 'disk', 'clock', 'neighbours', 'port', 'root'])
         assert.deepEqual(graded(healthy.findings, about), ['good'], about)
-      assert.match(
-        healthy.findings.find(({ about }) => about === 'clock')!.text,
-        /its clock agrees with most of 2 peers$/
-      )
+      assert.match(healthy.findings.find(({ about }) => about === 'clock')!.text, /most of 2 peers$/)
 
       const exit = once(first.process, 'exit')
       first.process.kill('SIGTERM')

@@ -29,7 +29,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     const outer = ['/ip4/203.0.113.1/tcp/4001']
     const silent = { cause: 'silent' as const, text: 'no answer' }
     const cases: [cause: string, statuses: Status[], text: RegExp, fix: RegExp][] = [
-      ['no-address', star(addressed({ [HUB]: outer, [ONE]: outer, [TWO]: [] })), /announces no address/, /--announce/],
+      ['no-address', star(addressed({ [HUB]: outer, [ONE]: outer, [TWO]: [] })), /no address/, /--announce/],
       [
         'loopback',
         star(addressed({ [HUB]: outer, [ONE]: ['/ip4/127.0.0.1/tcp/1'], [TWO]: ['/ip4/127.0.0.1/tcp/2'] })),
@@ -39,13 +39,13 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
       [
         'shared-address',
         star(addressed({ [HUB]: outer, [ONE]: ['/ip4/172.17.0.2/tcp/4001'], [TWO]: ['/ip4/172.17.0.2/tcp/4001'] })),
-        /172\.17\.0\.2 port 4001, as other members do/,
+        /172\.17\.0\.2 port 4001/,
         /--announce/
       ],
       [
         'silent',
         star(addressed({ [HUB]: outer, [ONE]: ['/ip4/10.0.0.2/tcp/4001'], [TWO]: ['/ip4/10.0.0.3/tcp/4001'] }), silent),
-        /does not receive packets to 10\.0\.0\.3 port 4001: they are dropped/,
+        /10\.0\.0\.3 port 4001/,
         /firewalls/
       ]
     ]

@@ -80,7 +80,7 @@ describe('upstart leave --export, of a service', function () {
     written.push('from release 1')
     await shelf.upstart('inject v2.upgrade')
     await shelf.upstart('wait 2 --for 60s --interval 50ms')
-    assert.match(await refused('leave --export out --data p'), /signed command; give --sign/)
+    assert.match(await refused('leave --export out --data p'), /signed command.*--sign/)
     let isOver = false
     const writer = (async () => {
       for (let number = 0; !isOver; number++) await write(`book ${number}`).catch(() => delay(10))

@@ -59,7 +59,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     assert.equal((await exit)[0], 0)
     assert.equal(entriesOf('p1', 'Slow')['value/x'], 1)
     const again = await upstart('leave', '--root', at('root.json'), '--data', at('p1'), '--export', at('twice'))
-    assert.match(again.error, /p1\.out already holds an export/)
+    assert.match(again.error, /p1\.out already contains an export/)
   })
 
   it('finds the disk full: it stays in its fleet, or, if it has left, gives all when there is room', async function () {

@@ -25,32 +25,32 @@ export type Content =
  * The reason why a command is not sent, as a clause. `already` means that it has already taken effect, and `none` means that it
  * cannot have any effect. If neither field is set, the command changes something.
  */
-export interface OrderEffect {
+export interface CommandEffect {
   already?: string
   none?: string
 }
 
-type Order<What extends Content['what']> = Extract<Content, { what: What }>
-type AboutUpgrade = Extract<Content, { target: string | null }>
+type Command<What extends Content['what']> = Extract<Content, { what: What }>
+type UpgradeCommand = Extract<Content, { target: string | null }>
 
-const ACTS: OrderEffect = {}
+const ACTS: CommandEffect = {}
 /** The exit code of a command that cannot have any effect. */
 const NO_EFFECT = 3
 
-export function effectOf(order: Content, status: Status): OrderEffect {
-  switch (order.what) {
+export function predictEffect(command: Content, status: Status): CommandEffect {
+  switch (command.what) {
     case 'resume':
-      return resumeEffect(order, status)
+      return resumeEffect(command, status)
     case 'roster':
-      return rosterEffect(order, status)
+      return rosterEffect(command, status)
     case 'exclude':
-      return exclusionEffect(order, status)
+      return exclusionEffect(command, status)
     case 'leave':
-      return departureEffect(order, status)
+      return departureEffect(command, status)
     case 'revoke':
       return ACTS
     default:
-      return upgradeEffect(order, status)
+      return upgradeEffect(command, status)
   }
 }
 
@@ -58,21 +58,21 @@ export function effectOf(order: Content, status: Status): OrderEffect {
  * Returns the upgrade that a statement finishes, or undefined unless the statement is the special `approve` that `upstart
  * finish` sends.
  */
-export const findFinished = (order: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
-  order.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === order.target) : undefined
+export const findFinished = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
+  command.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === command.target) : undefined
 
 /** `finish` has no effect only if the version has been replaced. Members that run an aborted version can still finish it. */
-function finishEffect(upgrade: LoggedUpgrade, status: Status): OrderEffect {
+function finishEffect(upgrade: LoggedUpgrade, status: Status): CommandEffect {
   const { version, ordered } = upgrade
   if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
   const end = endOf(status, upgrade)
   return end?.by === 'replacement' ? { none: `version ${version} is replaced by version ${end.version}` } : ACTS
 }
 
-function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
-  const { target, what } = order
+function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
+  const { target, what } = command
   if (target === null) return ACTS
-  const finished = findFinished(order, status)
+  const finished = findFinished(command, status)
   if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
   const upgrade = log.find(({ hash }) => hash === target)
@@ -83,7 +83,7 @@ function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
       : {
           none: `${nameOf({ peer })} knows no upgrade ${shortHash(target)}; "upstart history" lists the upgrades that it knows`
         }
-  const done = DONE[what]?.(order, upgrade, status)
+  const done = DONE[what]?.(command, upgrade, status)
   if (done !== undefined) return { already: done }
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
@@ -91,10 +91,10 @@ function upgradeEffect(order: AboutUpgrade, status: Status): OrderEffect {
   // A version that is blocked by an earlier aborted version can still be aborted. Its own abort stays in effect when the
   // earlier version is replaced.
   if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return { none: endText(status, upgrade)! }
-  return what === 'retry' ? retryEffect(order as Order<'retry'>, upgrade, status) : ACTS
+  return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
 
-type Done = (order: AboutUpgrade, upgrade: LoggedUpgrade, status: Status) => string | undefined
+type Done = (command: UpgradeCommand, upgrade: LoggedUpgrade, status: Status) => string | undefined
 
 const wasOrdered =
   (what: 'approve' | 'hasten' | 'forget', text: (version: number) => string): Done =>
@@ -105,7 +105,7 @@ const wasOrdered =
  * For each kind of command, a function that returns a message if the command has already taken effect. Peers of earlier
  * releases do not report all of these facts.
  */
-const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
+const DONE: Partial<Record<UpgradeCommand['what'], Done>> = {
   approve: wasOrdered('approve', (version) => `version ${version} is already approved`),
   hasten: wasOrdered('hasten', (version) => `version ${version} is already hastened`),
   forget: wasOrdered('forget', (version) => `peers are already allowed to delete the bundle of version ${version}`),
@@ -114,8 +114,8 @@ const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
     if (end?.by !== 'abort' || end.version !== upgrade.version) return undefined
     return `version ${upgrade.version} is already aborted; to continue, inject a version that replaces it: upstart init --running`
   },
-  retire: (order, { version }, { log }) => {
-    const isStrict = !(order as Order<'retire'>).callers
+  retire: (command, { version }, { log }) => {
+    const isStrict = !(command as Command<'retire'>).callers
     const later = log.find(
       (one) => one.version >= version && one.retired && (!isStrict || one.ordered?.includes('retire') === true)
     )
@@ -124,7 +124,7 @@ const DONE: Partial<Record<AboutUpgrade['what'], Done>> = {
 }
 
 /** A retry applies only to failures that have already happened, because each failure records the number of retries at that time. */
-function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
+function retryEffect({ peer, discardFuture }: Command<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
   if (discardFuture === true) return ACTS
   const names = new Set(classes.map(({ object }) => object))
   const known = status.peers.filter((one) => !isGone(one) && (peer === null || one.peer === peer))
@@ -145,14 +145,14 @@ function retryEffect({ peer, discardFuture }: Order<'retry'>, { version, classes
   return { none: `${text}, so there is nothing to retry` }
 }
 
-function resumeEffect({ lifts }: Order<'resume'>, { pauses }: Status): OrderEffect {
+function resumeEffect({ lifts }: Command<'resume'>, { pauses }: Status): CommandEffect {
   if (pauses.some(({ hash }) => hash === lifts)) return ACTS
   return {
-    none: `no pause ${shortHash(lifts)} is in force: it was lifted, it has expired, or its upgrade has ended`
+    none: `no pause ${shortHash(lifts)} is active: it was lifted, it has expired, or its upgrade has ended`
   }
 }
 
-function rosterEffect({ group, number, members }: Order<'roster'>, { rosters }: Status): OrderEffect {
+function rosterEffect({ group, number, members }: Command<'roster'>, { rosters }: Status): CommandEffect {
   const newest = rosters.find((one) => one.group === group)
   // Even with the same members, a new roster resolves a conflict between rosters and readmits excluded members.
   if (newest === undefined || newest.disputed !== false || (newest.excluded ?? []).length > 0) return ACTS
@@ -161,26 +161,26 @@ function rosterEffect({ group, number, members }: Order<'roster'>, { rosters }: 
   return { already: `roster ${newest.number} of group ${group} already lists these members` }
 }
 
-function exclusionEffect({ group, peer, roster }: Order<'exclude'>, { rosters }: Status): OrderEffect {
+function exclusionEffect({ group, peer, roster }: Command<'exclude'>, { rosters }: Status): CommandEffect {
   const newest = rosters.find((one) => one.group === group)
   if (newest?.excluded?.includes(peer) !== true || roster > newest.number) return ACTS
   return { already: `${nameOf({ peer })} is already excluded from group ${group}, up to roster ${newest.number}` }
 }
 
-function departureEffect({ peer }: Order<'leave'>, { peers, peer: asked, leaving }: Status): OrderEffect {
+function departureEffect({ peer }: Command<'leave'>, { peers, peer: asked, leaving }: Status): CommandEffect {
   const known = peers.find((one) => one.peer === peer)
   if (known?.leaving !== true && !(peer === asked && leaving !== null)) return ACTS
   return { already: `${nameOf(known ?? { peer })} has already been told to leave${leaving ? `: it ${leaving}` : ''}` }
 }
 
 /** Returns the result to print instead of sending a statement that would change nothing, or undefined if the statement should be sent. */
-export function settledAnswer(order: Content, { already, none }: OrderEffect): Answer | undefined {
-  const { what } = order
+export function settledAnswer(command: Content, { already, none }: CommandEffect): Answer | undefined {
+  const { what } = command
   if (already !== undefined)
-    return { json: { what, statement: order, already: true, notes: [already] }, text: `${already}; nothing was sent` }
+    return { json: { what, statement: command, already: true, notes: [already] }, text: `${already}; nothing was sent` }
   if (none === undefined) return undefined
   return {
-    json: { what, statement: order, injected: false, notes: [none] },
+    json: { what, statement: command, injected: false, notes: [none] },
     text: `no effect: ${none}; nothing was sent`,
     code: NO_EFFECT
   }

@@ -43,12 +43,12 @@ async function changeLock(
   const own = peer?.filter((address) => address.endsWith(`/p2p/${key.peer}`)) ?? []
   if (own.length === 0)
     throw new Refusal('Usage', `${data} belongs to peer ${key.peer}`, {
-      fix: 'give the address of that peer with --peer'
+      fix: 'specify the address of that peer with --peer'
     })
   const lock = duration === undefined ? null : { reason: reason ?? '', forMs: lockMs(duration) }
   return await withConnection(connect, { root, peer: own }, async (connection) => {
     const answer = await connection.lock(localToken(key.seed), name, lock)
-    const notes = lock === null ? [] : await unheeded(connection, key.peer).catch(asNote)
+    const notes = lock === null ? [] : await listUnstoppableUpgrades(connection, key.peer).catch(asNote)
     return withNotes({ json: { peer: key.peer, name, answer }, text: answer }, notes)
   })
 }
@@ -57,7 +57,7 @@ async function changeLock(
  * Returns notes about upgrades that the lock cannot stop: upgrades that have already started on this peer, and pending upgrades
  * whose schedules ignore locks.
  */
-async function unheeded(connection: Connection, peer: string): Promise<string[]> {
+async function listUnstoppableUpgrades(connection: Connection, peer: string): Promise<string[]> {
   const { objects, log } = await connection.status()
   const notes: string[] = []
   for (const [name, { version, phase, target }] of Object.entries(objects)) {
@@ -70,9 +70,9 @@ async function unheeded(connection: Connection, peer: string): Promise<string[]>
     for (const one of pending) {
       const { classes } = (await connection.upgrade(one.hash)).envelope.content
       const schedule = classes[one.classes.findIndex(({ object }) => object === name)]?.schedule
-      if (schedule === undefined || heedsLocks(schedule)) continue
+      if (schedule === undefined || respectsLocks(schedule)) continue
       notes.push(
-        `version ${one.version} of ${name} does not respect locks, since its schedule has no lock(); keep it from this peer with: upstart hold ${peer.slice(-8)}`
+        `version ${one.version} of ${name} does not respect locks, because its schedule has no lock(); to keep this peer from installing it, run: upstart hold ${peer.slice(-8)}`
       )
     }
   }
@@ -85,10 +85,10 @@ async function unheeded(connection: Connection, peer: string): Promise<string[]>
  */
 function asNote(error: unknown): string[] {
   if (!(error instanceof Refusal)) throw error
-  return [`it is not known whether an upgrade has begun, or ignores locks: ${error.message}`]
+  return [`could not check whether an upgrade has already started or ignores locks: ${error.message}`]
 }
 
-const heedsLocks = (schedule: Schedule): boolean =>
+const respectsLocks = (schedule: Schedule): boolean =>
   [...conditionsOf(combinedCondition(schedule))].some(({ kind }) => kind === 'lock')
 
 const RETURN_TEXTS = {
@@ -136,7 +136,7 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
         program
           .command(name)
           .description(description)
-          .argument('[name]', 'name of the lock; programs with different names lock independently', 'local')
+          .argument('[name]', 'name of the lock; locks with different names are independent', 'local')
           .addOption(dataOption().makeOptionMandatory())
       ),
       terminal,
@@ -144,10 +144,10 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
     )
   lockCommand(
     'lock',
-    'keep the peer on this host from starting upgrades whose schedules respect locks, as the default schedule does'
+    'prevent the peer on this host from starting upgrades; this affects only schedules that respect locks, such as the default schedule'
   )
     .requiredOption('--reason <text>', 'reason, shown to operators while the peer waits')
-    .requiredOption('--for <duration>', 'the lock expires after this time, at most 7d, like 2h')
+    .requiredOption('--for <duration>', 'duration of the lock, such as 2h (at most 7d)')
   lockCommand('unlock', 'release a lock that "upstart lock" set')
   withAction<ReturnOptions>(
     program
@@ -156,7 +156,7 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
-        'import an export: the data that its services have written since, or the state of its classes if this is another fleet'
+        'import this export, including the data that its services have written since; in another fleet, import the state of its classes'
       )
       .option(
         '--discard-changes',
@@ -172,7 +172,7 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
   withAction<LogsOptions>(
     program
       .command('logs')
-      .description('print the output of an object of the peer on this host: its last lines, then each new line')
+      .description('print the recent output of an object on this host, and follow new output')
       .argument('<object>', 'name of the object, as "upstart status" shows it, or of its class')
       .addOption(dataOption().makeOptionMandatory())
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
@@ -207,7 +207,13 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .description('copy the data of the peer on this host to a new directory, even while the peer is running')
       .argument('<directory>', 'directory to write')
       .addOption(dataOption().makeOptionMandatory())
-      .addOption(durationOption('--at-most <duration>', 'refuse if the objects would be stopped for longer', '10s')),
+      .addOption(
+        durationOption(
+          '--at-most <duration>',
+          'maximum time for which the objects may be stopped; the backup is refused if it needs longer',
+          '10s'
+        )
+      ),
     terminal,
     async (options, [directory]) => (await import('./backup.ts')).backupCommand(directory!, options, terminal)
   )
@@ -217,14 +223,14 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .description('restore a backup as the data of a stopped peer')
       .argument('<backup>', 'directory that "upstart backup" wrote')
       .addOption(dataOption().makeOptionMandatory())
-      .option('--replace', 'delete the data that the peer has now, and with --configuration replace files that differ')
       .option(
-        '--configuration <dir>',
-        'also write peer.yaml, root.json and peer.ticket of the backup to this directory'
+        '--replace',
+        'delete the current data of the peer; with --configuration, also overwrite configuration files that differ'
       )
+      .option('--configuration <dir>', 'also restore peer.yaml, root.json and peer.ticket to this directory')
       .option(
         '--owner <user>',
-        'the user that runs the peer, if root restores to a new directory (default: the owner of the parent directory)'
+        'account that the peer runs as; used when root restores to a new directory (default: the owner of the parent directory)'
       )
       .option(
         '--whole-group <backups...>',
