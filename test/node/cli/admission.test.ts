@@ -13,7 +13,7 @@ describe('upstart admit, revoke', () => {
   let fleet: FakeFleet
   let trust: Trust
   let member: string
-  /** What the last command showed when it connected. */
+  /** The credentials that the last command presented when it connected. */
   let shown: Credentials | undefined
   const at = (name: string) => join(directory, name)
 
@@ -60,7 +60,7 @@ describe('upstart admit, revoke', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('A1: root new makes a private fleet, unless it is told that it is open', async () => {
+  it('A1: root new creates a private fleet unless --open is passed', async () => {
     assert.equal(trust.isPrivate, true)
     await well('root', 'new', '--open', '--root', at('root.pub'), '--sign', at('root'), '-o', at('open.json'))
     assert.equal(openTrust(new Uint8Array(await readFile(at('open.json')))).isPrivate, false)
@@ -69,7 +69,7 @@ describe('upstart admit, revoke', () => {
     await refused('Usage', 'admit', member, '--root', at('open.json'), '-o', at('x.ticket'))
   })
 
-  it('C20: two sign a ticket, one after another; it says who may host what, as what', async () => {
+  it('C20: two people sign a ticket in turn, and the ticket lists the role, classes and labels', async () => {
     const narrow = ['--class', 'Kv', '--label', 'zone=a', '--label', 'disk=ssd']
     const half = await well('admit', member, ...narrow, '--root', at('root.json'), '--sign', at('ann'), '-o', at('t'))
     assert.deepEqual([half.signatures, half.threshold], [1, 2])
@@ -80,7 +80,7 @@ describe('upstart admit, revoke', () => {
     assert.deepEqual(ticket.labels, { zone: 'a', disk: 'ssd' })
   })
 
-  it('C20: an operator is admitted by its key file, and shows both with every command', async () => {
+  it('C20: an operator is admitted by key file, and every command presents the ticket and the key', async () => {
     const signed = ['--root', at('root.json'), '--sign', at('ann'), '--sign', at('ben')]
     await well('admit', at('op.pub'), '--operator', '--expires', '30d', ...signed, '-o', at('op.ticket'))
     const ticket = await opened('op.ticket')
@@ -93,7 +93,7 @@ describe('upstart admit, revoke', () => {
     await refused('Usage', ...asked, '--ticket', at('op.ticket'))
   })
 
-  it('C20: revoke ends what was written until now', async () => {
+  it('C20: revoke covers all tickets issued so far', async () => {
     const before = Date.now()
     const signed = ['--root', at('root.json'), '--sign', at('ann'), '--sign', at('ben')]
     await well('admit', member, ...signed, '-o', at('last'))
@@ -102,7 +102,7 @@ describe('upstart admit, revoke', () => {
     assert.ok(statement.upTo >= (await opened('last')).number && statement.upTo >= before)
   })
 
-  it('C20: what is no peer and no key file, no label, and a key without the role are refused', async () => {
+  it('C20: admit refuses an invalid peer, label or class, and a key without the role', async () => {
     const root = ['--root', at('root.json'), '-o', at('x')]
     await refused('Usage', 'admit', at('nobody'), ...root)
     await refused('Usage', 'admit', member, '--label', 'zone', ...root)

@@ -31,7 +31,7 @@ describe('upstart check (SPEC Q11)', function () {
 
   const upstart = (...args: string[]) => runUpstart(args)
 
-  /** A copy of the example with one text of one of its files replaced. */
+  /** Copies the example, and replaces one string in one of its files. */
   async function changed(file: string, from: string, to: string): Promise<string> {
     const copy = await mkdtemp(join(directory, 'sets-'))
     await cp(SETS, copy, { recursive: true })
@@ -46,7 +46,7 @@ describe('upstart check (SPEC Q11)', function () {
   const names = async () =>
     ['upgrade', 'spec', 'color-set', 'future-color-set', 'past-int-set', 'transform'].map((name) => `v2/${name}.ts`)
 
-  it('a correct upgrade: the matrix, what was tried, exit code 0', async () => {
+  it('a correct upgrade prints the method matrix and the coverage, and exits with 0', async () => {
     const { code, out } = await upstart('check', join(SETS, 'v2'), '--parent', parent, '--effort', 'short')
     assert.equal(code, 0, out)
     assert.match(out, /insert@1 +mutator +intercepted +delegated/)
@@ -55,7 +55,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.doesNotMatch(out, /does not model/)
   })
 
-  it('a wrong one: the shortest history as a table, the rule, how to replay it, exit code 1', async () => {
+  it('a wrong upgrade prints the shortest history, the rule and a replay command, and exits with 1', async () => {
     const wrong = await changed('future-color-set.ts', "static intercepts = ['insert', 'delete'] as const", '')
     const args = ['check', wrong, '--parent', parent, '--effort', 'short', '--seed', '7']
     const { code, out } = await upstart(...args)
@@ -97,7 +97,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match((await upstart(...args, '--replay', id)).error, /no longer allows/)
   })
 
-  it('Q12: pack makes a short check, records it, and refuses what is wrong unless told otherwise @long', async () => {
+  it('Q12: pack runs and records a short check, and refuses a wrong upgrade unless --no-check is passed @long', async () => {
     await upstart('keygen', join(directory, 'root'))
     const root = join(directory, 'root.json')
     const keys = ['root', 'release', 'operator'].flatMap((role) => [`--${role}`, join(directory, 'root.pub')])
@@ -129,7 +129,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match(out, /no undeclared difference was found in [\d,]+ responses, covering 7 of 7 methods/)
   })
 
-  it('U10: refuses an interception of what is no mutator of the delegate, and a module that is not there', async () => {
+  it('U10: refuses an interceptor for a method that is not a mutator, and a missing module', async () => {
     const odd = await changed('future-color-set.ts', "intercepts = ['insert', 'delete']", "intercepts = ['contains']")
     const { error } = await upstart('check', odd, '--parent', parent)
     assert.match(error, /Malformed: .*contains, .* delete, insert\)/)
@@ -137,7 +137,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match((await upstart('check', lost, '--parent', parent)).error, /"\.\/transfrom\.ts", which upgrade\.ts /)
   })
 
-  it('Q11: a call that never ends is named, whether it waits or loops @long', async () => {
+  it('Q11: reports a call that never returns, whether it waits or loops @long', async () => {
     const waits = await changed(
       'color-set.ts',
       'getColor(x: number): string | null {',
@@ -152,7 +152,7 @@ describe('upstart check (SPEC Q11)', function () {
     await assert.rejects(check, { name: 'Malformed', message: /the migration, .* CPU time/ })
   })
 
-  it('R2: of an upgrade that replaces others the step from the version before is checked @long', async () => {
+  it('R2: checks the step from the previous version in an upgrade that replaces others @long', async () => {
     const from = "transform: './transform.ts',"
     const replacing = await changed('upgrade.ts', from, `${from} ways: { 1: './other.ts' },`)
     await writeFile(join(replacing, 'other.ts'), 'export default function transform() {}\n')
@@ -160,7 +160,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.equal(code, 0, out + error)
   })
 
-  it('says what is lacking: the old code, an effort, a seed, a specification that is none', async () => {
+  it('reports missing old code, an invalid effort or seed, and an invalid specification', async () => {
     const without = await upstart('check', join(SETS, 'v2'))
     assert.deepEqual([without.code, without.out], [1, ''])
     assert.match(without.error, /^upstart: UnknownClass: class IntSet .*--parent/)

@@ -21,7 +21,7 @@ describe('upstart', function () {
   const at = (name: string): string => join(directory, name)
 
   const upstart = (...args: string[]) => runUpstart(args, fleet.connect)
-  /** Succeeds with one JSON object. */
+  /** Asserts that a command succeeds and prints one JSON object. */
   const json = async (...args: string[]): Promise<any> => {
     const { code, out, error } = await upstart(...args, '--json')
     assert.equal(code, 0, `${args.join(' ')}: ${out}${error}`)
@@ -29,7 +29,7 @@ describe('upstart', function () {
     assert.equal(out.trim().split('\n').length, 1)
     return JSON.parse(out)
   }
-  /** Fails in both forms with the same refusal. */
+  /** Asserts that a command fails with the same refusal, with and without `--json`. */
   const refused = async (name: string, ...args: string[]): Promise<string> => {
     const plain = await upstart(...args)
     assert.notEqual(plain.code, 0, args.join(' '))
@@ -68,14 +68,14 @@ describe('upstart', function () {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('C2: a private key is its owner’s alone and never overwritten', async () => {
+  it('C2: only its owner can read a private key, and the key is never overwritten', async () => {
     assert.equal(statSync(at('alice.key')).mode & 0o777, 0o600)
     await refused('Usage', 'keygen', at('alice.key'))
     await writeFile(at('noise.key'), 'noise')
     await refused('Malformed', 'sign', at('root.json'), '--key', at('noise.key'))
   })
 
-  it('C3: a root of several is complete once its threshold has signed', async () => {
+  it('C3: a root with several keys is complete once it has the threshold of signatures', async () => {
     const keys = `2:${at('alice.key.pub')},${at('bob.key.pub')}`
     const made = await json('root', 'new', '--open', '--root', keys, '--sign', at('alice.key'), '--out', at('two.json'))
     assert.deepEqual([made.fleet, made.signatures, made.threshold], [null, 1, 2])
@@ -104,7 +104,7 @@ describe('upstart', function () {
     assert.deepEqual(fleet.injected.slice(-2), ['version 1', 'version 2'])
   })
 
-  it('C6: inject names peers that a rolling schedule holds because they have no group', async () => {
+  it('C6: inject lists the peers that a rolling schedule blocks because they have no group', async () => {
     const { status } = fleet
     const inject = () => json('inject', at('v2.upgrade'), '--root', at('root.json'), '--peer', ADDRESS)
     assert.equal((await inject()).notes, undefined)
@@ -115,7 +115,7 @@ describe('upstart', function () {
     fleet.status = status
   })
 
-  it('C6: inject refuses, before anything is sent, what a peer would refuse', async () => {
+  it('C6: inject refuses an invalid file before it sends anything', async () => {
     const before = fleet.injected.length
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
     const pack = (name: string, ...more: string[]) =>
@@ -144,7 +144,7 @@ describe('upstart', function () {
     assert.equal(fleet.injected.length, before)
   })
 
-  it('C7: a roster of whom the peer knows, numbered after the newest', async () => {
+  it('C7: roster lists the known members, and takes the next roster number', async () => {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS]
     const { statement } = await json('roster', '--group', 'g', ...rest)
     assert.deepEqual([statement.number, statement.members], [5, [...MEMBERS].sort()])
@@ -168,7 +168,7 @@ describe('upstart', function () {
     assert.match((await warned(...MEMBERS, `12D3KooW${'a'.repeat(44)}`))!, /adds 2 .*--members/)
   })
 
-  it('C7: a statement is kept, signed by others, and injected later', async () => {
+  it('C7: a statement can be written to a file, signed by others, and injected later', async () => {
     const root = ['--root', at('root.json')]
     await refused('Usage', 'pause', ...root)
     const made = await json('pause', ...root, '--out', at('pause.json'), '--note', 'wait')
@@ -179,7 +179,7 @@ describe('upstart', function () {
     await refused('WrongSignature', 'pause', ...root, '--peer', ADDRESS, '--sign', at('alice.key'))
   })
 
-  it('C7: abort, approve, retry and exclude name one upgrade, or one member', async () => {
+  it('C7: abort, approve, retry and exclude apply to exactly one upgrade or member', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const said = async (...words: string[]) => (await json(...words, ...rest)).statement
     for (const what of ['abort', 'approve']) {
@@ -202,10 +202,10 @@ describe('upstart', function () {
     await refused('Usage', 'exclude', MEMBERS[0]!, '--group', 'nobodys', ...rest)
   })
 
-  it('C10: leave states a roster without the peer, then that it leaves', async () => {
+  it('C10: leave sends a roster without the peer, and then the leave statement', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const before = fleet.injected.length
-    // Alone in its roster: there is none without it.
+    // The peer is the only member of its roster, so no new roster is sent.
     assert.equal((await json('leave', ...rest)).statement.peer, MEMBERS[0])
     assert.equal(fleet.injected.length, before + 1)
     fleet.status.rosters = [{ group: 'g', number: 4, members: MEMBERS }]
@@ -235,7 +235,7 @@ describe('upstart', function () {
     assert.equal((await json('leave', MEMBERS[0]!, ...out)).path, at('leave.json'))
   })
 
-  it('R6, R7: retire refuses while a class in force is known to call that version, unless forced', async () => {
+  it('R6, R7: retire refuses while a current class calls the version, unless it is forced', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const [entry] = fleet.status.log
     assert.match(await refused('StillNeeded', 'retire', '1', ...rest), /version 1 .*newest.*--force/)
@@ -253,7 +253,7 @@ describe('upstart', function () {
     entry!.evidence = null
   })
 
-  it('B6: forget refuses while a known peer still needs the bundle to go on, unless forced', async () => {
+  it('B6: forget refuses while a known peer still needs the bundle, unless it is forced', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     assert.equal((await json('forget', '1', ...rest)).statement.target, 'a'.repeat(64))
     const [first] = fleet.status.log
@@ -265,7 +265,7 @@ describe('upstart', function () {
     fleet.status.log.pop()
   })
 
-  it('C7: pause names a version, resume the pause', async () => {
+  it('C7: pause selects a version, and resume selects a pause', async () => {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS]
     assert.equal((await json('pause', ...rest)).statement.target, null)
     assert.equal((await json('pause', '1', ...rest)).statement.target, 'a'.repeat(64))
@@ -282,7 +282,7 @@ describe('upstart', function () {
     await refused('Usage', 'resume', 'c'.repeat(16), ...rest)
   })
 
-  it('C12: an order without effect says so, sends nothing, and ends with code 3', async () => {
+  it('C12: a command without effect reports that, sends nothing, and exits with 3', async () => {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS, '--json']
     const [entry] = fleet.status.log
     const before = fleet.injected.length
@@ -306,7 +306,7 @@ describe('upstart', function () {
     assert.equal(fleet.injected.length, before)
   })
 
-  it('C6: an upgrade that was accepted is reported as accepted, without a ticket for the status too', async () => {
+  it('C6: an accepted upgrade is reported as accepted, even if the status needs a ticket', async () => {
     const connect = async () => ({
       ...(await fleet.connect()),
       status: () => Promise.reject(new Refusal('NotAdmitted', 'this client has no ticket; give one'))
@@ -317,12 +317,12 @@ describe('upstart', function () {
     assert.match(out, /^accepted; entry [0-9a-f]{64}\nnote: .*this client has no ticket/)
   })
 
-  it('C1: an option before its command is told to come after it', async () => {
+  it('C1: an option before its command gets the advice to move it', async () => {
     const text = await refused('Usage', '--sign', at('dora.key'), 'pause')
     assert.match(text, /'--sign' .*: upstart pause /)
   })
 
-  it('C8: status as JSON is the peer’s, as text says why it waits', async () => {
+  it('C8: status prints the JSON of the peer unchanged, and its text shows why the peer waits', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
     assert.deepEqual(await json('status', ...rest), JSON.parse(JSON.stringify(fleet.status)))
     const { out } = await upstart('status', ...rest)
@@ -348,7 +348,7 @@ describe('upstart', function () {
     await refused('Usage', 'status', '--root', at('root.json'))
   })
 
-  it('C9: call passes JSON and text, a version, and whom to call', async () => {
+  it('C9: call passes JSON values, strings, the version and the target', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
     const target = ['--at', '2', '--group', 'g', '--key', 'k', ...rest]
     const { result } = await json('call', 'KV', 'put', 'name', '{"a":[1]}', '5', ...target)
@@ -388,14 +388,14 @@ describe('upstart', function () {
     }
   })
 
-  it('C9: an argument that only looks like a number is not changed without a word', () => {
+  it('C9: an argument that only looks like a number is never changed silently', () => {
     for (const text of ['25921e05', '7e05', '123E4'])
       assert.throws(() => argumentOf(text), { name: 'Usage', message: new RegExp(`write '"${text}"'`) }, text)
     assert.match(changedNumeral('1.10')!, /number 1\.1; .* '"1\.10"'/)
     for (const text of ['1.1', '10', '1.2.0', '0']) assert.equal(changedNumeral(text), undefined)
   })
 
-  it('C9: call writes what was answered into files, and what a person reads on a terminal', async () => {
+  it('C9: call writes the raw result to a file, and a readable result to a terminal', async () => {
     const answers: [Value, file: string | Uint8Array, terminal: string][] = [
       ['a\u0007b', 'a\u0007b', 'a\ufffdb\n'],
       [new Uint8Array([255, 0]), new Uint8Array([255, 0]), '{\n  "base64": "/wA="\n}\n'],
@@ -419,7 +419,7 @@ describe('upstart', function () {
       }
   })
 
-  it('C1: a wrong command line is one line, code 2; connections are closed', async () => {
+  it('C1: a wrong command line prints one line and exits with 2, and connections are closed', async () => {
     for (const args of [['nonsense'], ['sign'], ['pack'], ['status', '--nonsense'], ['call', 'A', 'b', '--at', '0']]) {
       await refused('Usage', ...args)
       assert.equal((await upstart(...args)).code, 2)

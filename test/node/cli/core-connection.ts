@@ -31,7 +31,7 @@ export class CoreConnection {
   readonly #bundles = new Map<string, Uint8Array>()
   #sequence = 0
 
-  /** @param aheadMs by which the clock of the fleet is ahead of that of the command line */
+  /** @param aheadMs How far the clock of the fleet is ahead of the clock of the command line. */
   constructor(fleet: TestFleet, { aheadMs = 0 } = {}) {
     this.#fleet = fleet
     this.#aheadMs = aheadMs
@@ -54,7 +54,7 @@ export class CoreConnection {
     return Date.now() + this.#aheadMs
   }
 
-  /** What admits a peer to a private fleet. */
+  /** Returns the ticket that admits a peer if the fleet is private. */
   #ticket(peer: string): { ticket?: string } {
     const { trust, admission } = this.#fleet
     if (!trust.isPrivate) return {}
@@ -63,14 +63,14 @@ export class CoreConnection {
     return { ticket: new TextDecoder().decode(bytes) }
   }
 
-  /** A statement of the operator, which is not sent. */
+  /** Signs an operator statement without sending it. */
   statement(said: { what: StatementBody['what'] } & Record<string, unknown>): Uint8Array {
     this.#sequence += 1
     const common = { format: 1, fleet: this.#fleet.trust.fleet, sequence: this.#sequence, note: '' }
     return signStatement({ ...common, ...said } as StatementBody, FAR, [this.#fleet.operator])
   }
 
-  /** The next upgrade of one class, which the host carries out. @param replaces versions */
+  /** Injects the next upgrade of one class, which the host then installs. @param replaces The versions that it replaces. */
   upgrade(
     change: Partial<Manifest['classes'][number]> = {},
     replaces: number[] = [],
@@ -96,7 +96,7 @@ export class CoreConnection {
     return log.head.hash
   }
 
-  /** The record of another peer arrives. */
+  /** Delivers the record of another peer. */
   hear(n: number, said: Partial<PeerRecord>): string {
     const signing = authority(this.#fleet.trust, seedOf(n))
     const head = { version: 0, hash: this.peer.log.fleet }
@@ -182,8 +182,8 @@ export class CoreConnection {
       if (bundle === undefined) throw new Refusal('WrongBundle', 'no peer has this bundle')
       return { envelope: parseEntry(this.peer.log.get(hash)!.bytes), piece: async () => bundle }
     },
-    lock: () => Promise.reject(new Error('no order of this suite locks')),
-    call: () => Promise.reject(new Error('no order of this suite calls')),
+    lock: () => Promise.reject(new Error('these tests do not lock')),
+    call: () => Promise.reject(new Error('these tests do not call')),
     close: async () => undefined
   })
 }

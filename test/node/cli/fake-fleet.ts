@@ -1,4 +1,4 @@
-/** A fleet that the command line talks to in tests: one answering machine, without a network. */
+/** A fake fleet for tests of the command line. It returns canned responses and needs no network. */
 
 import type { UpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import type { Connection } from '../../../node/cli/connection.ts'
@@ -13,7 +13,7 @@ export const MEMBERS = [
   '12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo'
 ]
 
-/** A fleet of one answering machine that trusts what the root trusts. */
+/** Validates injected documents against `trust`, and records them. */
 export class FakeFleet {
   trust: Trust | null = null
   readonly injected: string[] = []

@@ -38,7 +38,7 @@ describe('the context file', function () {
     return inProcess(fleet.path('below'), line.split(' '), 'upstart', connect)
   }
 
-  it('C60: a command below it gets the root, the peers, the ticket and the keys, and names the fleet if it changes it', async () => {
+  it('C60: supplies the root, peers, ticket and keys in subdirectories, and a command that changes the fleet prints its name', async () => {
     assert.equal((await upstart('status')).error, '')
     const { code, error } = await upstart('approve 1')
     assert.deepEqual([code, error], [0, `fleet shop (${fake.trust!.fleet.slice(0, 16)})\n`])
@@ -46,7 +46,7 @@ describe('the context file', function () {
     assert.equal(fake.injected.length, 1)
   })
 
-  it('C60: a variable replaces its peers, and a flag replaces the variable', async () => {
+  it('C60: a variable overrides its peers, and a flag overrides the variable', async () => {
     process.env['UPSTART_PEER'] = OTHER
     await upstart('status')
     await upstart(`status --peer ${ADDRESS}`)
@@ -56,7 +56,7 @@ describe('the context file', function () {
     )
   })
 
-  it('C60: nothing of it is used for another fleet', async () => {
+  it('C60: is ignored entirely for another fleet', async () => {
     await upstart('keygen me')
     await upstart('root new --open --root me.pub --sign me')
     assert.equal((await upstart('status --root root.json')).code, 2)
@@ -70,7 +70,7 @@ describe('the context file', function () {
     assert.deepEqual([(await upstart('leave')).code, reached], [2, []])
   })
 
-  it('C60: a file with a mistake is refused, unless it is ignored', async () => {
+  it('C60: an invalid file is refused unless --context none is passed', async () => {
     await appendFile(file, 'pears: []\n')
     assert.equal(JSON.parse((await upstart('status --json')).out).error.name, 'Malformed')
     assert.equal((await upstart(`status --context none --root ../.upstart/root.json --peer ${OTHER}`)).code, 0)

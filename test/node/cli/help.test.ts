@@ -1,4 +1,4 @@
-/** What `upstart help` and docs/commands.md promise (SPEC C23, C24): examples are command lines, answers have their fields. */
+/** Tests `upstart help` and docs/commands.md (SPEC C23, C24): the examples are valid, and the JSON output has the documented fields. */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -9,7 +9,7 @@ import { commandsOf, ENTRIES } from '../../../node/cli/help.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet, MEMBERS } from './fake-fleet.ts'
 
-/** Each command once, one after the other. Those that start other programs or need a peer's own data have tests of their own. */
+/** The commands that this file does not run, because they start other programs or need the data of a peer. They have their own tests. */
 const ELSEWHERE = [
   'doctor',
   'sim',
@@ -62,7 +62,7 @@ const RUNS: Readonly<Record<string, string>> = {
   completion: 'bash'
 }
 
-describe('the manual of upstart', function () {
+describe('the help of upstart', function () {
   this.timeout(60_000)
   const commands = commandsOf(programOf())
   let directory: string
@@ -93,15 +93,15 @@ describe('the manual of upstart', function () {
     return JSON.parse(out)
   }
 
-  it('C24: has every command, and nothing else', () => {
+  it('C24: has exactly one entry for each command', () => {
     assert.deepEqual(Object.keys(ENTRIES).sort(), [...commands.keys()].sort())
   })
 
-  it('C23: every option in an example is one', () => {
+  it('C23: every option in an example exists', () => {
     const everywhere = programOf().options
     for (const [name, { examples }] of Object.entries(ENTRIES)) {
       assert(Object.keys(examples).length > 0, name)
-      // What follows `sim` is for the simulator, whose own tests read it.
+      // The arguments after `sim` belong to the simulator, whose own tests cover them.
       if (name === 'sim') continue
       for (const line of Object.keys(examples)) {
         assert(line.startsWith(name), line)
@@ -111,7 +111,7 @@ describe('the manual of upstart', function () {
     }
   })
 
-  it('C24: every answer to --json has the fields that are promised', async () => {
+  it('C24: the --json output of every command has the documented fields', async () => {
     assert.deepEqual([...Object.keys(RUNS), ...ELSEWHERE].sort(), Object.keys(ENTRIES).sort())
     for (const [name, rest] of Object.entries(RUNS)) {
       if (name === 'admit') await answer('root new --root me.pub --sign me -o private.json')

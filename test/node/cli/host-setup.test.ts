@@ -12,7 +12,7 @@ describe('whether a host may be stopped', () => {
     return findUnsettledMember(status as unknown as Status, 'shop') === undefined
   }
 
-  it('C64: not while another member is down, unknown or upgrading, or while it upgrades itself', () => {
+  it('C64: not while another member is down, unknown or upgrading, or while the host itself is upgrading', () => {
     const own = member('own')
     assert.ok(mayStop([own, member('other')]))
     assert.ok(!mayStop([own]))
@@ -22,7 +22,7 @@ describe('whether a host may be stopped', () => {
     assert.ok(!mayStop([member('own', { phase: 'transforming' }), member('other')]))
   })
 
-  it('C64: its own failure, an excluded member and other groups do not hold it', () => {
+  it('C64: its own failure, an excluded member and other groups do not prevent it', () => {
     assert.ok(mayStop([member('own', { serving: false }), member('other'), member('third', { serving: false })]))
     assert.ok(mayStop([member('own')], ['other']))
   })

@@ -1,4 +1,4 @@
-/** `upstart` and `upstart-peer` without processes of their own: what they say in a directory, and with which exit code. */
+/** Runs `upstart` or `upstart-peer` inside the test process, and returns the output and the exit code. */
 import { pino } from 'pino'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { createClient } from '../../../node/client.ts'
@@ -29,7 +29,7 @@ export async function inProcess(
   }
 }
 
-/** One that starts is closed again. */
+/** Starts a peer, and closes it again if it starts successfully. */
 async function upstartPeer(args: readonly string[]): Promise<Ended> {
   let stage: StartupStage = 'configuration'
   try {

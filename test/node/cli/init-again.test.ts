@@ -1,4 +1,4 @@
-/** SPEC C45: what a corrected version begins with. */
+/** Tests the sources that `init --again` generates for a corrected version (SPEC C45). */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -12,7 +12,7 @@ import { packVersions, rollbackOf } from '../library/forms/packed-versions.ts'
 describe('init --again', function () {
   this.timeout(60_000)
 
-  it('C45: names one version, also for one that was corrected and rolled back before', async () => {
+  it('C45: writes a single "again" field, even if the copied version was itself a correction', async () => {
     const service = await mkdtemp(join(tmpdir(), 'upstart-again-'))
     const upgrade = (version: number, replaces: string[] = []) =>
       ({ hash: `h${version}`, content: { version, replaces, classes: [{ from: 'Hall', to: 'Hall' }] } }) as never
@@ -35,7 +35,7 @@ describe('init --again', function () {
     }
   })
 
-  it('Y23: callers of a release that comes back reach its code, also where simulation objects are written by hand', async () => {
+  it('Y23: callers of a restored version reach its code directly, even with hand-written adapters', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-detour-'))
     const versions = [
       await writeSources(join(directory, 'v1'), LABELS),
@@ -78,7 +78,7 @@ describe('init --again', function () {
     }
   })
 
-  it('C45: a simulation object that intercepts keeps its callers, and `pack` says so', async () => {
+  it('C45: an adapter with interceptors keeps serving its callers, and `pack` reports that', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-detour-'))
     const intercepting = (version: number, more?: string) => {
       const { 'future.ts': future, ...others } = colors(version, more)

@@ -41,7 +41,7 @@ describe('upstart init of a packaged service', function () {
     rmSync(directory, { recursive: true })
   })
 
-  it('C31: the command starts the program of the bundle, wherever the unit has it', async () => {
+  it('C31: the command starts the program in the bundle, whatever its path in the unit', async () => {
     mkdirSync(at('code'))
     copyFileSync('/usr/bin/sleep', at('code/sleep'))
     const cases: [program: string, more: string, expected: string][] = [
@@ -61,7 +61,7 @@ describe('upstart init of a packaged service', function () {
     }
   })
 
-  it('Y1: a command that starts code of the host gets a note from init and from pack', async () => {
+  it('Y1: init and pack warn about a command that starts a program on the host', async () => {
     write('code/settings')
     unit('ExecStart=/opt/vendor/bin/notesd')
     const { notes } = await json(`${INIT} --writes nothing --service code`)
@@ -79,7 +79,7 @@ describe('upstart init of a packaged service', function () {
     for (const command of bundled) assert.equal(adviseOnHostCode(command, ['notesd', 'app.py']), undefined)
   })
 
-  it('C31: it never proposes that there is no data', async () => {
+  it('C31: never suggests that the service has no data', async () => {
     unit('ExecStart=/usr/bin/sleep 1')
     assert.match((await upstart(INIT)).error, /: --writes PATH$/m)
     write('var/notes.db')
@@ -96,7 +96,7 @@ describe('upstart init of a packaged service', function () {
     assert.match(next.join('\n'), new RegExp(`--proxy Sleep@1=0\\.0\\.0\\.0:${port}$`, 'm'))
   })
 
-  it('C31: variables are those that systemd would set', async () => {
+  it('C31: reads the same variables that systemd would set', async () => {
     write('env/1.conf', 'A=first\nB=first\nexport C=ignored\nGONE=1\n')
     write('env/2.conf', 'B=second\nexport A=ignored\n')
     write('last.env', 'D=file\n')
@@ -106,7 +106,7 @@ describe('upstart init of a packaged service', function () {
     assert.deepEqual(environment, { A: 'first', B: 'second', D: 'file', E: 'two\nlines' })
   })
 
-  it('C31: the file of the unit is used only if a peer reads it as systemd does', async () => {
+  it('C31: reuses the environment file of the unit only if a peer parses it as systemd does', async () => {
     for (const [text, file] of [
       ['TOKEN=one\n', at('notes.env')],
       ['TOKEN=one\nexport TOKEN=two\n', '/etc/upstart-peer/sleep.env']
@@ -128,7 +128,7 @@ describe('upstart init of a packaged service', function () {
     assert.equal(spawnSync('sh', ['-c', line], { cwd: at('up/v1/service'), encoding: 'utf8' }).stdout, '[two words][*]')
   })
 
-  it('C31: a service is added to the fleet of its host, after the versions that exist', async () => {
+  it('C31: adds a service to the fleet of its host, after the existing versions', async () => {
     await makeRoot()
     unit('ExecStart=/usr/bin/sleep 1')
     await json(`${INIT} --writes nothing --class First`)

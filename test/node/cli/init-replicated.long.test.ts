@@ -1,4 +1,4 @@
-/** The specification that `init` writes of a replicated class holds (SPEC C27). */
+/** Tests that a replicated class satisfies the specification that `init` generates for it (SPEC C27). */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
@@ -10,7 +10,7 @@ import { inProcess } from './in-process.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 
-describe('upstart init, replicated classes under check', function () {
+describe('upstart check of the replicated classes that init generates', function () {
   this.timeout(300_000)
 
   let directory: string
@@ -29,17 +29,17 @@ describe('upstart init, replicated classes under check', function () {
   })
   after(() => removeDirectory(directory))
 
-  it('the next version behaves as its models say, wherever the node upgrades', async () => {
+  it('the next version matches its models, whenever the node upgrades', async () => {
     await upstart('check shop/v2 --parent v1.upgrade --effort short')
   })
 
-  it('so does the rollback that is written by hand', async () => {
+  it('the hand-written rollback matches its models', async () => {
     await upstart('pack shop/v2 --root root.json --parent v1.upgrade --no-check --sign me -o v2.upgrade')
     await upstart('init shop --undo --parent v1.upgrade --parent v2.upgrade')
     await upstart('check shop/v3 --parent v1.upgrade --parent v2.upgrade --effort short')
   })
 
-  it('all versions compile, also without the sources of the first one', async () => {
+  it('all versions compile, even without the sources of the first version', async () => {
     await upstart('init elsewhere --parent v1.upgrade')
     const { compilerOptions } = JSON.parse(await readFile(join(ROOT, 'tsconfig.json'), 'utf8'))
     const paths = {

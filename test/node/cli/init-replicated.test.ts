@@ -1,4 +1,4 @@
-/** What `init` writes of replicated classes is the pattern of docs/group-state.md, and good as it is (SPEC C27). */
+/** Tests that the replicated classes that `init` generates follow docs/group-state.md and work unchanged (SPEC C27). */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -27,7 +27,7 @@ describe('upstart init, replicated classes', function () {
     removeDirectory(directory)
   })
 
-  it('a first version, and the next two', async () => {
+  it('generates a first version and two more', async () => {
     const first = await upstart('init shop --replicated --class Cart')
     assert.deepEqual(first.files, ['cart.ts', 'models.ts', 'upgrade.ts'])
     await upstart('pack shop/v1 --sign me -o v1.upgrade')
@@ -49,7 +49,7 @@ describe('upstart init, replicated classes', function () {
     await upstart('pack shop/v3 --parent v1.upgrade --parent v2.upgrade --no-check')
   })
 
-  it('the next version without the sources of the one before', async () => {
+  it('generates the next version without the sources of the previous version', async () => {
     const next = await upstart('init elsewhere --parent v1.upgrade')
     assert.ok(next.files.includes('former/cart.js'))
     await upstart('pack elsewhere/v2 --parent v1.upgrade --no-check')

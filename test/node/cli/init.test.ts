@@ -1,4 +1,4 @@
-/** What `init` writes is good as it is: it compiles, packs and passes the check, version after version (SPEC C27). */
+/** Tests that the sources that `init` generates compile, pack and pass the check unchanged, over several versions (SPEC C27). */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -37,11 +37,11 @@ describe('upstart init', function () {
     await rm(directory, { recursive: true })
   })
 
-  it('C27: a first version, and the next one of it, with a specification that is checked @long', async () => {
+  it('C27: generates a first and a second version, with a specification that is checked @long', async () => {
     const first = await json('init shop --class Cart --class PriceList')
     assert.deepEqual([first.version, first.classes], [1, ['Cart', 'PriceList']])
     const cart = join(directory, 'shop/v1/cart.ts')
-    // Files have no form.
+    // A class that keeps files cannot use forms.
     const keepsFiles = '  place(): string {\n    return this.context.directory\n  }\n  get('
     await writeFile(cart, (await readFile(cart, 'utf8')).replace('  get(', keepsFiles))
     await json('pack shop/v1 --sign me -o v1.upgrade')
@@ -53,7 +53,7 @@ describe('upstart init', function () {
     assert(packed.checked.calls > 1000)
   })
 
-  it('C27, U13: classes that keep all in `context.state` get forms, from which the rest follows @long', async () => {
+  it('C27, U13: generates forms for classes that keep all their data in `context.state` @long', async () => {
     await json('init plain --class Cart')
     await json('pack plain/v1 --sign me -o plain1.upgrade')
     const next = await json('init plain --parent plain1.upgrade')
@@ -65,7 +65,7 @@ describe('upstart init', function () {
     await json('pack plain/v3 --parent plain1.upgrade --parent plain2.upgrade --no-check')
   })
 
-  it('C27: also with the transform function that it holds ready @long', async () => {
+  it('C27: the check also passes with the generated migration @long', async () => {
     await cp(join(directory, 'shop/v2'), join(directory, 'shop/v2-transformed'), { recursive: true })
     const file = join(directory, 'shop/v2-transformed/upgrade.ts')
     await writeFile(file, (await readFile(file, 'utf8')).replace('// transform:', 'transform:'))
@@ -73,7 +73,7 @@ describe('upstart init', function () {
     assert.equal(report.ok, true)
   })
 
-  it('C26, C27: of what the fleet runs, where its sources are not at hand: the code is that which was shipped @long', async () => {
+  it('C26, C27: uses the bundled code if the sources of the running version are missing @long', async () => {
     await json('inject v1.upgrade')
     const [hash] = fleet.upgrades.keys()
     fleet.status.log = fleet.status.log.map((one) => ({ ...one, hash: hash! }))
@@ -88,7 +88,7 @@ describe('upstart init', function () {
     assert.equal(warnings.length, 1, 'that it has no transform function')
   })
 
-  it('C27: a class that extends the shipped code is packed with what it adds @long', async () => {
+  it('C27: a class that extends the bundled code is packed with its additions @long', async () => {
     const path = join(directory, 'elsewhere/v2/cart.ts')
     const added = "{ ...Former.methods, size: 'observer' } as const\n  size(): number { return 7 }"
     await writeFile(path, (await readFile(path, 'utf8')).replace('{ ...Former.methods } as const', added))
@@ -99,7 +99,7 @@ describe('upstart init', function () {
     assert.deepEqual(content.classes[0]!.interface.methods['size'], { kind: 'observer' })
   })
 
-  it('C27, C29: who may call a method stays as it was, and what a version allows beyond the last one is said', async () => {
+  it('C27, C29: keeps the access lists, and pack reports what a version allows in addition', async () => {
     await json('init bank --class Vault')
     const upgrade = async (version: number, edit: (text: string) => string) => {
       const path = join(directory, `bank/v${version}/upgrade.ts`)
@@ -135,7 +135,7 @@ describe('upstart init', function () {
     ])
   })
 
-  it('C27: of programs the next version begins with their files, and simulation objects that pass everything on @long', async () => {
+  it('C27: the next version of a program starts with its files and with adapters that forward every call @long', async () => {
     const at = (name: string) => join(directory, 'tools/v1', name)
     await mkdir(at('lib'), { recursive: true })
     for (const name of ['sum.py', 'well.py', 'list.py', 'lib/serving.py']) await writeFile(at(name), `# ${name}\n`)
@@ -161,7 +161,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     assert.match(elsewhere.error, /Usage: class Sum .* other\/v1;/)
   })
 
-  it('C27, R2: after an abort the next version replaces what was aborted, and brings a way from what nodes may hold @long', async () => {
+  it('C27, R2: after an abort, the next version replaces the aborted version and migrates from each version that peers may run @long', async () => {
     for (const [from, to] of [
       ['shop/v1', 'way/v1'],
       ['shop/v2-transformed', 'way/v2']
@@ -208,14 +208,14 @@ export default ({ to, future, new: next }: TransformContext): void => {
     assert.match(partly.error, /StaleParent: version 2 .*aborted.* --parent/)
   })
 
-  it('C27, R2: the same of what the fleet runs, where the sources are not at hand @long', async () => {
+  it('C27, R2: replaces an aborted version even if its sources are missing @long', async () => {
     const next = await json('init far --running')
     assert.deepEqual(next.replaces, [2])
     assert(next.files.includes('former/transform.js'))
     await json('pack far/v3 --parent far/v1.upgrade --parent far/v2.upgrade --no-check')
   })
 
-  it('C27, R2: the same after a version that works on no peer; where it works on some, the author decides @long', async () => {
+  it('C27, R2: replaces a version that works on no peer, and lets the author decide if it works on some @long', async () => {
     const before = fleet.status
     const [first] = fleet.upgrades.keys()
     const [one] = before.log
@@ -258,7 +258,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     }
   })
 
-  it('C27, R3: where two upgrades dispute a version it says how both are replaced @long', async () => {
+  it('C27, R3: explains how to replace both branches of a fork @long', async () => {
     const { status } = fleet
     const fork = ['c', 'd'].map((digit) => ({ version: 3, hash: digit.repeat(64) }))
     fleet.status = { ...status, fork }
@@ -269,7 +269,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     fleet.status = status
   })
 
-  it('C27: what it writes compiles @long', async () => {
+  it('C27: the generated sources compile @long', async () => {
     const paths = {
       'upstart-peer': [join(ROOT, 'src/index.ts')],
       'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
@@ -293,7 +293,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     )
   })
 
-  it('C27: writes over nothing, and says what was meant @long', async () => {
+  it('C27: overwrites nothing, and suggests corrections @long', async () => {
     const before = await readdir(join(directory, 'shop/v1'))
     const again = await upstart('init shop')
     assert.match(again.error, /^upstart: Usage: shop\/v1 exists; .*--parent/)

@@ -19,7 +19,7 @@ describe('upstart and upstart-peer @long', function () {
   let directory: string
   let peer: ChildProcess
   let client: Client
-  /** Commands that were started as a process: what that adds is the same each time. */
+  /** The commands that have already run as a process. Later runs stay in this process, because a new process would test nothing new. */
   const started = new Set<string>()
 
   const upstart = async (...args: string[]): Promise<Ended> => {
@@ -36,7 +36,7 @@ describe('upstart and upstart-peer @long', function () {
     assert.equal(code, 0, `${args.join(' ')}: ${out}${error}`)
     return JSON.parse(out)
   }
-  /** Seen by a client first: a process for each look would cost more than all that is looked at. */
+  /** Waits for a version through a client, because starting a process for each poll would be too slow. */
   const serves = async (version: number): Promise<void> => {
     const isServing = ({ objects }: Status) =>
       objects['IntSet']?.version === version && objects['IntSet'].serving === true

@@ -1,8 +1,8 @@
 /**
- * What the two programs say when something is wrong (SPEC C1, C11), as they are started by users: one line with the cause, what it
- * concerns and the fix, the right stream, the exit code, and the same as JSON. Most cases need no fleet; the others share one peer. What a
- * process adds, its streams and its exit code, is looked at once for each program and code; the other texts come from the same
- * programs in this process.
+ * Tests the error messages of both programs (SPEC C1, C11). Each failure must print one line with the cause, the subject and
+ * the fix to the right stream, exit with the right code, and report the same with `--json`. Most cases need no fleet, and the
+ * others share one peer. One case per program and exit code runs as a real process, to test the streams and the exit code. The
+ * other cases run inside this process.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
@@ -18,14 +18,14 @@ import { type Ended, inProcess } from './in-process.ts'
 import { CASES, type Case, sign } from './mistakes.ts'
 
 const BIN = resolve(import.meta.dirname, '../../../node/bin')
-/** Processes at once: a start is most of a case's time, and half of it is waiting. */
+/** The number of concurrent processes. Startup takes most of the time of a case, and half of the startup is spent waiting. */
 const AT_ONCE = 3
 
-describe('what the programs say when something is wrong (C1, C11) @long', function () {
+describe('the error messages of both programs (C1, C11) @long', function () {
   this.timeout(240_000)
   let directory: string
   let peer: ChildProcess
-  /** What stands for `@peer`, `@port` and `@id`. */
+  /** The values of the placeholders `@peer`, `@port` and `@id`. */
   const places = { peer: '', port: '', id: '' }
   const said = new Map<Case, Ended>()
   const at = (name: string): string => join(directory, name)
@@ -34,7 +34,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
 
   function start({ program = 'upstart', args }: Pick<Case, 'program' | 'args'>): Promise<Ended> {
     const { promise, resolve: end } = Promise.withResolvers<Ended>()
-    // What the fleet's own environment says must not help.
+    // The variables of the surrounding environment must not supply missing options.
     const env = { ...process.env, UPSTART_ROOT: undefined, UPSTART_PEER: undefined }
     const line = [join(BIN, `${program}.js`), ...args.map(placed)]
     const child = execFile(process.execPath, line, { cwd: directory, env, timeout: 60_000 }, (_, out, error) =>
@@ -108,7 +108,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     await chmod(at('loose'), 0o644)
   }
 
-  /** Directories of a peer that has run, each damaged in its own way. */
+  /** Creates copies of a used data directory, each damaged in a different way. */
   async function makeDamaged(): Promise<void> {
     const copy = async (name: string): Promise<string> => {
       await cp(at('used'), at(name), { recursive: true })
@@ -125,7 +125,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     await chmod(await copy('open'), 0o755)
   }
 
-  /** Of each program the first with each exit code. */
+  /** Returns the first case for each program and exit code. */
   function inProcesses(): Set<Case> {
     const kinds = Map.groupBy(CASES, ({ program = 'upstart', code }) => `${program} ${code}`)
     return new Set([...kinds.values()].map(([first]) => first!))
@@ -135,7 +135,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     directory = await mkdtemp(join(tmpdir(), 'upstart-messages-'))
     await makeSources()
     await makeFiles()
-    // The peer has run before: a copy of what that left is what others damage.
+    // The peer runs once first, so that its data directory can be copied and damaged.
     peer = await spawnPeer('data')
     await upstart('inject', 'v1.upgrade', '--root', 'root.json', '--peer', '@peer')
     const client = await createClient({ root: at('root.json'), peers: [places.peer] })
@@ -168,7 +168,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     for (const name of names) assert.ok(text.includes(placed(name)), `${name} is missing: ${text}`)
   }
 
-  /** A fix stands behind the cause, or is an option or a command. */
+  /** A message has a fix if a clause follows the cause, or if it mentions an option or a command. */
   const hasFix = (text: string): boolean =>
     splitReason(text).fix !== undefined ||
     /--[a-z]|\bupstart\b.* |UPSTART_|[Dd]id you mean|: give /.test(text.slice(text.indexOf(': ')))
@@ -198,7 +198,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     })
   }
 
-  it('without a command, or with half of one, its help is shown, and the exit code is 2', async () => {
+  it('a missing or incomplete command prints the help and exits with 2', async () => {
     for (const [args, line] of [
       [[], 'Usage: upstart [options] [command]'],
       [['root'], 'Usage: upstart root [options] [command]']
@@ -208,7 +208,7 @@ describe('what the programs say when something is wrong (C1, C11) @long', functi
     }
   })
 
-  it('H3: a state that is missing is named, and the object does not begin anew with an empty one', async () => {
+  it('H3: a missing state is reported, and the object does not restart with an empty state', async () => {
     await cp(at('used'), at('nostate'), { recursive: true })
     await chmod(at('nostate'), 0o700)
     await rm(join(at('nostate'), 'objects'), { recursive: true })

@@ -1,12 +1,12 @@
-/** What goes wrong, and what the programs must say of it (SPEC C1, C11); run by messages.test.ts. */
+/** Lists user mistakes and what the error message for each must contain (SPEC C1, C11). messages.test.ts runs them. */
 
 const NOBODY = '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
 
 export interface Case {
-  /** Which of the things that go wrong. */
+  /** A description of the mistake. */
   about: string
   program?: 'upstart' | 'upstart-peer'
-  /** `@peer`: the address of the living peer; `@id`: its id. Names of files are those of the folder that all share. */
+  /** `@peer` stands for the address of the running peer, and `@id` for its id. File names refer to the shared test directory. */
   args: string[]
   name: string
   code: 1 | 2
@@ -42,7 +42,7 @@ const missingKey = (...args: string[]): Case => ({
   code: 2,
   names: ['nokey: ', 'upstart keygen']
 })
-/** Of the directory `name`, made of that of a peer that has run. */
+/** A case for the directory `name`, which is a damaged copy of a used data directory. */
 const damaged = (name: string, ...names: string[]): Case => ({
   about: `damaged data directory: ${name}`,
   ...daemon('--data', name, '--root', 'root.json'),
@@ -214,7 +214,7 @@ export const CASES: Case[] = [
     code: 1,
     names: ['chmod 700 ', '/open']
   },
-  // What a new user gets wrong.
+  // Mistakes of new users.
   {
     about: 'a number that is none',
     ...daemon('--data', 'new', '--root', 'root.json', '--memory-limit', '1g'),
@@ -418,7 +418,7 @@ export const CASES: Case[] = [
     code: 2,
     names: ['--listen', '65535']
   },
-  // What operators type by mistake, or at the wrong moment.
+  // Typos of operators, and commands at the wrong moment.
   {
     about: 'an empty file as the root',
     args: ['status', '--root', 'nothing', '--peer', '@peer'],

@@ -1,4 +1,4 @@
-/** Whatever command the programs offer parses (SPEC C11): those that stand in texts, and those that are made for a peer that waits. */
+/** Tests that every command that a message suggests is valid (SPEC C11), both in source strings and in the fixes for a waiting peer. */
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -11,12 +11,12 @@ import { endOfPause, noteOfHold } from '../../../src/statements/describe.ts'
 const ROOT = resolve(import.meta.dirname, '../../..')
 const PEER = '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
 const program = programOf()
-/** Sentences in which the word after the program's name is no command. */
+/** Words that follow the program's name in ordinary sentences, and are not commands. */
 const PROSE = new Set(['that', 'upstart'])
 
-/** What is wrong with a command line; undefined if it parses. */
+/** Returns what is wrong with a command line, or undefined if it parses. */
 function wrongWith(line: string): string | undefined {
-  // The sentence may go on after the command.
+  // The sentence may continue after the command.
   const [, ...words] = line
     .trim()
     .split(/ (?:of|on|and|or) /)[0]!
@@ -44,7 +44,7 @@ function wrongWith(line: string): string | undefined {
   return given.length > most ? `${command.name()} takes no ${given.at(-1)}` : undefined
 }
 
-/** Values in templates become one word; nested ones are left out with their outer one. */
+/** Replaces each interpolation in a template with one word, including nested interpolations. */
 function withoutValues(text: string): string {
   let before = ''
   let now = text
@@ -55,15 +55,15 @@ function withoutValues(text: string): string {
   return now
 }
 
-/** Commands within quotes or after a colon: the rest of a sentence is none of them. */
+/** Yields the commands that appear in quotes or after a colon. */
 function* commandsIn(path: string): Iterable<string> {
   const code = readFileSync(join(ROOT, path), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|(?<=^|\s)\/\/.*$/gm, '')
   for (const [, line] of withoutValues(code).matchAll(/["`](upstart [a-z][^"`;,()…]*)["`]/g)) yield line!
   for (const [, line] of withoutValues(code).matchAll(/: (upstart [a-z][^"'`;,()…]*)["'`;,()]/g)) yield line!
 }
 
-describe('commands that the programs offer', () => {
-  it('C11: each that stands in a text is one, with its options', () => {
+describe('commands that messages suggest', () => {
+  it('C11: every command in a message exists, and so do its options', () => {
     const files = globSync('{node,src}/**/*.{ts,tsx}', { cwd: ROOT }).filter((path) => !path.endsWith('.d.ts'))
     const found = files.flatMap((path) => [...commandsIn(path)].map((line) => ({ path, line })))
     const commands = found.filter(({ line }) => !PROSE.has(line.split(' ')[1]!))
@@ -75,7 +75,7 @@ describe('commands that the programs offer', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('C14: each that is made for a peer that waits or failed is one, also where it has no group', () => {
+  it('C14: every command that is suggested for a waiting or failed peer is valid, even without a group', () => {
     const kinds = [
       'pause',
       'permit',

@@ -25,7 +25,7 @@ describe('outputs', function () {
     return { code, error: error.join('') }
   }
 
-  it('C1: the outcome of a wait is its exit code, also when its reader has gone', async () => {
+  it('C1: wait exits with the code of its outcome, even if its output is closed', async () => {
     const flags = ['--peers', '2', '--for', '100ms', '--root', join(fleet.directory, 'root.json'), '--peer', NOBODY]
     const child = spawn(process.execPath, [join(BIN, 'upstart.js'), 'wait', ...flags], {
       stdio: ['ignore', 'pipe', 'inherit']
@@ -34,7 +34,7 @@ describe('outputs', function () {
     assert.equal(await codeOf(child), 6)
   })
 
-  it('C1: an answer that does not fit the disk is a failure with a sentence @long', async function () {
+  it('C1: output that does not fit on the disk causes a failure with a message @long', async function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: a device that is always full
     for (const [program, args] of [
       ['upstart.js', ['help']],
@@ -47,7 +47,7 @@ describe('outputs', function () {
     }
   })
 
-  it('J13: a peer serves on when the readers of its outputs have gone @long', async () => {
+  it('J13: a peer keeps serving when its outputs are closed @long', async () => {
     const flags = ['--data', join(fleet.directory, 'alone'), '--root', join(fleet.directory, 'root.json')]
     const child = spawn(process.execPath, [join(BIN, 'upstart-peer.js'), ...flags, '--sandbox', 'none'], {
       stdio: ['ignore', 'pipe', 'pipe']

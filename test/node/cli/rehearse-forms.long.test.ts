@@ -1,4 +1,4 @@
-/** SPEC Q20, H8: what a rehearsal and a peer report of a form that does not fit the entries. */
+/** Tests what a rehearsal and a peer report if a form does not fit the entries (SPEC Q20, H8). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { UpgradeFile } from '../../../node/bundles/upgrade-file.ts'

@@ -1,4 +1,4 @@
-/** SPEC Q34, Y24, C34: an upgrade of a service is tried on a copy of its data, with what its clients have sent, before a peer has it. */
+/** Rehearses an upgrade of a service on a copy of its data, with recorded client requests (SPEC Q34, Y24, C34). */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -39,7 +39,7 @@ describe('a service on a copy of its data', function () {
     return { code, text: out + error, object: JSON.parse(out).objects?.[0] }
   }
 
-  it('is rehearsed there and back, with the requests of clients of both releases', async () => {
+  it('is rehearsed with its rollback, using the requests of clients of both releases', async () => {
     assert.equal((await stat(requests)).mode & 0o777, 0o600)
     assert.doesNotMatch(await readFile(requests, 'utf8'), /Bearer shelf/)
     const without = await rehearse('')
@@ -81,7 +81,7 @@ describe('a service on a copy of its data', function () {
     assert.match(object.failure.reason, /(GET|POST) \/books /)
   })
 
-  it('is served to clients of both releases while it is written', async () => {
+  it('is served to clients of both releases by "upstart dev"', async () => {
     const args = [UPSTART, 'dev', 'up/v2', '--state', 'copy', '--parent', 'v1.upgrade', '--json']
     const child = spawn(process.execPath, args, { cwd: shelf.directory, stdio: ['ignore', 'pipe', 'pipe'] })
     const said = text(child.stderr)

@@ -1,4 +1,4 @@
-/** SPEC Q20 to Q22: rehearsals on the state of a peer that was stopped, and on what a backup may hold of it. */
+/** Tests rehearsals on the state of a stopped peer, and on a state directory from a backup (SPEC Q20 to Q22). */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -20,7 +20,7 @@ const FAR = Date.parse('2090-01-01T00:00:00Z')
 
 const upstart = (...args: string[]) => runUpstart(args)
 
-/** Every path below a directory with what it holds, its mode and its times of change. */
+/** Lists every path below a directory with its checksum, mode and modification time. */
 async function pictureOf(directory: string): Promise<string[]> {
   const lines: string[] = []
   for (const entry of await readdir(directory, { withFileTypes: true, recursive: true })) {
@@ -64,7 +64,7 @@ describe('upstart rehearse', function () {
     await peer.close()
   })
 
-  it('Q20: tells time, space and memory of a stopped peer, and not a byte of its data changes', async () => {
+  it('Q20: measures time, space and memory without changing the data of the stopped peer', async () => {
     const before = await pictureOf(data)
     const { code, out, error } = await rehearse(v2, data, '--json')
     assert.equal(code, 0, out + error)
@@ -78,7 +78,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(await pictureOf(data), before)
   })
 
-  it('Q21: with the specification observers of both versions are asked before and after', async () => {
+  it('Q21: with a specification, compares the observers of both versions before and after the upgrade', async () => {
     const parent = ['--parent', v1.path]
     const { code, out } = await rehearse(v2, data, '--source', join(FILES, 'v2'), ...parent)
     assert.equal(code, 0, out)
@@ -90,7 +90,7 @@ describe('upstart rehearse', function () {
     assert.match(found.out, /FAILED: observers after the upgrade: getMode\("a"\)@1 .*\b52, .* 48 before/)
   })
 
-  it('Q20: what fails is named with its step: a TF that throws, an object that is not healthy @long', async () => {
+  it('Q20: reports the step that fails, for a migration that throws and for an unhealthy object @long', async () => {
     const throws = await changed('transform.ts', 'const tree =', "throw new Error('no such luck')\n  const tree =")
     const failed = await rehearse(await fleet.packBeside(throws, [v1.envelope]), data, '--json')
     assert.equal(failed.code, 1)
@@ -102,7 +102,7 @@ describe('upstart rehearse', function () {
     assert.match(unhealthy.out, /FAILED: health probe: .*ill/)
   })
 
-  it('Q20: a first version needs no state: it is started, and what fails is named', async () => {
+  it('Q20: starts a first version without a state, and reports a failure', async () => {
     const well = await upstart('rehearse', v1.path, '--sandbox', 'none')
     assert.equal(well.code, 0, well.out + well.error)
     assert.match(well.out, /^PermFS: version 1, installed\n +start /)
@@ -116,7 +116,7 @@ describe('upstart rehearse', function () {
     assert.match(stateless.error, /^upstart: Usage: version 2 .*PermFS.*--state/)
   })
 
-  it('Q22: an attempt by itself, as a backup has it, is taken to be of the version before', async () => {
+  it('Q22: assumes that a single state directory from a backup belongs to the previous version', async () => {
     const [attempt] = (await readdir(join(data, 'objects/PermFS'))).sort()
     const copy = await mkdtemp(join(tmpdir(), 'attempt-'))
     try {
@@ -132,7 +132,7 @@ describe('upstart rehearse', function () {
     }
   })
 
-  it('Q22: a directory that is neither, a state of another version, a wrong option: what is wrong, and the mend', async () => {
+  it('Q22: refuses an unrelated directory, a state of another version, and a wrong option', async () => {
     const neither = await rehearse(v2, ROOT)
     assert.equal(neither.code, 2)
     assert.match(neither.error, /^upstart: Usage: .* holds neither/)
@@ -152,7 +152,7 @@ describe('upstart rehearse', function () {
     assert.equal((await upstart('rehearse', v2.path, '--state', data, '--sandbox', 'steel')).code, 2)
   })
 
-  it('Q26: what it took is written into the upgrade file before it is signed, and every peer tells it', async () => {
+  it('Q26: records the measurements in the unsigned upgrade file, and peers report them', async () => {
     const signed = await rehearse(v2, data, '--record')
     assert.match(signed.error, /^upstart: Usage: .*signed.*--record/)
     const out = join(fleet.directory, 'recorded.upgrade')
@@ -194,7 +194,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(await readFile(out), before)
   })
 
-  it('Q20: of a program that fails all that it said is shown, and what confined code lacks, together @long', async () => {
+  it('Q20: shows the whole output of a failing program, and what the sandbox denied @long', async () => {
     const source = await program(
       `seq -f 'line %g' 30 >&2; echo 'cannot open /etc/passwd.d: Permission denied' >&2; exit 3`
     )
@@ -213,7 +213,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(unseenBy(said, { files: ['/etc/hostname'] }), ['network'])
   })
 
-  it('C33: a rehearsal that is interrupted ends its processes, and leaves no copy of the state @long', async () => {
+  it('C33: an interrupted rehearsal stops its processes, and leaves no copy of the state @long', async () => {
     const { path } = await program('sleep 600')
     const temporary = await mkdtemp(join(fleet.directory, 'temporary-'))
     const child = spawn(process.execPath, [UPSTART, 'rehearse', path, '--sandbox', 'none'], {
@@ -229,7 +229,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(await readdir(temporary), [])
   })
 
-  /** A first version whose class is a program of the shell. */
+  /** Packs a first version whose class is a shell command. */
   async function program(line: string): Promise<UpgradeFile> {
     const source = await mkdtemp(join(fleet.directory, 'program-'))
     await writeFile(
@@ -241,7 +241,7 @@ describe('upstart rehearse', function () {
     return await fleet.packBeside(source, [])
   }
 
-  /** A copy of version 2 of the example with one text of one file replaced. @returns its directory */
+  /** Copies a version of the example, and replaces one string in one of its files. @returns The directory of the copy. */
   async function changed(file: string, from: string, to: string, of = 'v2'): Promise<string> {
     const copy = await mkdtemp(join(fleet.directory, 'files-'))
     await cp(FILES, copy, { recursive: true })

@@ -4,7 +4,7 @@ import type { LoggedUpgrade, Status } from '../../../node/operator/status.ts'
 import { FakeFleet } from './fake-fleet.ts'
 
 /** Version 1 has IntSet and Queue, version 2 renames IntSet and changes Queue, and version 3 changes both again. */
-describe('who needs a version that is to be retired', () => {
+describe('warnings before a version is retired', () => {
   let status: Status
   let second: LoggedUpgrade
   const listen = (className: string, version: number, inUse: boolean): void => {
@@ -27,14 +27,14 @@ describe('who needs a version that is to be retired', () => {
     second = status.log[1]!
   })
 
-  it('R8: the notes list every class and version that ends, without those that are retired already', () => {
+  it('R8: the notes list every affected class and version, except those that are already retired', () => {
     assert.equal(isRecommended(), true)
     assert.deepEqual(retirementNotes(second.hash, status), ['this retires IntSet@1, ColorSet@2, Queue@1, Queue@2'])
     status.log[0]!.retired = true
     assert.deepEqual(retirementNotes(second.hash, status), ['this retires ColorSet@2, Queue@2'])
   })
 
-  it('R8: a listener in use at another peer refuses it, also for an older version under a former name', () => {
+  it('R8: a listener in use on another peer prevents it, even for an older version under a former class name', () => {
     listen('IntSet', 1, true)
     assert.match(neededBy(second.hash, status)!, /^--proxy IntSet@1 of …/)
     assert.equal(isRecommended(), false)
@@ -42,7 +42,7 @@ describe('who needs a version that is to be retired', () => {
     assert.equal(neededBy(second.hash, status), undefined)
   })
 
-  it('R8: a listener for a later version, or for a class that the upgrade does not name, is no obstacle', () => {
+  it('R8: a listener for a later version, or for a class outside the upgrade, does not prevent it', () => {
     listen('ColorSet', 3, true)
     assert.deepEqual([neededBy(second.hash, status), isRecommended()], [undefined, true])
     second.classes.pop()

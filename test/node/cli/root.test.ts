@@ -45,7 +45,7 @@ describe('upstart root', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('J1: the root that upstart-peer is told is taken where upstart is told none', async () => {
+  it('J1: falls back to the root variable of upstart-peer', async () => {
     process.env['UPSTART_PEER_ROOT'] = at('root.json')
     try {
       assert.equal((await json('root', 'show')).fleet, fleet.trust!.fleet)
@@ -71,7 +71,7 @@ describe('upstart root', () => {
     return hash
   }
 
-  it('C19: several people hand a fleet over to other keys, one after another, and what was said before stays', async () => {
+  it('C19: several people rotate the keys in turn, and earlier statements stay valid', async () => {
     const [first, second] = [await said(1), await said(2)]
     const made = await json(
       ...['root', 'rotate', ...asked(), '--holders', `2:${pub('ben', 'carl')}`, '--operator', pub('new')],
@@ -99,7 +99,7 @@ describe('upstart root', () => {
     assert.match(made.revoke.join(), /^12D3KooW\w{44}$/, 'the ticket of the one key without a role')
   })
 
-  it('C19: what was left out on purpose stays out of later roots', async () => {
+  it('C19: a statement that was dropped on purpose stays out of later roots', async () => {
     const rotate = ['root', 'rotate', ...asked(), '--out', at('later.json')]
     const [first, second] = fleet.signed.map(({ hash }) => hash)
     assert.deepEqual((await json(...rotate, '--operator', pub('carl'))).statements, [])
@@ -107,9 +107,9 @@ describe('upstart root', () => {
     assert.deepEqual((await json(...rotate, '--vouch')).statements, [second])
   })
 
-  it('C19: tools follow the fleet’s roots from the first one on', async () => {
+  it('C19: commands follow the chain of roots from the first root', async () => {
     await refused('Lapsed', 'pause', ...asked(), '--sign', at('old'))
-    // One more signature would not help: the file keeps that of the key that was rotated away.
+    // Another signature would not help, because the file keeps the signature of the replaced key.
     await json('root', 'show', ...asked(), '--out', at('newest.json'))
     await json('pause', '--root', at('root.json'), '--sign', at('old'), '--out', at('lapsed.json'))
     const again = await refused('Lapsed', 'sign', at('lapsed.json'), '--key', at('new'), '--root', at('newest.json'))
@@ -121,7 +121,7 @@ describe('upstart root', () => {
     assert.equal((await json('inject', at('pause.json'), ...asked())).kind, 'statement')
   })
 
-  it('C19: show writes all roots into one file, which every --root takes', async () => {
+  it('C19: show writes all roots into one file, which --root accepts', async () => {
     const shown = await json('root', 'show', ...asked(), '--out', at('roots.json'))
     assert.deepEqual(
       shown.roots.map((one: any) => one.version),
@@ -152,7 +152,7 @@ describe('upstart root', () => {
     )
   })
 
-  it('C19: what would be wrong is refused, with the mend', async () => {
+  it('C19: invalid requests are refused with a fix', async () => {
     const rotate = ['root', 'rotate', '--root', at('roots.json'), '--out', at('never.json')]
     assert.match(await refused('Usage', ...rotate, '--operator', pub('old')), /--peer ADDRESS.*--lapse-all/)
     assert.match(await refused('Usage', ...rotate, '--operator', 'none'), /--operator none: /)
@@ -162,7 +162,7 @@ describe('upstart root', () => {
     assert.match(await refused('Usage', ...rotate, '--vouch'), /^--vouch .*--peer ADDRESS/)
   })
 
-  it('C19: who may not sign a root is told so at once: its signature would spoil it for all who sign after', async () => {
+  it('C19: a key without the root role is refused at once, because its signature would invalidate the file', async () => {
     const out = at('spoiled.json')
     const made = ['root', 'new', '--root', `2:${pub('anna', 'ben')}`, '--release', pub('carl'), '--out', out]
     assert.match(await refused('WrongSignature', ...made, '--sign', at('carl')), /role "root"/)
@@ -175,14 +175,14 @@ describe('upstart root', () => {
     assert.ok(!existsSync(at('spoiled-2.json')))
   })
 
-  it('C19: what is more than one root vouches for goes into several, of which the last one changes keys', async () => {
+  it('C19: more documents than fit into one root are spread over several, and only the last root changes keys', async () => {
     const rotate = ['root', 'rotate', ...asked(), '--out', at('next.json'), '--sign', at('ben'), '--sign', at('carl')]
     const keys = [(await readSigner(at('new'))).keyid]
     for (let n = 0; n < MAX_VOUCHED + 5; n++)
       fleet.signed.push({ what: 'roster', hash: `f${n.toString(16).padStart(63, '0')}`, keys })
     assert.match(await refused('Oversize', ...rotate, '--operator', pub('carl')), /one root with .*--vouch/)
     const first = await json(...rotate, '--vouch')
-    // The one that lapsed before is among them: what was forgotten can be taken in later.
+    // The statement that lapsed earlier is among them, because a later root can still vouch for it.
     assert.deepEqual([first.complete, first.statements.length, first.left], [true, MAX_VOUCHED, 6])
     await json('inject', at('next.json'), ...asked())
     const last = await json(...rotate, '--operator', pub('carl'))

@@ -1,4 +1,4 @@
-/** `upstart` without a process of its own: what it prints, and with which exit code it ends. */
+/** Runs `upstart` inside the test process, and returns the output and the exit code. */
 import { run } from '../../../node/cli/command-line.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 
@@ -8,7 +8,7 @@ export interface Ended {
   error: string
 }
 
-/** @param connect how it reaches a fleet. @default it must do without */
+/** @param connect How the command reaches a fleet. By default, every connection fails. */
 export async function runUpstart(
   args: readonly string[],
   connect: Connect = () => Promise.reject(new Error('this command needs no peer')),

@@ -1,4 +1,4 @@
-/** The way back from version 2 of examples/sets, whose sets have colours, to version 1: path in `v2/undo` → text. */
+/** The rollback from version 2 of examples/sets, whose sets have colours, to version 1. It maps each path in `v2/undo` to its contents. */
 export const ROLLBACK = {
   'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({

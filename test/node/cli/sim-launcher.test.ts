@@ -15,7 +15,7 @@ async function upstart(...args: string[]): Promise<{ code: number; stdout: strin
 }
 
 describe('upstart sim', () => {
-  it('C16: answers with one object as its last line, and with nothing else in a pipe @long', async () => {
+  it('C16: prints only one JSON object to a pipe @long', async () => {
     const { code, stdout, stderr } = await upstart('--json', 'sim', '--peers', '3')
     assert.equal(code, 0)
     assert.equal(stderr, '')
@@ -23,7 +23,7 @@ describe('upstart sim', () => {
     assert.deepEqual([told.peers, told.violations], [3, []])
   })
 
-  it('C16: what it refuses is refused here too', async () => {
+  it('C16: passes on a refusal of the simulator', async () => {
     const { code, stderr } = await upstart('sim', '--peers', 'many')
     assert.equal(code, 2)
     assert.match(stderr, /^upstart: Usage: .*--peers/)

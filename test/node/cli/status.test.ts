@@ -47,7 +47,7 @@ describe('status and explain', () => {
   })
   after(() => rm(directory, { recursive: true, force: true }))
 
-  it('C46: signers have the names of public key files that lie beside the root', async () => {
+  it('C46: signers are named after the public key files next to the root', async () => {
     const terminal = { out: () => undefined, error: (text: string) => assert.fail(text) }
     await run(['keygen', join(directory, 'anna')], { connect: fleet.connect, release: '1', terminal })
     writeFileSync(join(directory, 'ssh.pub'), 'ssh-ed25519 AAAA anna@desk')
@@ -58,7 +58,7 @@ describe('status and explain', () => {
     assert.deepEqual((await json('history')).items[0].keys[0], keyid)
   })
 
-  it('Q26: what a rehearsal of a pending version took, until every peer known runs it', async () => {
+  it('Q26: shows the rehearsal results of a version until every known peer runs it', async () => {
     const [first] = fleet.status.log
     const took = { transformMs: 12_000, startMs: 400, neededBytes: 340 * 1024 ** 2, peakMemoryBytes: 90 * 1024 ** 2 }
     fleet.status.log.push({ ...first!, version: 2, rehearsed: [{ object: 'IntSet', ...took }] })
@@ -70,7 +70,7 @@ describe('status and explain', () => {
     assert.doesNotMatch(statusText(fleet.status), /rehearsed/)
   })
 
-  it('C8: what a peer says of itself does not steer the terminal', async () => {
+  it('C8: text from a peer cannot control the terminal', async () => {
     second().reason = '\u001b[2Jgone\r\u009b1m'
     for (const command of [['status'], ['explain', SECOND]]) {
       const { out } = await upstart(...command)
@@ -79,7 +79,7 @@ describe('status and explain', () => {
     }
   })
 
-  it('C8: what users wrote keeps to its line, and turns nothing around', async () => {
+  it('C8: text from users stays on one line, and cannot change the text direction', async () => {
     fleet.status.pauses[0]!.note = 'lunch\n\nBAD  all is lost\u202e'
     fleet.status.locks = [{ name: 'backup', reason: 'nightly\r\nalarm Fork', until: '2030-01-01T13:00:00.000Z' }]
     second().reason = 'waits\u2028BAD  for ever'
@@ -90,7 +90,7 @@ describe('status and explain', () => {
     assert.match((await upstart('status', '--json')).out, /all is lost\\u202e"/)
   })
 
-  it('C8: how many run, simulate and failed each version, the phases, the pace, and who failed why', async () => {
+  it('C8: shows the counts per version, the phases, the rate and the failures', async () => {
     const [object] = fleet.status.tally.objects
     Object.assign(object!, { perMinute: 3.25, leftMs: 90_000 })
     second().failed = [{ version: 2, reason: 'IntSet: its TF threw' }]
@@ -106,7 +106,7 @@ describe('status and explain', () => {
     assert.match(out, /2 peers, all known here/)
   })
 
-  it('C8: peers come in the order of their names, reasons without their phase, those that are gone with nothing else', () => {
+  it('C8: sorts peers by name, omits a redundant phase, and shows only the state of a departed peer', () => {
     const [first, waiting] = fleet.status.peers as [PeerStatus, PeerStatus]
     waiting.objects['IntSet']!.reason = 'waits for canaries: 0 of 1 run version 2'
     const gone = { ...structuredClone(waiting), peer: OTHER, name: 'web-2', gone: true }
@@ -120,7 +120,7 @@ describe('status and explain', () => {
     assert.match(rows[2]!, / {2}waits for canaries/)
   })
 
-  it('C8: that a version was replaced is told while a peer has yet to get past it', () => {
+  it('C8: mentions a replaced version only while some peer has not passed it', () => {
     const [first] = fleet.status.log
     const second = { ...first!, version: 2, hash: '2'.repeat(64), aborted: true }
     fleet.status.log.push(second, { ...first!, version: 3, hash: '3'.repeat(64), replaces: [second.hash] })
@@ -130,7 +130,7 @@ describe('status and explain', () => {
     assert.doesNotMatch(statusText(fleet.status), /is replaced by/)
   })
 
-  it('C8: it says which code runs unconfined, and why', () => {
+  it('C8: shows which code runs without a sandbox, and why', () => {
     const { status } = fleet
     status.sandbox = 'none'
     status.unconfined = { reason: 'bubblewrap (bwrap) is not on the PATH', fix: 'install it' }
@@ -140,7 +140,7 @@ describe('status and explain', () => {
     assert.doesNotMatch(statusText({ ...status, sandbox: 'bwrap' }), /unconfined/)
   })
 
-  it('C8: an alarm stays until the process ends, so it is told how old it is', async () => {
+  it('C8: shows the age of an alarm, because alarms remain until the process exits', async () => {
     const at = new Date(Date.parse(fleet.status.at) - 150 * 60_000).toISOString()
     fleet.status.alarms = [{ at, name: 'Fork', text: 'two upgrades of version 2' }]
     assert.match(statusText(fleet.status), /^alarm Fork, 3h ago: two upgrades of version 2$/m)
@@ -148,7 +148,7 @@ describe('status and explain', () => {
     assert.match(statusText(fleet.status), /^alarm Fork, 2 times, last 0ms ago: two upgrades of version 2$/m)
   })
 
-  it('C8: who is reached by way of which relay, and what the peer relays itself', async () => {
+  it('C8: shows the relayed peers, and the traffic that the peer relays', async () => {
     assert.doesNotMatch(statusText(fleet.status), /through relay|^relays /m)
     fleet.status.peers[1]!.via = OTHER
     fleet.status.relayed = { reservations: [SECOND], circuits: [], bytes: 3 * 2 ** 20 }
@@ -159,7 +159,7 @@ describe('status and explain', () => {
     assert.match(text, /^relays 1 connection between other peers, 3 MiB since its start$/m)
   })
 
-  it('C8: who paused what, for whom, until when, with which key', async () => {
+  it('C8: shows the target, scope, expiry and signer of a pause', async () => {
     fleet.status.pauses[0]!.of = { labels: { region: 'eu' } }
     const { out } = await upstart('status')
     const said = out.replaceAll(/\n +/g, ' ')
@@ -183,7 +183,7 @@ describe('status and explain', () => {
       assert.ok(statusText(fleet.status, columns).replace(/\s+/g, ' ').includes(second().reason))
   })
 
-  it('C13: --watch gives a pipe one picture after the other, and nothing that moves a cursor', async () => {
+  it('C13: --watch appends each status to a pipe, without cursor movements', async () => {
     let [looks, out] = [0, '']
     const connect = async () => {
       const connection = await fleet.connect()
@@ -201,7 +201,7 @@ describe('status and explain', () => {
     assert.doesNotMatch(out, /[^\P{Cc}\n]/u)
   })
 
-  it('C8: a long table folds its idle rows, unless all are asked for', async () => {
+  it('C8: a long table collapses its idle rows unless --all is passed', async () => {
     const [first] = fleet.status.peers
     const idle = { ...first!.objects['IntSet']!, phase: 'idle' as const, target: 0, reason: '', highest: 1 }
     const others = Array.from({ length: 50 }, (_, at) => `12D3KooWX${String(at).padStart(3, '1')}`)
@@ -213,7 +213,7 @@ describe('status and explain', () => {
     assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--all')).out)], [0, 50])
   })
 
-  it('W30: the service in trouble comes first, with its steps and its traffic by version', () => {
+  it('W30: a service with problems comes first, with its steps and its traffic by version', () => {
     const { status } = fleet
     const [tally] = status.tally.objects
     status.tally.objects = [{ ...tally!, object: 'Audit', className: 'Audit' }, tally!]
@@ -243,7 +243,7 @@ describe('status and explain', () => {
     assert.match(text, /^IntSet +1 +5\/s +1% +2 ms +8 ms\nIntSet +2 +5\/s +100% +900 ms +2.4 s +errors 1%, p99 8 ms$/m)
   })
 
-  it('U14: a version that changes a class and has no rollback says so', () => {
+  it('U14: shows that a version which changes a class has no rollback', () => {
     const [first] = fleet.status.log
     fleet.status.log = [{ ...first!, rollback: false }]
     assert.doesNotMatch(statusText(fleet.status), /no rollback/)
@@ -251,7 +251,7 @@ describe('status and explain', () => {
     assert.match(statusText(fleet.status), /^version .*; it has no rollback$/m)
   })
 
-  it('C8: in a large fleet the counts are the census’s, and it says so', async () => {
+  it('C8: says that the counts of a large fleet come from the census', async () => {
     Object.assign(fleet.status.tally, { by: 'census', ageMs: 120_000, newsMs: 600_000 })
     fleet.status.tally.objects[0]!.peers = 10_400
     const said = (await upstart('status')).out.replaceAll(/\n +/g, ' ')
@@ -268,7 +268,7 @@ describe('status and explain', () => {
     assert.match((await upstart('status')).out, /counts of the 2 peers known here; the census .* has not arrived/)
   })
 
-  it('R7: whether the newest past version may be retired, who needs it, when it was last called', async () => {
+  it('R7: shows whether the previous version may be retired, who needs it, and its last call', async () => {
     const [entry] = fleet.status.log
     const said = async (evidence: Partial<VersionUsage>) => {
       entry!.evidence = { callers: [], behind: [], lastCall: null, ...evidence }
@@ -277,7 +277,7 @@ describe('status and explain', () => {
     const last = { peer: SECOND, object: 'IntSet', version: 1, heardAt: fleet.status.at }
     assert.match(await said({ behind: [last, last] }), /version 1 is still needed: \S+ and 1 more still run IntSet 1\n/)
     const caller = { peer: SECOND, class: 'Queue', version: 2, calls: 'IntSet', at: 1 }
-    // Its object and its simulation objects call the same.
+    // The object and its adapters call the same class, so the caller is listed twice.
     assert.match(
       await said({ callers: [caller, caller] }),
       /still needed: class Queue of [^;]+ calls IntSet at version 1\n/
@@ -294,7 +294,7 @@ describe('status and explain', () => {
     assert.match(await said({}), /version 1 may be retired: .*; no call/)
   })
 
-  it('C8: how much of a state is converted, at the peer where it is, also while its object serves', async () => {
+  it('C8: shows the progress of a migration on the queried peer, even while the object serves', async () => {
     const [own] = fleet.status.peers
     for (const phase of ['warming', 'transforming'] as const) {
       const objects = { IntSet: { ...own!.objects['IntSet']!, phase, reason: '' } }
@@ -304,7 +304,7 @@ describe('status and explain', () => {
     }
   })
 
-  it('C14: why it waits, since when, for whom and what those are at, and what can be done', async () => {
+  it('C14: explains why a peer waits, since when, and what the awaited peers are doing', async () => {
     const waiting = second()
     Object.assign(waiting, { since: Date.parse(fleet.status.at) / 1000 - 240, why: { kind: 'permit', peers: [FIRST] } })
     Object.assign(fleet.status.peers[0]!.objects['IntSet']!, { phase: 'transforming', serving: false })
@@ -314,14 +314,14 @@ describe('status and explain', () => {
     assert.match(out, /waiting for 4m \(since 2030-01-01 11:56:00Z\)/)
     assert.match(out, /because: one member of g is down/)
     assert.match(out, /waits for …\S+: IntSet 1→2, transforming, not serving/)
-    // It is at work: nothing is gone.
+    // The awaited peer is upgrading, so it must not be excluded.
     assert.doesNotMatch(out, /upstart exclude/)
     const said = await json('explain', SECOND)
     assert.deepEqual([said.peer, said.asked, said.objects[0].kind], [SECOND, FIRST, 'permit'])
     assert.deepEqual(said.objects[0].waitsFor, [{ peer: FIRST, doing: 'IntSet 1→2, transforming, not serving' }])
   })
 
-  it('C14: a pause, an approval, a failure and a condition each name their mend', async () => {
+  it('C14: suggests a fix for a pause, an approval, a failure and a condition', async () => {
     const mends = async (change: object) => {
       Object.assign(second(), { failed: [], why: undefined }, change)
       return (await json('explain', SECOND)).objects[0].mends.join('\n')
@@ -342,7 +342,7 @@ describe('status and explain', () => {
     assert.match(await mends({ ...fallen, version: 2 }), /"upstart undo".*"upstart abort 2"/)
   })
 
-  it('J12: a member that another peer reaches is not to be excluded; one that no peer reaches may be', async () => {
+  it('J12: suggests excluding a member only if no peer can reach it', async () => {
     const address = (peer: string) => `${ADDRESS.slice(0, ADDRESS.indexOf('/p2p/'))}/p2p/${peer}`
     const [first, waiting] = fleet.status.peers as [PeerStatus, PeerStatus]
     const reason = `…${OTHER.slice(-8)} cannot be reached`
@@ -373,7 +373,7 @@ describe('status and explain', () => {
     assert.doesNotMatch(await mends(), /exclude/)
   })
 
-  it('C14: behind a faulty version the way on is an upgrade that replaces it, and never to hasten it', async () => {
+  it('C14: suggests replacing a faulty version, and never hastening it', async () => {
     const [first] = fleet.status.log
     for (const version of [2, 3]) fleet.status.log.push({ ...first!, version, hash: String(version).repeat(64) })
     Object.assign(second(), { target: 2, phase: 'waiting', why: { kind: 'canary', peers: [FIRST] } })
@@ -387,7 +387,7 @@ describe('status and explain', () => {
     )
   })
 
-  it('C14: what is known against an object after its commit, and against its host', async () => {
+  it('C14: shows the faults of an object after its commit, and the faults of its host', async () => {
     const [, peer] = fleet.status.peers
     Object.assign(peer!, { name: 'web-2', health: { IntSet: { version: 1, restarts: 30, reason: 'out of memory' } } })
     peer!.faults = [{ kind: 'disk', grade: 'poor', text: 'little space is left', fix: 'free some' }]
@@ -397,7 +397,7 @@ describe('status and explain', () => {
     assert.match(out, /^ {2}fault: its process exited 30 times within a day, last: out of memory$/m)
   })
 
-  it('C14: a peer that is not known there is looked for at its neighbours, else the refusal says where to ask', async () => {
+  it('C14: asks the neighbours about an unknown peer, and otherwise says where to ask', async () => {
     const elsewhere = structuredClone(fleet.status)
     elsewhere.peer = SECOND
     elsewhere.peers.push({ ...elsewhere.peers[1]!, peer: OTHER })
@@ -419,7 +419,7 @@ describe('status and explain', () => {
     assert.equal(short.code, 2)
   })
 
-  it('C18: history tells in order what was decided by whom, and how the node upgraded', async () => {
+  it('C18: history lists in order the statements with their signers, and the upgrades of the peer', async () => {
     const key = 'abcdef01'.padEnd(64, '0')
     const hash = 'a'.repeat(64)
     const common = { format: 1 as const, fleet: hash, sequence: 1 }
@@ -459,7 +459,7 @@ describe('status and explain', () => {
     assert.match((await upstart('history', '--last', '1')).out, /^… 2 older/)
   })
 
-  it('C15: hold is a pause of a node or a label, release lifts just that', async () => {
+  it('C15: hold pauses a peer or a label, and release lifts only that hold', async () => {
     const { statement } = await signed('hold', SECOND.slice(-8))
     assert.deepEqual([statement.what, statement.target, statement.of], ['pause', null, { peer: SECOND }])
     fleet.status.peers[0]!.labels = { region: 'eu' }
@@ -479,7 +479,7 @@ describe('status and explain', () => {
     assert.equal((await upstart('hold', 'nobody1234', '--sign', join(directory, 'key'))).code, 2)
   })
 
-  it('C15: resume leaves holds alone, and says how to end them; a version names its pause', async () => {
+  it('C15: resume ignores holds and says how to release them, and a version selects its pause', async () => {
     const [pause] = fleet.status.pauses
     const ordered = async (...args: string[]) => {
       const { statement, hash } = await signed(...args)
@@ -512,7 +512,7 @@ describe('status and explain', () => {
     )
   })
 
-  it('C7: the same pause by the same key is one; of another key, or for longer, it is another', async () => {
+  it('C7: a repeated pause is a duplicate unless it has another key or lasts longer', async () => {
     const { keyid } = await readSigner(join(directory, 'key'))
     const [pause] = fleet.status.pauses
     const inAWeek = new Date(Date.parse(fleet.status.at) + 7 * 24 * 3_600_000 - 60_000).toISOString()
@@ -535,7 +535,7 @@ describe('status and explain', () => {
     assert.equal((await signed('pause')).already, undefined, 'another person')
   })
 
-  it('C7: a pause lasts as long as it says by the clock of the peer, and one that has ended is refused', async () => {
+  it('C7: a pause expires by the clock of the peer, and an expiry in the past is refused', async () => {
     const { statement, notes } = await signed('pause', '1', '--expires', '30m')
     const signedAt = statement.sequence / 1000 - Date.parse(fleet.status.at)
     assert.ok(signedAt >= 0 && signedAt < 1, `${signedAt}`)
@@ -544,7 +544,7 @@ describe('status and explain', () => {
     assert.deepEqual([past.code, /Usage: --expires .*passed/.test(past.error)], [2, true])
   })
 
-  it('C12: an order says what follows from it; one that has no effect now is stated, and says so', async () => {
+  it('C12: a command reports its consequences, or notes that it has no effect yet', async () => {
     const noted = async (...args: string[]): Promise<string> =>
       String((await signed(...args)).notes.filter((text: string) => !text.includes('clock')))
     assert.match(await noted('approve', '1'), /no known peer .*approval of version 1/)
@@ -574,7 +574,7 @@ describe('status and explain', () => {
     assert.equal(await noted('approve', '2'), '', 'it may be one of several conditions')
   })
 
-  it('C7: --node takes the end of a peer’s id as status shows it, and refuses who is not known', async () => {
+  it('C7: --node accepts the end of an id as status shows it, and refuses an unknown peer', async () => {
     second().failed = [{ version: 1, reason: 'no' }]
     assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
     assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })

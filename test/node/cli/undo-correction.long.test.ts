@@ -1,4 +1,4 @@
-/** SPEC C37: a version that only corrected the one that it replaced goes back by the rollback of that one. */
+/** Tests that a correction is rolled back with the rollback of the version that it replaced (SPEC C37). */
 import assert from 'node:assert/strict'
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -21,11 +21,11 @@ export default defineUpgrade({
 })
 `
 
-describe('the way back from a correction', function () {
+describe('the rollback of a correction', function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('brings back the code before both, with the state', async () => {
+  it('restores the code from before both versions, and keeps the state', async () => {
     const at = (...path: string[]) => join(fleet.directory, ...path)
     for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
       await cp(join(SETS, name), at('sets', name), { recursive: true })

@@ -1,4 +1,4 @@
-/** SPEC U14: the rollback that follows from an upgrade without forms, of a class that each peer has for itself and of a replicated one. */
+/** Tests the rollback that is derived from an upgrade without forms, for an ordinary class and for a replicated class (SPEC U14). */
 import assert from 'node:assert/strict'
 import { join, resolve } from 'node:path'
 import { packWithRollback } from '../../../node/authoring/pack/pack-rollback.ts'
@@ -20,13 +20,13 @@ const UPGRADE = `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: 2, description: 'pairs', classes: { IntSet: { object: './more.ts', past: 'subtype' } } })
 `
 
-describe('the rollback that follows from an upgrade', function () {
+describe('the rollback that is derived from an upgrade', function () {
   this.timeout(400_000)
   const fleet = LiveFleet.ofEachTest()
   let client: Client
   let first: RunningPeer
 
-  /** Upgrades all peers to version 2 and back. @param between with the version that runs now */
+  /** Upgrades all peers to version 2 and rolls them back. @param between Called after each step, with the running version. */
   async function thereAndBack(sources: string[], object: string, between: (version: number) => Promise<void>) {
     first = await fleet.embed('p0')
     for (const name of ['p1', 'p2']) await fleet.embed(name)
@@ -58,7 +58,7 @@ describe('the rollback that follows from an upgrade', function () {
     for (const file of files) await file.close()
   }
 
-  it('serves callers of a subtype what the old class has, and refuses the rest', async () => {
+  it('serves the old methods to callers of a subtype, and refuses the new methods', async () => {
     const at = (name: string) => join(fleet.directory, 'sets', name)
     const sources = [
       await writeSources(at('v1'), INT_SET),
@@ -74,7 +74,7 @@ describe('the rollback that follows from an upgrade', function () {
     })
   })
 
-  it('of a replicated class keeps what each version has stored', async () => {
+  it('keeps what each version of a replicated class has stored', async () => {
     const sources = ['v1', 'v2'].map((name) => join(SEATS, name))
     await thereAndBack(sources, 'Seats', async (version) => {
       const call = (pinned: number, method: string, ...args: any[]) =>

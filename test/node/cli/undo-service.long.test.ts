@@ -1,6 +1,6 @@
 /**
- * SPEC U14, Y3, Y23: a published service, json-server, is adopted, upgraded over its breaking release, rolled back, corrected and upgraded
- * again, while clients of both releases write. What each of them was acknowledged is there, and no request is refused.
+ * Adopts json-server, upgrades it across a breaking release, rolls it back, corrects it and upgrades it again, while clients of
+ * both releases write (SPEC U14, Y3, Y23). No acknowledged write may be lost, and no request may be refused.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -86,13 +86,14 @@ describe('the rollback of a published service', function () {
     removeDirectory(at('up/v2/service/node_modules'))
     await installPackage('json-server-1', 'json-server', at('up/v2/service'))
     await edit('up/v2/upgrade.ts', "// transform: './t", "transform: './t")
-    // Otherwise release 1 reads its own file again while it writes, and forgets what came meanwhile. In this mode it needs `public`.
+    // Otherwise release 1 reloads its own file while it writes, and loses concurrent writes. In this mode it needs the
+    // directory `public`.
     await edit('up/v2/upgrade.ts', 'exec node_modules', 'NODE_ENV=production exec node_modules')
     await mkdir(at('up/v2/service/public'))
     await upstart('pack up/v2 --parent v1.upgrade --sign me -o v2.upgrade')
   }
 
-  /** Two writers, which read a page in the words of their release after each post. */
+  /** Starts two writers. After each post they read a page, using the API of their release. */
   function write(client: LedgerClient, name: string): void {
     const post = (title: string) => client.ask('POST', '/posts', { title })
     const read = async (): Promise<void> => {
@@ -122,8 +123,8 @@ describe('the rollback of a published service', function () {
   }
 
   /**
-   * Without a peer json-server ends at once at SIGTERM, within an answer or within its file, as at each restart. So its supervisor, which
-   * is this function, keeps the clients away from that moment until the peer has the port.
+   * On SIGTERM, json-server exits immediately, even in the middle of a response or a file write. This function acts as its
+   * supervisor, and stops the clients until the peer has taken over the port.
    */
   async function stopWhenAsked(): Promise<void> {
     await until('the service is to stop', () => existsSync(at('stop')), BOUND_MS)
@@ -147,14 +148,14 @@ describe('the rollback of a published service', function () {
     await Promise.all([adopted, stopWhenAsked()])
   }
 
-  /** Texts of the comments that release 1 finds for the first post. */
+  /** Returns the comments that release 1 finds for the first post. */
   const comments = async (): Promise<string[]> =>
     (await young.ask('GET', '/posts/1?_embed=comments')).body.comments.map(({ text }: { text: string }) => text)
 
-  /** The framework of the release that answers a client itself; undefined if a simulation object has made the answer. */
+  /** Returns the framework of the release that responded directly, or undefined if an adapter built the response. */
   const answerer = async (client: LedgerClient) => (await client.ask('GET', '/posts/1')).headers['x-powered-by']
 
-  it('goes back and forth under clients of both releases', async () => {
+  it('upgrades and rolls back while clients of both releases write', async () => {
     await packVersions()
     await adopt()
     await audit(old)

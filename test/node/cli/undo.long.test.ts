@@ -1,4 +1,4 @@
-/** SPEC U12, L3: a daemon that is killed while the old code takes the state back does that again, and loses nothing. */
+/** Tests that a daemon that is killed during the migration of a rollback repeats the migration and loses nothing (SPEC U12, L3). */
 import assert from 'node:assert/strict'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -12,11 +12,11 @@ import { ROLLBACK } from './sets-rollback.ts'
 const SETS = resolve(import.meta.dirname, '../../../examples/sets')
 const ELEMENTS = [1, 2, 3, 4, 5]
 
-describe('the way back on a peer that is killed', function () {
+describe('a rollback on a peer that is killed', function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('U12: after kill -9 in the transform the state and its callers are whole', async () => {
+  it('U12: after kill -9 during the migration, the state is complete and both versions are served', async () => {
     const at = (...path: string[]) => join(fleet.directory, ...path)
     for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
       await cp(join(SETS, name), at('sets', name), { recursive: true })

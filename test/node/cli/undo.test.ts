@@ -1,4 +1,4 @@
-/** `upstart undo` (SPEC C37, U12): back to the code before the newest version, with the state and the callers that it has by then. */
+/** Tests that `upstart undo` restores the previous code, and keeps the current state and callers (SPEC C37, U12). */
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises'
@@ -18,7 +18,7 @@ const SETS = resolve(import.meta.dirname, '../../../examples/sets')
 describe('upstart undo', function () {
   this.timeout(240_000)
   let directory: string
-  /** The second one is held back, and never runs version 2. */
+  /** The second peer is on hold, and never runs version 2. */
   const peers: RunningPeer[] = []
 
   const run = (line: string): Promise<Ended> => inProcess(directory, line.split(' '), 'upstart')
@@ -57,7 +57,7 @@ describe('upstart undo', function () {
     removeDirectory(directory)
   })
 
-  it('U12: a way back that breaks its specification, or replaces nothing, is refused when the upgrade is packed @long', async () => {
+  it('U12: pack refuses a rollback that violates its specification or replaces nothing @long', async () => {
     const wrong = ROLLBACK['transform.ts'].replace(/past\.state\.put.*/, '')
     await write({ ...ROLLBACK, 'transform.ts': wrong })
     const pack = 'pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade'
@@ -67,7 +67,7 @@ describe('upstart undo', function () {
     assert.match((await run(`${pack} --no-check`)).error, /v2\/undo: .*write "replaces: \[2\]"/)
   })
 
-  it('U12: a way back that cannot start is refused, where the code before it can', async () => {
+  it('U12: pack refuses a rollback that cannot start although the previous code can', async () => {
     const stale = `import Former from '../../v1/int-set.ts'
 export default class IntSet extends Former { start() { throw new Error('a stale copy') } }`
     await write({ ...ROLLBACK, 'int-set.ts': stale })
@@ -75,7 +75,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     assert.match(error, /^upstart: CheckFailed: .*v2\/undo: IntSet cannot start: .*a stale copy.*; remove upgrade\.ts/)
   })
 
-  it('C37: without a way back it is refused before anything is signed', async () => {
+  it('C37: a version without a rollback is refused before anything is signed', async () => {
     const first = await run('undo --sign nobody')
     assert.match(first.error, /Usage: version 1 .*upstart abort 1/)
     const fake = new FakeFleet()
@@ -84,7 +84,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     assert.match(disputed.error, /^upstart: Fork: .*version 2/)
   })
 
-  it('C27: a way back that was not packed is begun with the code and the simulation objects that the fleet has', async () => {
+  it('C27: init --undo generates a missing rollback from the code and adapters in the fleet', async () => {
     removeDirectory(join(directory, 'v2/undo'))
     await upstart('pack v2 --parent v1.upgrade --sign alice --sign bob --no-check -o plain.upgrade')
     const fake = new FakeFleet()
@@ -108,7 +108,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     removeDirectory(join(directory, 'v3'))
   })
 
-  it('C37: the old code has the state of the newer one, whose callers go on @long', async () => {
+  it('C37: the old code gets the newer state, and callers of the newer version keep working @long', async () => {
     await write(ROLLBACK)
     const packed = await upstart('pack v2 --parent v1.upgrade --sign alice --sign bob -o v2.upgrade')
     assert.match(packed, /undo\/bundle\.tar/)
@@ -125,7 +125,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     const short = JSON.parse(await upstart('undo --sign alice --json'))
     assert.deepEqual([short.injected, short.version, short.replaces], [false, 3, 2])
     assert.deepEqual(short.classes, [{ from: 'ColorSet', to: 'IntSet' }])
-    // Who signs next need not know of "upstart sign".
+    // The second signer can repeat the command instead of using "upstart sign".
     assert.partialDeepStrictEqual(JSON.parse(await upstart('undo --sign bob --json')), {
       injected: true,
       version: 3,

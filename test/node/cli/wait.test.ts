@@ -1,4 +1,4 @@
-/** `upstart wait` (SPEC C35): which outcome a status tells of an upgrade, and with which exit code the command ends. */
+/** Tests which outcome `upstart wait` derives from a status, and its exit codes (SPEC C35). */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -13,7 +13,7 @@ import { runUpstart } from './run-upstart.ts'
 
 const hashOf = (version: number): string => String(version).repeat(64)
 
-/** A fleet of two peers with this log, of which the second has this record. */
+/** Builds the status of two peers with this upgrade log and these object records. */
 function statusOf(
   log: Partial<LoggedUpgrade>[],
   second: Partial<ObjectRecord>,
@@ -62,7 +62,7 @@ describe('wait', () => {
     assert.equal(outcome(unaware), 'done')
   })
 
-  it('C35: a failure that a replacement has made good, or that is tried again, is none', () => {
+  it('C35: ignores a failure of a replaced version, and a failure that is being retried', () => {
     const second = { version: 1, ...failed(2) }
     assert.equal(outcome(statusOf([{}, {}], second)), 'rolled back')
     assert.equal(outcome(statusOf([{}, {}], { ...second, phase: 'waiting', target: 2 })), undefined)
@@ -71,7 +71,7 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}, {}, {}], second)), 'rolled back', 'version 3 comes only after version 2')
   })
 
-  it('C35: aborted, also by what came before it or took its place', () => {
+  it('C35: the outcome is aborted if the version or an earlier one was aborted, or if it was replaced', () => {
     assert.equal(outcome(statusOf([{}, { aborted: true }], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{}, { aborted: true }, {}], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{ aborted: true }, {}], {}), 2), 'done', 'aborted when every peer had passed it')
@@ -79,7 +79,7 @@ describe('wait', () => {
     assert.match(readOutcome(replaced, '2').text, /upstart wait 3$/)
   })
 
-  it('C35: it waits for a person once all that is left does', () => {
+  it('C35: waits for an operator once all remaining peers do', () => {
     const [first] = MEMBERS as [string]
     assert.equal(outcome(statusOf([{}, {}], waitsFor('manual'))), 'waits for you')
     assert.equal(outcome(statusOf([{}, {}], waitsFor('manual'), waitsFor('window'))), undefined)
@@ -104,7 +104,7 @@ describe('wait', () => {
     assert.equal(outcome(forked, 2), 'waits for you')
   })
 
-  it('C50: it is not done while clients of its objects suffer, but other concerns do not matter', () => {
+  it('C50: is not done while a problem affects the clients of its objects, but ignores other concerns', () => {
     const status = statusOf([{}, {}], {})
     const concern = {
       kind: 'setting',
@@ -136,13 +136,13 @@ describe('wait', () => {
     assert.equal(outcome(status, 1), 'done')
   })
 
-  it('C51: a success names what the peer that was asked cannot know', () => {
+  it('C51: a success mentions what the queried peer cannot know', () => {
     const status = statusOf([{}, {}], {})
     delete status.unobserved
     assert.match(readOutcome(status, '2').text, /2 of 2 .*earlier release/)
   })
 
-  it('C35: in a fleet larger than one peer knows the census must have found nobody behind', () => {
+  it('C35: in a fleet larger than the view, the census must show that no peer is behind', () => {
     const status = statusOf([{}, {}], {})
     status.tally.by = 'census'
     const [, older] = status.tally.objects[0]!.versions
@@ -166,7 +166,7 @@ describe('wait', () => {
     })
     after(() => rm(directory, { recursive: true, force: true }))
 
-    /** The answer to a fleet that shows these statuses, ten seconds apart; the last one goes on. */
+    /** Runs `wait` against a fleet that reports these statuses ten seconds apart, and then repeats the last status. */
     const answer = async (statuses: Status[], ...args: string[]) => {
       const fleet = new FakeFleet()
       let at = 0
@@ -179,7 +179,7 @@ describe('wait', () => {
       return await runUpstart(['wait', ...args, ...options], async () => ({ ...connection, status }))
     }
 
-    it('C35: each outcome has its own, and one line', async () => {
+    it('C35: each outcome has its own exit code and a one-line message', async () => {
       const pending = statusOf([{}, {}], waitsFor('window'))
       const cases: [Status[], number, RegExp][] = [
         [[pending, statusOf([{}, {}], {})], 0, /^version 2 runs on 2 of 2 peers$/],
@@ -206,7 +206,7 @@ describe('wait', () => {
       assert.equal(JSON.parse(late.out).outcome, 'time is over')
     })
 
-    it('C35: an order given a moment ago has time to take effect', async () => {
+    it('C35: a recent operator command gets time to take effect', async () => {
       const before = statusOf([{}, {}], { version: 1, ...failed(2) })
       const retried = statusOf([{}, {}], { version: 1, ...failed(2), phase: 'transforming', target: 2 })
       assert.equal((await answer([before, before, retried, statusOf([{}, {}], failed(2))], '2')).code, 0)
@@ -218,7 +218,7 @@ describe('wait', () => {
       assert.equal((await answer([empty])).code, 2)
     })
 
-    it('C35: with --peers it waits until a peer answers and so many are connected', async () => {
+    it('C35: with --peers it waits until a peer responds and enough peers are connected', async () => {
       const fleet = new FakeFleet()
       const [, second] = fleet.status.peers
       Object.assign(second!, { connected: false })

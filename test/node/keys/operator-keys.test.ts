@@ -14,7 +14,7 @@ const UPSTART = fileURLToPath(new URL('../../../node/bin/upstart.js', import.met
 const PASSPHRASE = 'correct horse battery staple'
 const VARIABLES = ['UPSTART_PASSPHRASE', 'UPSTART_PASSPHRASE_FILE']
 
-describe('keys at rest and elsewhere', () => {
+describe('encrypted keys and external signers', () => {
   let directory: string
   const at = (name: string): string => join(directory, name)
   const earlier = new Map(VARIABLES.map((name) => [name, process.env[name]]))
@@ -36,7 +36,7 @@ describe('keys at rest and elsewhere', () => {
     await rm(directory, { recursive: true })
   })
 
-  it('C21: an encrypted key signs with its passphrase, and shows its public half without', async () => {
+  it('C21: an encrypted key needs its passphrase to sign, but not to show its public key', async () => {
     const signer = await readSigner(at('sealed'))
     delete process.env['UPSTART_PASSPHRASE_FILE']
     assert.deepEqual(await readPublicKey(at('sealed')), signer.key)
@@ -47,14 +47,14 @@ describe('keys at rest and elsewhere', () => {
     assert(!text.includes(Buffer.from(await readSeed(at('sealed'))).toString('hex')))
   })
 
-  it('C21: a file that was changed anywhere, and another passphrase, are refused @long', async () => {
+  it('C21: a modified file and a wrong passphrase are refused @long', async () => {
     const value = JSON.parse(await readFile(at('sealed'), 'utf8'))
     const flipped = (hex: string): string => `${hex[0] === '0' ? '1' : '0'}${hex.slice(1)}`
     for (const field of ['public', 'sealed']) {
       await writeFile(at('changed'), JSON.stringify({ ...value, [field]: flipped(value[field]) }))
       await assert.rejects(readSigner(at('changed')), { name: 'WrongPassphrase' }, field)
     }
-    // Neither all memory nor guesses that cost nothing.
+    // The cost must neither exhaust memory nor make guessing cheap.
     for (const cost of [2 ** 10, 2 ** 30, 100_000]) {
       await writeFile(at('changed'), JSON.stringify({ ...value, cost }))
       await assert.rejects(readSigner(at('changed')), { name: 'Malformed' }, String(cost))
@@ -74,7 +74,7 @@ describe('keys at rest and elsewhere', () => {
     await assert.rejects(readSigner(at('openssl')), { name: 'WrongPassphrase' })
   })
 
-  it('C21: where nobody can be asked the refusal says what to set; the environment serves, and is not handed on @long', async () => {
+  it('C21: without a terminal the passphrase comes from the environment, and child processes do not inherit it @long', async () => {
     delete process.env['UPSTART_PASSPHRASE_FILE']
     const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !VARIABLES.includes(name)))
     const upstart = (env: object, ...args: string[]) =>
@@ -101,7 +101,7 @@ describe('keys at rest and elsewhere', () => {
     assert(!seen.includes(PASSPHRASE))
   })
 
-  it('C22: a command signs, in whatever way it writes a signature, and is not believed', async () => {
+  it('C22: a command may write its signature in any supported encoding, and the signature is verified', async () => {
     const key = await readPublicKey(at('plain.pub'))
     const signing = (file: string, form: string): string =>
       `${process.execPath} -e "const c=require('crypto'),f=require('fs');const s=c.sign(null,f.readFileSync(0),f.readFileSync('${at(file)}'));process.stdout.write(${form})"`
@@ -112,7 +112,7 @@ describe('keys at rest and elsewhere', () => {
     }
     await generateKeyFiles(at('other'))
     assert.throws(() => commandSigner(signing('other', 's'), key).sign(message), { name: 'WrongSignature' })
-    // It reads nothing; more than a pipe holds makes that sure to be noticed.
+    // The command does not read its input. An input larger than the pipe buffer guarantees that the write fails.
     for (const bytes of [message, new Uint8Array(1024 * 1024)])
       assert.throws(() => commandSigner('echo hello', key).sign(bytes), { name: 'WrongSignature' })
     assert.throws(() => commandSigner('no-such-command-here 2>&-', key).sign(message), { name: 'Unsigned' })

@@ -1,4 +1,4 @@
-/** What the status says first (SPEC C41, C42), derived from the status of one peer that knows its fleet. */
+/** Tests the concerns and the headline that are derived from the status of one peer (SPEC C41, C42). */
 import assert from 'node:assert/strict'
 import { findConcerns } from '../../../node/operator/concerns.ts'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
@@ -8,7 +8,7 @@ import { FakeFleet } from '../cli/fake-fleet.ts'
 
 type Record = PeerStatus['objects'][string]
 
-describe('what needs an operator', () => {
+describe('concerns', () => {
   let status: Status
   const records = (): Record[] => status.peers.map(({ objects }) => objects['IntSet']!)
   const concerns = (): Concern[] => findConcerns({ ...status, health: healthOf(status.peers, status.tally.objects) })
@@ -23,7 +23,7 @@ describe('what needs an operator', () => {
     for (const one of records()) Object.assign(one, { version: 2, target: 0, phase: 'idle', reason: '' })
   })
 
-  it('nothing, where all peers run the newest version and nothing is known against it', () => {
+  it('there are none if all peers run the newest version without a fault', () => {
     assert.deepEqual(concerns(), [])
     assert.deepEqual(headline(), {
       state: 'done',
@@ -42,7 +42,7 @@ describe('what needs an operator', () => {
     assert.deepEqual(concerns(), [])
   })
 
-  it('a peer that knows no other says so, where the roster of its group names more', () => {
+  it('a peer that knows no other peer is isolated if its roster lists more members', () => {
     const [self, other] = status.peers as [PeerStatus, PeerStatus]
     status.peers = [self]
     status.upMs = 120_000
@@ -74,7 +74,7 @@ describe('what needs an operator', () => {
     ]
   ]
   for (const [what, change, cause] of SICK)
-    it(`a version that ${what} after its commit, at another peer than the one asked`, () => {
+    it(`a version that ${what} after its commit is reported by another peer`, () => {
       change(status.peers[1]!, records()[1]!)
       const [worst] = concerns()
       assert.equal(worst?.grade, 'bad')
@@ -83,14 +83,14 @@ describe('what needs an operator', () => {
       assert.match(headline().text, /^ColorSet 2 .* 1 of the 2 /)
     })
 
-  it('restarts of a version that the peer no longer runs, and of a peer that is gone, count for nothing', () => {
+  it('restarts of an earlier version, and restarts on a departed peer, are ignored', () => {
     status.peers[1]!.health = { IntSet: { version: 1, restarts: 20 } }
     assert.deepEqual(concerns(), [])
     Object.assign(status.peers[1]!, { health: { IntSet: { version: 2, restarts: 20 } }, left: true })
     assert.deepEqual(concerns(), [])
   })
 
-  it('one or two restarts within a day are told, and need nobody', () => {
+  it('one or two restarts within a day are counted, but are not a concern', () => {
     status.peers[1]!.health = { IntSet: { version: 2, restarts: 2 } }
     assert.deepEqual(concerns(), [])
     assert.equal(healthOf(status.peers, status.tally.objects)[0]!.versions[0]!.restarts, 2)
@@ -109,7 +109,7 @@ describe('what needs an operator', () => {
     assert.match(concerns()[1]!.text, /^web-2 …\S{8} /)
   })
 
-  it('one fault of many hosts is one thing to do', () => {
+  it('the same fault on several hosts is one concern', () => {
     for (const peer of status.peers)
       peer.faults = [{ kind: 'disk', grade: 'bad', text: 'it is full', fix: 'free some' }]
     assert.deepEqual(
@@ -120,7 +120,7 @@ describe('what needs an operator', () => {
     assert.equal(concerns().length, 2)
   })
 
-  it('a time left is told only while something moves', () => {
+  it('the remaining time is shown only while a peer is upgrading', () => {
     const [object] = status.tally.objects
     Object.assign(object!, { leftMs: 60_000 })
     object!.versions = [{ version: 2, run: 1, simulate: 0, failed: 0, phases: {} }]
@@ -133,7 +133,7 @@ describe('what needs an operator', () => {
     assert.deepEqual([headline().state, headline().leftMs], ['moving', 60_000])
   })
 
-  it('a class that no peer hosts, and a version that nobody signed, are not how far the fleet is', () => {
+  it('the headline ignores a class that no peer hosts, and a version that was never signed', () => {
     const [object] = status.tally.objects
     const nothing = { run: 0, simulate: 0, failed: 0, phases: {} }
     status.tally.objects.push({ ...object!, object: 'Cart', peers: 0, versions: [{ ...nothing, version: 1 }] })
@@ -143,7 +143,7 @@ describe('what needs an operator', () => {
     assert.equal(headline().text, 'no known peer hosts a class of the upgrades')
   })
 
-  it('failures that only the census of a large fleet tells need an operator', () => {
+  it('failures that only the census of a large fleet reports are a concern', () => {
     const [object] = status.tally.objects
     Object.assign(object!, { peers: 1000, versions: [{ version: 2, run: 995, simulate: 0, failed: 5, phases: {} }] })
     assert.partialDeepStrictEqual(concerns(), [{ kind: 'failed', version: 2 }])
@@ -161,7 +161,7 @@ describe('what needs an operator', () => {
     assert.deepEqual([headline().state, headline().fix], ['asks', 'upstart approve 2'])
   })
 
-  it('a label that no peer has, and a group without a roster, need an operator; a permit that is on its way does not', () => {
+  it('a label that no peer has and a group without a roster need an operator, but a pending permit does not', () => {
     const wait = (kind: string, reason: string) =>
       Object.assign(records()[1]!, { version: 1, target: 2, phase: 'waiting', reason, why: { kind, peers: [] } })
     wait('label', 'waits for ring=erly: no peer has it; upstart abort 1')
@@ -181,7 +181,7 @@ describe('what needs an operator', () => {
     assert.match(headline().fix!, /--group .*upstart roster --group typo; /)
   })
 
-  it('a version that needs what a peer does not allow needs an operator', () => {
+  it('a version that needs a permission which a peer withholds needs an operator', () => {
     for (const end of [': restart it with --allow network', '; add it to "allow"']) {
       const reason = `version 2 needs the network, which this peer does not allow${end}`
       Object.assign(records()[1]!, { version: 1, target: 2, phase: 'fetching', reason })

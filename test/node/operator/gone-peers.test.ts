@@ -1,4 +1,4 @@
-/** "Gone for good" is one fact (SPEC O32): for totals, evidence and estimates, and never for permits. */
+/** Tests that totals, version usage and estimates agree on which peers are gone permanently (SPEC O32). Permits do not use this. */
 import assert from 'node:assert/strict'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
 import { versionUsage } from '../../../node/operator/status-report.ts'
@@ -7,7 +7,7 @@ import { PeerNetwork } from '../../src/overlay/peer-network.ts'
 
 type Said = Pick<StatementBody, 'what'> & Record<string, unknown>
 
-describe('a peer that is gone for good', () => {
+describe('a peer that is gone permanently', () => {
   let fleet: PeerNetwork
   beforeEach(() => {
     fleet = new PeerNetwork()
@@ -36,7 +36,7 @@ describe('a peer that is gone for good', () => {
     return versionUsage(peer, entry).behind.map((one) => one.peer)
   }
 
-  it('is in no total and no evidence once an operator said so, with a group or without', () => {
+  it('is not counted in totals or in version usage once an operator has removed it', () => {
     fleet.remove('peerThree')
     fleet.run(60_000)
     assert.equal(known(), 3, 'it may come back')
@@ -45,7 +45,7 @@ describe('a peer that is gone for good', () => {
     assert.deepEqual(behind().sort(), ['peerOne', 'peerTwo'])
   })
 
-  it('one that was excluded from its group is gone as well, until a newer roster names it', () => {
+  it('an excluded member is gone until a newer roster lists it', () => {
     const roster = (number: number, members: string[]) => say({ what: 'roster', group: 'g', number, members })
     roster(1, ['peerTwo', 'peerThree'])
     fleet.remove('peerThree')
@@ -55,7 +55,7 @@ describe('a peer that is gone for good', () => {
     assert.equal(known(), 3)
   })
 
-  it('one that is connected all the same still runs, and counts', () => {
+  it('an excluded member that is still connected is counted', () => {
     say({ what: 'roster', group: 'g', number: 1, members: ['peerTwo', 'peerThree'] })
     say({ what: 'exclude', group: 'g', peer: 'peerThree', roster: 1 })
     assert.equal(known(), 3)

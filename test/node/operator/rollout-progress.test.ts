@@ -5,8 +5,8 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 
-describe('how far a roll-out is (SPEC C8)', () => {
-  it('who went back from a version is not waited for, nor anybody once it is aborted', () => {
+describe('the progress of a roll-out (SPEC C8)', () => {
+  it('the estimate ignores peers that rolled back, and ends when the version is aborted', () => {
     const world = new SigningWorld(1, true)
     const log = new UpgradeLog(world.fleet)
     const schedule = { when: { kind: 'immediately' as const }, constraints: [] }
@@ -15,7 +15,7 @@ describe('how far a roll-out is (SPEC C8)', () => {
     const progress = new RolloutProgress()
     let isAborted = false
     const statements = { mayHave: () => isAborted, abort: () => (isAborted ? {} : undefined) }
-    /** Of six peers so many run version 2, and so many went back from it; the others run version 1. */
+    /** Returns the tally of six peers, of which `run` run version 2 and `failed` have rolled back from it. The others run version 1. */
     const after = (now: number, run: number, failed: number, waitsFor?: string) => {
       const records = Array.from({ length: 6 }, (_, at) => {
         const version = at < run ? 2 : 1

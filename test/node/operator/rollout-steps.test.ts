@@ -25,7 +25,7 @@ const textsOf = (when: Schedule['when'], constraints: Schedule['constraints'] = 
   stepsOf({ when, constraints }, ['Cart', 'Shop']).map(({ text }) => text)
 
 interface Seen {
-  /** States of the peers that fit a cohort, by place. */
+  /** The states of the peers that match a cohort, in the order in which they are chosen. */
   states?: VersionState[]
   run?: number
   waits?: [kind: string, reason: string][]
@@ -35,7 +35,7 @@ interface Seen {
 
 const SIX = 6
 
-/** What the page shows of six peers on their way to version 2. */
+/** Returns the steps that the dashboard shows while six peers upgrade to version 2. */
 function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted = false, halts = [] }: Seen): string[] {
   const judged = states.map((state, at): Candidate => ({ peer: `p${at}`, place: at / 100, state, reason: '' }))
   const version = { version: 2, entry: { hash: 'b' }, className: 'Cart', upgrade: { schedule } }
@@ -56,7 +56,7 @@ function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted =
 }
 
 describe('the steps of a schedule (SPEC W13)', () => {
-  it('are the sets of peers in their order, with what else must come true, and then all others', () => {
+  it('list the cohorts in order with their other conditions, and then all other peers', () => {
     assert.deepEqual(textsOf(immediately(), [rolling({ by: 'group', unavailable: 1 })]), [
       'all peers; 1 of each group at a time'
     ])
@@ -89,7 +89,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
   const soak = 'soak for 60m'
   const rest = 'all other peers; the guard halts the roll-out if the version fails'
 
-  it('say where the fleet is: canaries, their soak, the others', () => {
+  it('show the current step: the canaries, their soak time, or the other peers', () => {
     assert.deepEqual(shown(canaries, { states: ['runs', 'waits', 'waits'], run: 1, waits: [['canary', 'one of 2']] }), [
       `now 1/2 ${first} one of 2`,
       `next ${soak}`,
@@ -104,7 +104,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     assert.deepEqual(shown(canaries, others), [`done 2/2 ${first}`, `done ${soak}`, `now 3/6 ${rest} one at a time`])
   })
 
-  it('say what does not go on by itself: a failed canary, a guard, an approval', () => {
+  it('show a halt for a failed canary, a guard and an approval', () => {
     const failed: Seen = { states: ['failed', 'runs', 'waits'], run: 1, waits: [['canary', 'rolled back']] }
     assert.deepEqual(shown(canaries, failed), [`halted 1/2 ${first} rolled back`, `next ${soak}`, `next 1/6 ${rest}`])
     const guarded: Seen = { states: ['runs', 'runs', 'sick'], run: 3, waits: [['guard', 'halted: 1 of 3']] }
@@ -120,7 +120,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     ])
   })
 
-  it('say when the next step is due, unless a guard has halted the roll-out', () => {
+  it('show when the next step is due, unless a guard has halted the roll-out', () => {
     const until = (time: string): [string, string] => ['canary', `soaks until ${time}, 1h in all`]
     const waits = [until('2030-01-01T10:00:05Z'), until('2030-01-01T10:00:02Z')]
     const soaks: Seen = { states: ['runs', 'runs', 'waits'], run: 2, waits }
@@ -138,12 +138,12 @@ describe('the steps of a schedule (SPEC W13)', () => {
     )
   })
 
-  it('a label that nobody has holds the upgrade until somebody gives it, or replaces the version', () => {
+  it('a label that no peer has halts the upgrade', () => {
     const labelled: Schedule = { when: domains({ by: 'ring', order: ['erly'], every: '1m' }), constraints: [] }
     assert.deepEqual(shown(labelled, { waits: [['domains', 'no peer with this label']] })[0]?.split(' ')[0], 'halted')
   })
 
-  it('are of an upgrade that is under way', () => {
+  it('are listed only for an upgrade in progress', () => {
     assert.deepEqual(shown(canaries, { run: SIX }), [])
     assert.deepEqual(shown(canaries, { run: 1, aborted: true }), [])
   })

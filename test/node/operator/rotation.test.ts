@@ -1,4 +1,4 @@
-/** What the status asks after keys were replaced (SPEC T14, A3): nothing that an operator has decided already. */
+/** Tests that after a key rotation the status asks only for decisions that the operator has not made yet (SPEC T14, A3). */
 import assert from 'node:assert/strict'
 import type { RootStatus } from '../../../node/operator/status.ts'
 import { peerIdOf, publicKeyFromRaw, type Signer } from '../../../src/trust/keys.ts'
@@ -11,7 +11,7 @@ import { CoreConnection } from '../cli/core-connection.ts'
 const fleet = testFleet(0, FAR, true)
 const idOf = ({ key }: Signer): string => peerIdOf(publicKeyFromRaw(Buffer.from(key.keyval.public, 'hex')))
 
-/** Names another operator. */
+/** Signs the next root, with another operator key. */
 function next(root: ParsedRoot, n: number, statements: string[]): Uint8Array {
   const roles = { ...holdersByRole(root), operator: { keys: [testSigner(n).key], threshold: 1 } }
   return signRoot({ roles, expiresMs: FAR, after: { root, entries: [], statements } }, [testSigner(1)])
@@ -32,7 +32,7 @@ describe('the status after a rotation', () => {
     stolen = parseStatement(pause).hash
   })
 
-  it('asks for what a root forgot, and not for what it left out', () => {
+  it('reports documents that a root omitted by accident, but not those dropped on purpose', () => {
     for (const [marks, lapsed] of [
       [[], [stolen]],
       [[lapseMarkOf(stolen)], []],
@@ -46,7 +46,7 @@ describe('the status after a rotation', () => {
     }
   })
 
-  it('asks for what a later root forgot, although an earlier one left everything out', () => {
+  it('reports what a later root omitted, even if an earlier root dropped everything', () => {
     const second = next(fleet.trust.root, 80, [LAPSE_ALL])
     core.inject('root', second)
     const body = { ...parseStatement(core.statement({ what: 'pause', target: null })).content, note: 'new' }
@@ -71,7 +71,7 @@ describe('the status after a rotation', () => {
     assert.deepEqual([root().replaced, asked('ticket')], [[], []])
   })
 
-  it('does not ask where the admission key is another one, too, so that no earlier ticket is good', () => {
+  it('does not ask for a revocation if the admission key was replaced too, which invalidates all earlier tickets', () => {
     const { root: first } = fleet.trust
     const roles = { ...holdersByRole(first), operator: { keys: [testSigner(80).key], threshold: 1 } }
     const admission = { keys: [testSigner(81).key], threshold: 1 }

@@ -16,7 +16,7 @@ const graded = (findings: readonly Finding[], about: string) =>
   findings.filter((one) => one.about === about).map(({ grade }) => grade)
 
 describe('upstart doctor (SPEC J4)', () => {
-  describe('of a running peer', () => {
+  describe('a running peer', () => {
     const AT = Date.parse('2030-01-01T12:00:00.000Z')
     let status: Status
     beforeEach(() => {
@@ -30,7 +30,7 @@ describe('upstart doctor (SPEC J4)', () => {
         release: status.release
       })
 
-    it('J4: of several clocks the one that is off is named, and no other', async () => {
+    it('J4: reports only the clock that differs from the others', async () => {
       const minute = 60_000
       assert.deepEqual(graded(await found({}), 'clock'), ['good'])
       assert.deepEqual(graded(await found({}, minute), 'clock'), ['poor'])
@@ -55,7 +55,7 @@ describe('upstart doctor (SPEC J4)', () => {
       ])
     })
 
-    it('J4: terms that end, neighbours that lack, room, releases, alarms: each with the mend', async () => {
+    it('J4: grades expiry, neighbours, quota, releases and alarms, and gives a fix for each problem', async () => {
       const days = (count: number) => new Date(AT + count * 24 * 3_600_000).toISOString()
       const ticket = (expires: string, isGood = true) => ({ ticket: { number: 1, expires, isGood } })
       const { root } = status
@@ -84,7 +84,7 @@ describe('upstart doctor (SPEC J4)', () => {
       }
     })
 
-    it('J4: who is on the roster of another group than its own, or on none, is named with the mend', async () => {
+    it('J4: reports a peer that is on the roster of another group or on no roster', async () => {
       const [one, two] = status.peers.map((peer) => peer.peer)
       const peers = status.peers.map((peer) => ({ ...peer, group: peer.peer === two ? 'shopp' : 'shop' }))
       const rosters = (...members: string[]) => [{ group: 'shop', number: 1, members }]
@@ -104,7 +104,7 @@ describe('upstart doctor (SPEC J4)', () => {
       assert.deepEqual(graded(await found({ peers: gone, rosters: rosters(one!) }), 'groups'), ['good'])
     })
 
-    it('J12: what keeps members of a group from each other is bad, also where nothing else is wrong', async () => {
+    it('J12: members that cannot reach each other are a problem, even if nothing else is wrong', async () => {
       const [self, other] = status.peers as [PeerStatus, PeerStatus]
       const far = { ...self, self: false, peer: `${self.peer.slice(0, -4)}aaaa`, addresses: ['/ip4/10.0.0.1/tcp/1'] }
       const alone = ['/ip4/127.0.0.1/tcp/1']
@@ -125,7 +125,7 @@ describe('upstart doctor (SPEC J4)', () => {
       assert.match(member!.mend!, /--listen/)
     })
 
-    it('J4: a port answers, or is named', async () => {
+    it('J4: reports a port that does not accept connections', async () => {
       const server = createServer().listen(0, '127.0.0.1')
       await once(server, 'listening')
       const { port } = server.address() as { port: number }
@@ -138,7 +138,7 @@ describe('upstart doctor (SPEC J4)', () => {
     })
   })
 
-  it('J4: of a host, while the peer runs, when it has ended, and of what is wrong there', async () => {
+  it('J4: examines a host while the peer runs, after it has exited, and with wrong permissions', async () => {
     const fleet = await LiveFleet.create()
     try {
       const named = { flags: ['--name', 'web-2'] }

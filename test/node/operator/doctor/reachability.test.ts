@@ -5,7 +5,7 @@ import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const [HUB, ONE, TWO] = ['12D3KooWhub00001', '12D3KooWone00001', '12D3KooWtwo00001']
 
-/** What one peer says: with whom it is connected, and what it knows of each. */
+/** Builds the status of one peer from its connections and its knowledge of each other peer. */
 function statusOf(peer: string, connected: readonly string[], about: Record<string, Partial<PeerStatus>>): Status {
   const { status } = new FakeFleet()
   const common = { ...status.peers[0]!, group: 'g', missed: false, objects: {}, addresses: ['/ip4/10.0.0.1/tcp/4001'] }
@@ -19,13 +19,13 @@ const addressed = (addresses: Record<string, string[]>): Record<string, Partial<
   Object.fromEntries(Object.entries(addresses).map(([peer, one]) => [peer, { addresses: one }]))
 
 describe('members that a peer cannot reach (SPEC J12)', () => {
-  /** Both others have found the hub, and not each other. */
+  /** Both other peers are connected to the hub, but not to each other. */
   function star(about: Record<string, Partial<PeerStatus>>, unreached: PeerStatus['unreached'] = null): Status[] {
     const seen = (other: string) => ({ ...about, [other]: { ...about[other], missed: true, unreached } })
     return [statusOf(ONE, [HUB], seen(TWO)), statusOf(HUB, [ONE, TWO], about)]
   }
 
-  it('J12: one that others reach runs: the cause is named, and never that it be excluded', () => {
+  it('J12: a member that others can reach is running, so the fix is never to exclude it', () => {
     const outer = ['/ip4/203.0.113.1/tcp/4001']
     const silent = { cause: 'silent' as const, text: 'no answer' }
     const cases: [cause: string, statuses: Status[], text: RegExp, fix: RegExp][] = [
@@ -59,13 +59,13 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     }
   })
 
-  it('J12: that others reach it is known by its own answer, too', () => {
+  it('J12: a member that responds to the command counts as running', () => {
     const about = { [ONE]: {}, [TWO]: { missed: true }, [HUB]: {} }
     const [member] = unreachedMembers([statusOf(ONE, [HUB], about), statusOf(TWO, [], { [TWO]: {} })])
     assert.equal(member?.isReached, true)
   })
 
-  it('J12: one that no peer reaches is down; it may be gone for good only where more than one peer says so', () => {
+  it('J12: a member that no peer reaches is down, and exclusion is suggested only if several peers agree', () => {
     const about = { [ONE]: {}, [TWO]: { missed: true }, [HUB]: {} }
     const unreached = { cause: 'refused' as const, text: '10.0.0.1 port 4001 refuses connections' }
     const own = statusOf(ONE, [HUB], { ...about, [TWO]: { missed: true, unreached } })
@@ -80,7 +80,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     assert.deepEqual(member!.missedBy, [ONE, HUB])
   })
 
-  it('J12: a peer that waits says in its record whom it cannot reach, or never saw', () => {
+  it('J12: the record of a waiting peer shows which members it cannot reach or has never seen', () => {
     const reason = `waits since …${TWO.slice(-6)} cannot be reached: at most 1 member of group g may be down`
     const waiting = { phase: 'waiting', reason, why: { kind: 'permit', peers: [TWO] } }
     const about = { [HUB]: {}, [ONE]: { objects: { Cart: waiting } as never }, [TWO]: {} }
@@ -94,7 +94,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     assert.match(never!.fix, /upstart roster --group g$/)
   })
 
-  it('J12: peers that left, were excluded, or are reached by all are no finding', () => {
+  it('J12: peers that left, were excluded, or are reachable by all are not reported', () => {
     const about = { [ONE]: {}, [TWO]: { missed: true, left: true }, [HUB]: {} }
     assert.deepEqual(unreachedMembers([statusOf(ONE, [HUB], about)]), [])
     const excluded = { ...about, [TWO]: { missed: true, excluded: true } }

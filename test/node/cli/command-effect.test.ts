@@ -1,6 +1,7 @@
 /**
- * Every order in every state (SPEC C12): it acts, or everything is already as ordered, or it is refused or has no effect, says why, and
- * ends with another exit code. What the command says is held against what the core of a peer did.
+ * Runs every operator command in every state (SPEC C12). A command either takes effect, has already taken effect, is refused,
+ * or has no effect. In the last two cases it says why and exits with a non-zero code. The output is compared with what the core
+ * of a peer really did.
  */
 import assert from 'node:assert/strict'
 import { createPublicKey } from 'node:crypto'
@@ -23,14 +24,14 @@ const STATES = ['open', 'in force', 'lifted', 'ended', 'replaced', 'lapsed', 'cl
 type State = (typeof STATES)[number]
 
 interface Order {
-  /** What is ordered; `unknown`: of something that the fleet does not have. */
+  /** The command line. `unknown` is the same command for something that the fleet does not have. */
   line: string
   unknown: string
-  /** Takes the order back. */
+  /** The command that reverts it. */
   lift?: string
-  /** What has to be so before; the host fails at version 2, or a command was given. */
+  /** The precondition: either the host fails at version 2, or this command was run first. */
   after?: 'failure' | string
-  /** A cell for each state. */
+  /** The expected result in each state. */
   cells: string[]
 }
 
@@ -60,12 +61,12 @@ const ORDERS: Order[] = [
   row('root rotate --operator new.pub --out next.json && inject next.json', '', 'acts acts - acts acts acts acts -')
 ]
 
-/** @param unknown the same order for what the fleet does not have */
+/** @param unknown The same command for something that the fleet does not have. */
 function row(line: string, unknown: string, cells: string, more: Pick<Order, 'lift' | 'after'> = {}): Order {
   return { line, unknown, cells: cells.split(/ +/), ...more }
 }
 
-/** The bundle of version 2 with the way back to version 1. */
+/** Builds the bundle of version 2, with a rollback to version 1. */
 async function withRollback(fleet: string, first: string): Promise<Uint8Array> {
   const none = '0'.repeat(64)
   const code = await createArchive(new Map([['int-set.js', new Uint8Array([1])]]))
@@ -81,7 +82,7 @@ async function withRollback(fleet: string, first: string): Promise<Uint8Array> {
   )
 }
 
-describe('orders', function () {
+describe('the effects of operator commands', function () {
   this.timeout(120_000)
   let directory: string
   const at = (name: string): string => join(directory, name)
@@ -99,7 +100,7 @@ describe('orders', function () {
   })
   after(() => rm(directory, { recursive: true }))
 
-  /** A fleet of two peers with version 1, and version 2 on its way. */
+  /** Creates a fleet of two peers that run version 1, with version 2 pending. */
   async function begin({ after }: Order, state: State): Promise<{ core: CoreConnection; other: string }> {
     const core = new CoreConnection(fleet, { aheadMs: state === 'clock late' ? 1_800_000 : 0 })
     const first = core.upgrade()
@@ -110,7 +111,7 @@ describe('orders', function () {
     return { core, other }
   }
 
-  /** Keys of the role that an order needs. */
+  /** Returns the keys of the role that a command needs. */
   function signersFor(line: string): string[] {
     if (line.startsWith('inject')) return []
     if (line.startsWith('undo')) return ['release', 'release2']
@@ -134,7 +135,7 @@ describe('orders', function () {
     return last
   }
 
-  /** Grows with all that a peer has accepted, and with a ticket that it accepts. */
+  /** Counts the documents that a peer has accepted, plus one if it accepts the ticket file. */
   function accepted({ peer }: CoreConnection): number {
     const { trust } = peer.roots
     const text = existsSync(at('ticket')) ? readFileSync(at('ticket'), 'utf8') : undefined
@@ -142,7 +143,7 @@ describe('orders', function () {
     return peer.statements.size + peer.log.size + trust.roots.length + (isAdmitted ? 1 : 0)
   }
 
-  /** What an operator sees, without what passes by itself. */
+  /** Returns what an operator sees, without the fields that change over time. */
   const seen = (core: CoreConnection): string => {
     const { at: _, upMs, headline, concerns, ...rest } = core.status()
     return JSON.stringify([core.commands, accepted(core), rest])
@@ -172,7 +173,7 @@ describe('orders', function () {
     return told
   }
 
-  /** Other keys for all that operators sign. */
+  /** Returns a root that replaces the operator and admission keys. */
   function rotated(): Uint8Array {
     const { root } = fleet.trust
     const others = { keys: [testSigner(70).key], threshold: 1 }
