@@ -31,6 +31,10 @@ export function membersOf({ peers, groupSize, inventory }: Grouped, group: numbe
   return Array.from({ length: Math.max(0, members) }, (_, member) => first + member)
 }
 
+/** Returns the indexes of the other members of a peer's group. */
+export const otherMembers = (scenario: Grouped, node: number): number[] =>
+  membersOf(scenario, groupOf(scenario, node)).filter((member) => member !== node)
+
 /** Returns a peer's group, its zero-based position in the group and the group's size, or undefined if it has no group. */
 export function seatOf(scenario: Grouped, node: number): { group: number; member: number; of: number } | undefined {
   const group = groupOf(scenario, node)

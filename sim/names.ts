@@ -34,6 +34,9 @@ export function hash53(text: string): number {
   return 4294967296 * (2097151 & b) + (a >>> 0)
 }
 
+/** Hashes a string to a number between 0 and 1. */
+export const hashFraction = (text: string): number => hash53(text) / 2 ** 53
+
 /** Returns 64 hexadecimal digits that stand in for the SHA-256 of a simulated entry, bundle or piece, which has no real content. */
 export function hash64(text: string): string {
   let hash = ''

@@ -77,6 +77,8 @@ export type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of
 
 export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
+export const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
+
 /** Returns the default schedule of an upgrade, followed by its per-lineage schedules. */
 export const schedulesOf = ({ schedule, schedules }: UpgradeAction): Schedule[] => [
   schedule,
@@ -148,7 +150,8 @@ export type Action = { atMs: number } & (
   | { what: 'revoke'; node: number }
 )
 
-export type Fault = { atMs: number } /** The machine loses power, and unsynced writes are lost. */ & (
+/** A fault, or another event that the fleet does not control. In a `crash`, the machine loses power and its unsynced writes. */
+export type Fault = { atMs: number } & (
   | { what: 'crash'; node: number; downMs: number }
   /** The operator backs up the machine's data directory, whether or not the peer is running. */
   | { what: 'copy'; node: number }
@@ -306,16 +309,16 @@ export const rollingSchedule: Schedule = {
 }
 export const immediateSchedule: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 
+/** Returns the actions that give each group its first roster. */
+export const firstRosters = (groups: number): Action[] =>
+  Array.from({ length: groups }, (_, group) => ({ atMs: 2000, what: 'roster', group, number: 1 }))
+
 /** Builds a scenario from `fields`. By default, a fault-free fleet installs version 1 and then does a rolling upgrade to version 2. */
 export function scenario(fields: Partial<Scenario> & { seed: number; peers: number }): Scenario {
   const groupSize = fields.groupSize ?? 3
   const schedule = groupSize > 0 ? rollingSchedule : immediateSchedule
   const groups = groupSize > 0 ? Math.ceil(fields.peers / groupSize) : 0
   const upgrade = { what: 'upgrade', pieces: 4, future: true, past: true } as const
-  const rosters = Array.from(
-    { length: groups },
-    (_, group): Action => ({ atMs: 2000, what: 'roster', group, number: 1 })
-  )
   return {
     groupSize,
     unavailable: groupSize > 0 ? 1 : Number.POSITIVE_INFINITY,
@@ -340,7 +343,7 @@ export function scenario(fields: Partial<Scenario> & { seed: number; peers: numb
     disk: { syncMs: [0.5, 3], storeMs: [2, 10] },
     actions: [
       { atMs: 1500, ...upgrade, schedule: immediateSchedule },
-      ...rosters,
+      ...firstRosters(groups),
       { atMs: 20_000, ...upgrade, schedule }
     ],
     faults: [],

@@ -1,3 +1,5 @@
+/** Formats durations, sizes and bandwidths for the simulator's reports. */
+
 /**
  * Formats an elapsed time in at most two units: 320ms, 4.8s, 5m, 1h 20m, 3d 4h. It rounds to the nearest value, unlike
  * `formatDuration`, which is meant for remaining times and rounds up.
@@ -16,16 +18,15 @@ export function spanOf(ms: number): string {
   return `${Math.floor(parts / unit)}${names[0]}${rest === 0 ? '' : ` ${rest}${names[1]}`}`
 }
 
-/** Formats a byte count with three significant digits, such as 1.25 GB. */
-export const bytesOf = (count: number): string => {
-  const units: [number, string][] = [
-    [1e9, 'GB'],
-    [1e6, 'MB'],
-    [1e3, 'kB']
-  ]
-  const [length, unit] = units.find(([one]) => count >= one) ?? [1, 'B']
-  return `${Number((count / length).toPrecision(3))} ${unit}`
+/** Formats a value with three significant digits, in the largest unit that it reaches. @param units the sizes of the units, in descending order */
+export function formatScaled(value: number, units: Readonly<Record<string, number>>): string {
+  const all = Object.entries(units)
+  const [unit, size] = all.find(([, one]) => Math.abs(value) >= one) ?? all.at(-1)!
+  return `${Number((value / size).toPrecision(3))} ${unit}`
 }
+
+/** Formats a byte count, such as 1.25 GB. */
+export const bytesOf = (count: number): string => formatScaled(count, { GB: 1e9, MB: 1e6, kB: 1e3, B: 1 })
 
 /** Formats a bandwidth in bits per second, as providers quote it, such as 2.5 Mbit/s. */
 export const rateOf = (bytesPerSecond: number): string => bytesOf(bytesPerSecond * 8).replace(/B$/, 'bit/s')

@@ -4,16 +4,16 @@
  * consider itself a canary, so the checker uses the records that the peer holds.
  */
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
-import { hasLeft } from '../../src/overlay/protocol/record.ts'
+import { hasLeft, type PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { type Condition, MILLION } from '../../src/schedule/schedule.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
-import type { ObservedMachine } from '../machine/observer.ts'
+import { hasStatement, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
-import { hash53 } from '../names.ts'
+import { hashFraction } from '../names.ts'
 import { labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { NamedDomains } from './named-domains.ts'
+import type { Violations } from './violations.ts'
 
 /** The number or fraction of canaries. `isStep` marks a step of a sequence. A peer does not re-evaluate a step that it has passed. */
 type Canaries = ({ count: number } | { perMillion: number }) & { isStep?: true }
@@ -48,11 +48,7 @@ function firstOf(when: Condition): Canaries | { label: string; values: readonly 
     case 'sequence':
     case 'all':
     case 'any':
-      for (const one of when.of) {
-        const first = firstOf(one)
-        if (first !== undefined) return first
-      }
-      return undefined
+      return when.of.map(firstOf).find((first) => first !== undefined)
     default:
       return undefined
   }
@@ -63,7 +59,7 @@ export class CanaryChecker {
   readonly #world: SigningWorld
   readonly #domains: NamedDomains
   readonly #scenario: Scenario
-  readonly #report: (rule: 'M41' | 'M50', machine: ObservedMachine, text: string) => void
+  readonly #violations: Violations
   /** The highest version of each object that has served on any machine. */
   readonly #served = new Map<string, number>()
   /**
@@ -74,15 +70,11 @@ export class CanaryChecker {
   /** For each machine, the objects that are waiting at a canary step and have not been canaries so far. */
   readonly #atSteps = new Map<number, { entry: Entry; object: string; first: Canaries }[]>()
 
-  constructor(
-    world: SigningWorld,
-    scenario: Scenario,
-    report: (rule: 'M41' | 'M50', machine: ObservedMachine, text: string) => void
-  ) {
+  constructor(world: SigningWorld, scenario: Scenario, violations: Violations) {
     this.#world = world
     this.#domains = new NamedDomains(scenario)
     this.#scenario = scenario
-    this.#report = report
+    this.#violations = violations
   }
 
   onServing(object: string, version: number): void {
@@ -143,7 +135,7 @@ export class CanaryChecker {
     const empty = this.#domains.emptyBefore(machine.index, upgrade.schedule.when)
     if (empty !== undefined) {
       const text = `${state.object} starts upgrading to the untested version ${target} and skips the domain ${empty}, which has no machines`
-      this.#report('M50', machine, text)
+      this.#violations.add('M50', machine, text)
     }
     const first = canariesOf(upgrade.schedule.when)
     if (first === undefined) return
@@ -151,11 +143,8 @@ export class CanaryChecker {
     // A freshly started peer holds few records, so it may consider itself a canary and pass a step of a sequence permanently.
     const wasNoCanary = first.isStep ? process === machine.process : process > 0
     if (!wasNoCanary || !this.#isNoCanary(machine, entry, state.object, first)) return
-    this.#report(
-      'M41',
-      machine,
-      `${state.object} starts upgrading to the untested version ${target}, although it is not a canary`
-    )
+    const text = `${state.object} starts upgrading to the untested version ${target}, although it is not a canary`
+    this.#violations.add('M41', machine, text)
   }
 
   /** Returns the object for a class index. Objects are named after their first class, and all upgrades list classes in the same order. */
@@ -164,7 +153,7 @@ export class CanaryChecker {
   }
 
   #isNoCanary(machine: ObservedMachine, { hash }: Entry, object: string, first: Canaries): boolean {
-    const place = (peer: string) => hash53(`${hash}/${peer}`) / 2 ** 53
+    const place = (peer: string) => hashFraction(`${hash}/${peer}`)
     const own = place(machine.id)
     const isLower = (record: PeerRecord) =>
       record.peer !== machine.id &&
@@ -190,7 +179,7 @@ export class CanaryChecker {
     return made.about('exclude', peer).length > 0 || made.about('leave', peer).length > obeyed
   }
 
-  #isHastened({ durable }: ObservedMachine, target: string): boolean {
-    return this.#world.made.about('hasten', target).some(({ hash }) => durable.has(`statement/${hash}`))
+  #isHastened(machine: ObservedMachine, target: string): boolean {
+    return this.#world.made.about('hasten', target).some((one) => hasStatement(machine, one))
   }
 }

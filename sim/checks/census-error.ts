@@ -2,6 +2,7 @@
 
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Machine } from '../machine/machine.ts'
+import { roundTo, sum } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
 /** The number of peers to sample. A larger sample would not change the result. */
@@ -32,6 +33,6 @@ export function censusError(
     if (reading !== undefined) squares.push(((reading.reached - truth) / truth) ** 2)
   }
   if (truth === 0 || squares.length === 0) return undefined
-  const mean = squares.reduce((sum, one) => sum + one, 0) / squares.length
-  return { rmsError: Math.round(Math.sqrt(mean) * 10_000) / 10_000, readings: squares.length }
+  const mean = sum(squares) / squares.length
+  return { rmsError: roundTo(Math.sqrt(mean), 4), readings: squares.length }
 }

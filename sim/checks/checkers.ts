@@ -13,7 +13,7 @@ import type { PermitState } from '../../src/overlay/rollout/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { groupCount } from '../inventory.ts'
-import type { MachineObserver, ObservedMachine } from '../machine/observer.ts'
+import { hasStatement, hasStored, type MachineObserver, type ObservedMachine } from '../machine/observer.ts'
 import type { Links } from '../machine/reference-object.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { Scenario } from '../scenario.ts'
@@ -102,8 +102,8 @@ export class Checkers implements MachineObserver {
     this.history = new VersionHistory(scenario.peers)
     this.#scenario = scenario
     this.#violations = new Violations(clock, history)
-    this.#canaries = new CanaryChecker(world, scenario, (rule, machine, text) => this.violation(rule, machine, text))
-    this.#records = new RecordChecker((rule, machine, text) => this.violation(rule, machine, text))
+    this.#canaries = new CanaryChecker(world, scenario, this.#violations)
+    this.#records = new RecordChecker(this.#violations)
     this.#down = new Int32Array(groupCount(scenario))
   }
 
@@ -267,11 +267,10 @@ export class Checkers implements MachineObserver {
     const pauses = made.about('pause', '')
     if (pauses.length === 0) return false
     const { phase } = state
-    const { durable, clockMs } = machine
     const step = stepOf(machine, state)
-    const nowMs = this.#decidedMs.get(step) ?? clockMs
+    const nowMs = this.#decidedMs.get(step) ?? machine.clockMs
     this.#decidedMs.delete(step)
-    const isKnown = ({ hash }: Statement) => durable.has(`statement/${hash}`)
+    const isKnown = (statement: Statement) => hasStatement(machine, statement)
     return pauses.some(
       (pause) =>
         pause.body.of === undefined &&
@@ -300,9 +299,8 @@ export class Checkers implements MachineObserver {
     return new Set(known.flatMap((entry) => entry.manifest.replaces!))
   }
 
-  #isAborted({ durable }: ObservedMachine, entry: Entry | undefined): boolean {
-    const aborts = this.#world.made.about('abort', entry?.hash ?? '')
-    return aborts.some(({ hash }) => durable.has(`statement/${hash}`))
+  #isAborted(machine: ObservedMachine, entry: Entry | undefined): boolean {
+    return this.#world.made.about('abort', entry?.hash ?? '').some((one) => hasStatement(machine, one))
   }
 
   onRuns(machine: ObservedMachine, version: number): void {
@@ -367,7 +365,7 @@ export class Checkers implements MachineObserver {
 
   /** Checks that a peer has stored an operator's entry or statement before the peer acknowledges it (M42). */
   onAccepted(machine: ObservedMachine, { hash, bytes }: Pick<Entry, 'hash' | 'bytes'>): void {
-    for (const value of machine.durable.values()) if (value === bytes) return
+    if (hasStored(machine, { bytes })) return
     this.violation('M42', machine, `it accepted ${hash.slice(0, 12)} from the operator, but has not stored it`)
   }
 

@@ -4,6 +4,7 @@
  */
 
 import { type ObjectRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
+import { roundTo, sum } from '../numbers.ts'
 
 /** The maximum length of the time series. When the series is full, its interval is doubled and the points in between are dropped. */
 const MAX_POINTS = 512
@@ -48,6 +49,11 @@ export interface Point {
   asked?: number
 }
 
+const DOWN_PHASES: readonly PhaseName[] = ['draining', 'transforming', 'proving', 'activating', 'returning']
+
+/** Returns the number of peers that are down for an upgrade. */
+export const countUpgrading = ({ phases }: Point): number => sum(DOWN_PHASES.map((phase) => phases[phase] ?? 0))
+
 /** The time at which each peer reached a stage of the upgrade, or NaN if it has not reached it yet. */
 class Times {
   readonly at: Float64Array
@@ -86,15 +92,11 @@ class Tally {
   }
 }
 
-/** The counters that are sampled for each point of the time series. */
-export interface Counts {
-  bytes(): number
-  calls(): number
-  failed(): number
-  /** Unlike the totals above, `down` and `asked` are current values. */
-  down(): number
-  asked(): number
-}
+/** The fields of a point that other parts of the simulator count. */
+type Counts = Pick<Point, 'bytes' | 'calls' | 'failed' | 'down' | 'asked'>
+
+export const STAGES = ['informed', 'fetched', 'upgraded'] as const
+export type Stage = (typeof STAGES)[number]
 
 /** Accumulates the metrics of one run. The times at which peers reached each stage always refer to the newest upgrade. */
 export class Measures {
@@ -107,12 +109,12 @@ export class Measures {
   readonly #waits: Tally
   readonly #reasons: string[] = []
   readonly #reasonOf = new Map<string, number>()
-  readonly #counts: Counts
+  readonly #counts: () => Counts
   readonly #now: () => number
   #intervalMs = FIRST_INTERVAL_MS
   #pointAt = 0
 
-  constructor(peers: number, now: () => number, counts: Counts) {
+  constructor(peers: number, now: () => number, counts: () => Counts) {
     this.#now = now
     this.#counts = counts
     this.informed = new Times(peers)
@@ -126,7 +128,7 @@ export class Measures {
   /** Called when a new version is created. Resets the stage times, which refer only to the newest upgrade. */
   onMade(): void {
     this.#sampleIfDue()
-    for (const times of [this.informed, this.fetched, this.upgraded]) times.forget()
+    for (const stage of STAGES) this[stage].forget()
   }
 
   /** Called when the warm start is complete. It is not part of the run, so the time series restarts with all peers present. */
@@ -135,16 +137,8 @@ export class Measures {
     this.#sample()
   }
 
-  onInformed(node: number): void {
-    this.informed.note(node, this.#now())
-    this.#sampleIfDue()
-  }
-  onFetched(node: number): void {
-    this.fetched.note(node, this.#now())
-    this.#sampleIfDue()
-  }
-  onUpgraded(node: number): void {
-    this.upgraded.note(node, this.#now())
+  onReached(node: number, stage: Stage): void {
+    this[stage].note(node, this.#now())
     this.#sampleIfDue()
   }
   onServing(node: number, version: number): void {
@@ -191,11 +185,7 @@ export class Measures {
       versions: named(this.#versions.counts, String),
       phases: named(this.#phases.counts, (phase) => PHASES[phase]!),
       reasons: named(this.#waits.counts, (reason) => this.#reasons[reason]!),
-      bytes: this.#counts.bytes(),
-      calls: this.#counts.calls(),
-      failed: this.#counts.failed(),
-      down: this.#counts.down(),
-      asked: this.#counts.asked()
+      ...this.#counts()
     }
   }
 
@@ -254,12 +244,15 @@ export function withoutNames(sentence: string): string {
   return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }
 
-/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers that have no recorded time are ignored. */
-export function percentiles(times: Float64Array, since: number): Reached {
-  const passed = times
+const sortedElapsed = (times: Float64Array, since: number): Float64Array =>
+  times
     .filter((time) => !Number.isNaN(time))
     .map((time) => Math.max(0, time - since))
     .sort()
+
+/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers that have no recorded time are ignored. */
+export function percentiles(times: Float64Array, since: number): Reached {
+  const passed = sortedElapsed(times, since)
   const at = (share: number) =>
     Math.round(passed[Math.min(passed.length - 1, Math.ceil(share * passed.length) - 1)] ?? 0)
   return { peers: passed.length, p50: at(0.5), p95: at(0.95), p99: at(0.99), p9999: at(0.9999), max: at(1) }
@@ -267,11 +260,8 @@ export function percentiles(times: Float64Array, since: number): Reached {
 
 /** Returns 201 ascending quantiles of the time elapsed after `since`, in milliseconds, or an empty array if there are no times. */
 export function quantilesOf(times: Float64Array, since: number): number[] {
-  const passed = times
-    .filter((time) => !Number.isNaN(time))
-    .map((time) => Math.max(0, time - since))
-    .sort()
+  const passed = sortedElapsed(times, since)
   if (passed.length === 0) return []
   const at = (index: number) => passed[Math.min(passed.length - 1, Math.floor((index / 200) * passed.length))]!
-  return Array.from({ length: 201 }, (_, index) => Math.round(at(index) * 1000) / 1000)
+  return Array.from({ length: 201 }, (_, index) => roundTo(at(index), 3))
 }

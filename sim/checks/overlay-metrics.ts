@@ -1,5 +1,6 @@
 /** Computes statistics of the overlay network: its connectivity, and how many peers know each peer (SPEC M21). */
 import type { Machine } from '../machine/machine.ts'
+import { roundTo, sum } from '../numbers.ts'
 
 export interface Spread {
   least: number
@@ -64,14 +65,13 @@ export function shapeOf(machines: readonly Machine[], indexOf: (peer: string) =>
 
 function spreadOf(numbers: number[]): Spread {
   const sorted = numbers.toSorted((a, b) => a - b)
-  const mean = sorted.reduce((sum, one) => sum + one, 0) / Math.max(1, sorted.length)
-  const variance = sorted.reduce((sum, one) => sum + (one - mean) ** 2, 0) / Math.max(1, sorted.length)
-  const rounded = (one: number) => Math.round(one * 10) / 10
+  const mean = sum(sorted) / Math.max(1, sorted.length)
+  const variance = sum(sorted.map((one) => (one - mean) ** 2)) / Math.max(1, sorted.length)
   return {
     least: sorted[0] ?? 0,
     median: sorted[sorted.length >> 1] ?? 0,
     most: sorted.at(-1) ?? 0,
-    mean: rounded(mean),
-    deviation: rounded(Math.sqrt(variance))
+    mean: roundTo(mean, 1),
+    deviation: roundTo(Math.sqrt(variance), 1)
   }
 }

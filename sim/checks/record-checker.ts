@@ -9,8 +9,7 @@ import { entriesUnder } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits.ts'
 import type { ObservedMachine } from '../machine/observer.ts'
 import { hosts, type Links, linksOf } from '../machine/reference-object.ts'
-
-type Report = (rule: 'M42' | 'M43', machine: ObservedMachine, text: string) => void
+import type { Violations } from './violations.ts'
 
 /** The values that one peer process has persisted, including writes that are not yet durable. */
 interface Persisted {
@@ -26,19 +25,19 @@ const KEYS = /^(permit$|peer$|object\/)/
 
 /** Mirrors the relevant writes of each peer process, and compares every new record with them. */
 export class RecordChecker {
-  readonly #report: Report
+  readonly #violations: Violations
   /** Indexed by machine. */
   readonly #persisted = new Map<number, Persisted>()
 
-  constructor(report: Report) {
-    this.#report = report
+  constructor(violations: Violations) {
+    this.#violations = violations
   }
 
   onStep(machine: ObservedMachine, effects: readonly Effect[]): void {
     const persisted = this.#persistedOf(machine)
     const at = effects.findIndex((effect) => effect.type === 'persist')
     // The write must be the first effect, because an earlier effect would be performed even if the write were lost (E1).
-    if (at > 0) this.#report('M42', machine, `it requests ${effects[0]!.type} before its write is durable`)
+    if (at > 0) this.#violations.add('M42', machine, `it requests ${effects[0]!.type} before its write is durable`)
     const persist = effects[at]
     if (persist?.type === 'persist') {
       persisted.before = new Map(persisted.now)
@@ -64,7 +63,7 @@ export class RecordChecker {
     const either = <Value>(key: string, holds: (value: Value) => boolean): boolean =>
       [now.get(key), before.get(key)].some((value) => value !== undefined && holds(value as Value))
     const report = (claim: string) =>
-      this.#report('M42', machine, `its record claims ${claim}, but that is not on its disk`)
+      this.#violations.add('M42', machine, `its record claims ${claim}, but that is not on its disk`)
     if (!either<{ incarnation: number }>('peer', ({ incarnation }) => incarnation === record.incarnation))
       report(`incarnation ${record.incarnation}`)
     for (const { holder, attempt, own } of record.permit?.grants ?? []) {
@@ -88,11 +87,8 @@ export class RecordChecker {
       const served = hosted === undefined ? [] : linksOf(hosted)
       const missing = [lowest, version, highest].find((one) => !served.includes(one))
       const serves = served.join(', ') || 'none'
-      this.#report(
-        'M43',
-        machine,
-        `its record claims that ${name} serves version ${missing}; its host serves ${serves}`
-      )
+      const text = `its record claims that ${name} serves version ${missing}; its host serves ${serves}`
+      this.#violations.add('M43', machine, text)
     }
   }
 }

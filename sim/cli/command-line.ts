@@ -1,9 +1,8 @@
 /** Implements the simulator's command line (SPEC C16). `upstart sim` runs this code in a separate process. */
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
-import { checkSwept, describeFileError, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
+import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { briefingOf } from '../runs/briefing.ts'
 import { memoryHere, warningOf } from '../runs/estimate.ts'
 import { commitOf } from '../runs/git-commit.ts'
@@ -15,6 +14,7 @@ import { assignedShard, countMissing, mergeRuns, parseShard, runsOfShard } from 
 import { nameOf, summarize, tableOf } from '../runs/statistics.ts'
 import { progressOn, summaryOf } from '../runs/terminal.ts'
 import { readyScenarios } from '../scenario-file/files.ts'
+import { readText } from '../scenario-file/input-files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
 import { planOf, type RunOptions } from './plan.ts'
 
@@ -204,7 +204,8 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .description('merge the results of shards, given as --json output or as the runs.jsonl files from --out')
     .argument('<file...>')
     .action(async (files: string[]) => {
-      const runs = mergeRuns(await Promise.all(files.map(async (file) => ({ file, text: await readAll(file) }))))
+      const fix = 'pass the output files of the shards'
+      const runs = mergeRuns(await Promise.all(files.map(async (file) => ({ file, text: await readText(file, fix) }))))
       const missing = countMissing(runs)
       if (missing > 0)
         streams.error(`upstart: ${missing} runs of this sweep are missing; rerun the shards that did not finish\n`)
@@ -217,14 +218,6 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .description('list the built-in scenarios')
     .action(async () => streams.out(await listed(program.opts<Options>().json)))
   return program
-}
-
-async function readAll(file: string): Promise<string> {
-  try {
-    return await readFile(file, 'utf8')
-  } catch (error) {
-    throw new Refusal('Usage', `${file}: ${describeFileError(error)}`, { fix: 'pass the output files of the shards' })
-  }
 }
 
 async function listed(json: boolean): Promise<string> {

@@ -6,8 +6,7 @@ import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { type Estimate, estimateOf } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
-import type { Scenario } from '../scenario.ts'
-import { schedulesOf } from '../scenario.ts'
+import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { fitting, type Loaded, loadScenario, scheduleIn } from '../scenario-file/files.ts'
 import type { PeerList } from '../scenario-file/inventory.ts'
@@ -112,8 +111,7 @@ export interface Plan {
   notes: string[]
 }
 
-const schedulesIn = (actions: Scenario['actions']) =>
-  actions.flatMap((one) => (one.what === 'upgrade' ? schedulesOf(one) : []))
+const schedulesIn = (actions: Scenario['actions']) => actions.filter(isUpgrade).flatMap(schedulesOf)
 
 /** Warns about schedules that select peers by a label that no simulated peer has (S47). */
 function labelNotes({ labels, places, regions, inventory, actions }: Scenario, columns: readonly string[]): string[] {

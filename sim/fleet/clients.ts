@@ -8,10 +8,11 @@
  */
 
 import type { Generator } from '../../src/prng.ts'
-import { membersOf } from '../inventory.ts'
+import { otherMembers } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hosts } from '../machine/reference-object.ts'
+import { roundTo } from '../numbers.ts'
 import type { CallOptions } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
 import { Load } from './load.ts'
@@ -158,7 +159,7 @@ export class Clients {
 
   end(): Availability {
     const answered = this.counts.calls - this.counts.failed - this.counts.disallowed
-    this.counts.simulationMs = Math.round((this.#simulationMs / Math.max(1, answered)) * 1000) / 1000
+    this.counts.simulationMs = roundTo(this.#simulationMs / Math.max(1, answered), 3)
     return this.counts
   }
 
@@ -229,7 +230,7 @@ export class Clients {
     const isFirst = caller !== OUTSIDE || this.#fits(callee, version)
     const first = isFirst ? this.#callAt(caller, callee, version) : 'unavailable'
     if (first !== 'unavailable') return first
-    for (const node of isFirst ? this.#replicas(callee) : this.#fittingFirst(callee, version)) {
+    for (const node of isFirst ? otherMembers(this.#fleet.scenario, callee) : this.#fittingFirst(callee, version)) {
       const outcome = this.#callAt(caller, node, version)
       if (outcome === 'unavailable') continue
       if (node !== callee) this.counts.elsewhere += this.#weight
@@ -238,20 +239,13 @@ export class Clients {
     return 'unavailable'
   }
 
-  /** Returns the other members of the callee's group. */
-  #replicas(callee: number): number[] {
-    const { machines, scenario } = this.#fleet
-    const { group } = machines[callee]!
-    return group < 0 ? [] : membersOf(scenario, group).filter((node) => node !== callee)
-  }
-
   /**
    * Returns the peers to try when the callee does not serve the version. If there is a replica that serves the version, that
    * replica comes first. In a fleet without groups, every peer is a replica.
    */
   #fittingFirst(callee: number, version: number): number[] {
     const { machines } = this.#fleet
-    const others = this.#replicas(callee)
+    const others = otherMembers(this.#fleet.scenario, callee)
     if (machines[callee]!.group < 0)
       for (let tried = 1; tried < TRIED; tried++) others.push(this.#random.below(machines.length))
     const fitting = others.findIndex((node) => this.#fits(node, version))

@@ -10,6 +10,7 @@ import { membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { HookCommand, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
 import type { Machine } from '../machine/machine.ts'
+import { drawWithin } from '../numbers.ts'
 import type { Fault, ServerVersion } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
 
@@ -90,12 +91,12 @@ export class Clusters implements HostClusters {
     const recipe = this.recipeOf(version)
     const member = { machine, version, recipe, hasCaughtUp: false, isReportedReady: false, isProbed: false, reports: 0 }
     cluster.running.set(machine, member)
-    this.#whileRunning(cluster, member, this.#draw(this.#options.catchUpMs), () => {
+    this.#whileRunning(cluster, member, drawWithin(this.#random, this.#options.catchUpMs), () => {
       member.hasCaughtUp = true
       this.#update(cluster)
     })
     if (recipe?.fault === 'exits')
-      this.#whileRunning(cluster, member, this.#draw(EXIT_MS), () => machine.host.kill(object, true))
+      this.#whileRunning(cluster, member, drawWithin(this.#random, EXIT_MS), () => machine.host.kill(object, true))
     if (recipe !== undefined) this.#watchOverdue(cluster, member)
     this.#update(cluster)
   }
@@ -164,7 +165,7 @@ export class Clusters implements HostClusters {
     if (cluster.leader !== undefined && !quorum.includes(cluster.leader)) cluster.leader = undefined
     if (cluster.leader === undefined && quorum.length > 0 && !cluster.isElecting) {
       cluster.isElecting = true
-      this.#after(this.#draw(ELECTION_MS), () => {
+      this.#after(drawWithin(this.#random, ELECTION_MS), () => {
         cluster.isElecting = false
         this.#elect(cluster, this.#findQuorum(cluster))
       })
@@ -173,7 +174,7 @@ export class Clusters implements HostClusters {
       if (member.recipe === undefined || member.isProbed) continue
       if (member.isReportedReady === this.#isReady(cluster, member)) continue
       member.isProbed = true
-      this.#whileRunning(cluster, member, this.#draw(PROBE_MS), () => this.#probe(cluster, member))
+      this.#whileRunning(cluster, member, drawWithin(this.#random, PROBE_MS), () => this.#probe(cluster, member))
     }
   }
 
@@ -192,7 +193,7 @@ export class Clusters implements HostClusters {
   #planLeaderMove(cluster: Cluster): void {
     const { leaderMovesMs } = this.#options
     if (leaderMovesMs === undefined) return
-    this.#after(this.#draw([0, 2 * leaderMovesMs]), () => {
+    this.#after(drawWithin(this.#random, [0, 2 * leaderMovesMs]), () => {
       if (this.#options.leaderMovesMs !== undefined) this.#moveLeader(cluster)
       this.#planLeaderMove(cluster)
     })
@@ -229,9 +230,5 @@ export class Clusters implements HostClusters {
 
   #after(delayMs: number, act: () => void): void {
     this.#fleet.kernel.after(delayMs, EventKind.cluster, 0, 0, act)
-  }
-
-  #draw([least, most]: Range): number {
-    return least + this.#random.fraction() * (most - least)
   }
 }

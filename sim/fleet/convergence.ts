@@ -5,9 +5,10 @@ import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { type Condition, combinedCondition, dependsOnPeers, type Schedule } from '../../src/schedule/schedule.ts'
 import { withoutNames } from '../checks/measures.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
-import { membersOf } from '../inventory.ts'
+import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
-import { labelsOf } from '../network/topology.ts'
+import { storedObject } from '../machine/observer.ts'
+import { labelsOf, matches } from '../network/topology.ts'
 import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 import { lastsUntilMs, patienceMs } from './patience.ts'
@@ -29,7 +30,7 @@ function isForOthers(condition: Condition, labels: Readonly<Record<string, strin
     case 'never':
       return true
     case 'where':
-      return !Object.entries(condition.labels).every(([label, values]) => values.includes(labels[label] ?? ''))
+      return !matches(labels, condition.labels)
     case 'any':
       return !condition.of.some(isHere)
     case 'all':
@@ -143,7 +144,7 @@ export class Convergence {
 
   /** Returns whether a peer that appears to be blocked may still continue, on its own or after hearing from other peers. */
   #mayContinue(machine: Machine): boolean {
-    if (machine.departed || this.#leavers.has(machine.index)) return false
+    if (!this.#isStaying(machine)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
     for (const [name, { phase, reason }] of Object.entries(machine.objects)) {
       if (phase !== 'waiting' || this.#isUpgraded(machine, name)) continue
@@ -163,31 +164,29 @@ export class Convergence {
    * excludes are not counted, unless the schedule excludes all peers.
    */
   halted(hasUpgraded: boolean): Halt | undefined {
-    const reasons = new Map<string, { count: number; why: string }>()
-    let peers = 0
-    for (const machine of this.#fleet.machines) {
-      if (machine.departed || this.#leavers.has(machine.index)) continue
+    const reasons = this.#fleet.machines.flatMap((machine) => {
+      if (!this.#isStaying(machine)) return []
       const waiting = Object.entries(machine.objects).find(
         ([name, { phase, target }]) =>
           phase === 'waiting' &&
           !this.#isUpgraded(machine, name) &&
           !(hasUpgraded && this.#isForOthers(machine, name, target))
       )
-      if (waiting === undefined) continue
-      peers += 1
-      const why = waiting[1].reason
-      const same = reasons.get(withoutNames(why)) ?? { count: 0, why }
-      same.count += 1
-      reasons.set(withoutNames(why), same)
-    }
-    const [most] = [...reasons.values()].toSorted((one, other) => other.count - one.count)
-    return most === undefined ? undefined : { atMs: Math.round(this.progressMs), peers, why: most.why }
+      return waiting === undefined ? [] : [waiting[1].reason]
+    })
+    const [most] = [...Map.groupBy(reasons, withoutNames).values()].toSorted((a, b) => b.length - a.length)
+    return most === undefined ? undefined : { atMs: Math.round(this.progressMs), peers: reasons.length, why: most[0]! }
+  }
+
+  /** Returns whether a machine has neither departed nor been chosen to leave. */
+  #isStaying({ departed, index }: Machine): boolean {
+    return !departed && !this.#leavers.has(index)
   }
 
   /** Returns whether an object serves the newest version. */
   #isUpgraded(machine: Machine, object: string): boolean {
     const target = this.#operator.lastVersion
-    const { phase, current } = (machine.durable.get(`object/${object}`) as ObjectState | undefined) ?? {}
+    const { phase, current } = storedObject(machine, object) ?? {}
     if (phase?.name !== 'idle' || current?.version !== target) return false
     return machine.isSwitchedOff || machine.host.servedVersion(object) === target
   }
@@ -274,7 +273,8 @@ export class Convergence {
    * to S43).
    */
   #isHeldByOthers({ target, reason }: { target: number; reason: string }): boolean {
-    const { entries, errors, slowdowns } = this.#fleet.world
+    const { machines, scenario, world } = this.#fleet
+    const { entries, errors, slowdowns } = world
     const isHalted = reason.startsWith('halted: ')
     const judges = ({ schedule }: { schedule: Schedule }) => dependsOnPeers(combinedCondition(schedule)) || isHalted
     if (!(entries[target - 1]?.manifest.classes ?? []).some(judges)) return false
@@ -284,15 +284,10 @@ export class Convergence {
     const isBelow = (other: Machine) => Object.values(other.objects).some((one) => one.version < target)
     for (const other of this.failed) {
       if (isBelow(other) && [...other.failures].some((version) => version <= target)) return true
-      if (hasNeverServed(other) && this.#otherMembers(other).some(isBelow)) return true
+      if (hasNeverServed(other) && otherMembers(scenario, other.index).some((node) => isBelow(machines[node]!)))
+        return true
     }
     return false
-  }
-
-  /** Returns the other members of the machine's group. */
-  #otherMembers(machine: Machine): Machine[] {
-    const { machines, scenario } = this.#fleet
-    return membersOf(scenario, machine.group).flatMap((node) => (node === machine.index ? [] : [machines[node]!]))
   }
 
   /** Checks that the overlay of an idle fleet is connected and that all neighbour relations are mutual (M21). */

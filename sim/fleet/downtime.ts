@@ -5,6 +5,7 @@
  */
 import { groupCount, groupOf } from '../inventory.ts'
 import { groupName } from '../names.ts'
+import { roundTo } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
 /** Per-peer flags: has served before, is cut off by a partition, was removed, is permanently lost, is outside its online hours. */
@@ -153,7 +154,7 @@ export class Downtime {
     this.#accumulate()
     for (let service = 0; service < this.serving.length; service++)
       if (this.#hasOutage(service)) this.#endOutage(service)
-    const share = (down: number, all: number) => Math.round((1 - down / Math.max(all, 1)) * 1e6) / 1e6
+    const share = (down: number, all: number) => roundTo(1 - down / Math.max(all, 1), 6)
     return {
       time: share(this.#serviceDownMs, this.#serviceMs),
       peerTime: share(this.#peerDownMs, this.#peerMs),

@@ -1,8 +1,9 @@
 /** Injects the faults of a scenario into a simulated fleet (SPEC M11). */
 
+import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
-import { bytesOf } from '../machine/bytes.ts'
+import { bytesOf, deltaWith } from '../machine/bytes.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hash64, peerName } from '../names.ts'
 import { type Fault, immediateSchedule } from '../scenario.ts'
@@ -95,20 +96,19 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   const bytes = () => bytesOf(400)
   machine.step({ type: 'published', from: sender, topic: 'entry', bytes: forged.bytes })
   machine.step({ type: 'published', from: sender, topic: 'statement', bytes: bytes() })
-  const delta = { kind: 'delta' as const, more: false, entries: [], statements: [], records: [] }
-  machine.step({ type: 'message', from: sender, message: { ...delta, entries: [forged.bytes] } })
-  machine.step({ type: 'message', from: sender, message: { ...delta, statements: [bytes()] } })
-  machine.step({ type: 'message', from: sender, message: { ...delta, records: [bytes()] } })
-  machine.step({ type: 'message', from: sender, message: { ...delta, roots: [bytes()] } })
+  const send = (message: Message) => machine.step({ type: 'message', from: sender, message })
+  send(deltaWith({ entries: [forged.bytes] }))
+  send(deltaWith({ statements: [bytes()] }))
+  send(deltaWith({ records: [bytes()] }))
+  send(deltaWith({ roots: [bytes()] }))
   sendStolen(fleet, machine, sender)
   machine.step({ type: 'inject', request: -1, topic: 'entry', bytes: forged.bytes })
   // Contacts with bogus addresses must cost the receiver no more than one connection attempt.
   const contacts = machines.slice(0, 8).map(({ id }, ageMs) => ({ peer: id, addresses: ['/nowhere'], ageMs }))
-  for (const answer of [true, false])
-    machine.step({ type: 'message', from: sender, message: { kind: 'shuffle', contacts, answer } })
+  for (const answer of [true, false]) send({ kind: 'shuffle', contacts, answer })
   const bundle = forged.manifest.bundle.sha256
-  machine.step({ type: 'message', from: sender, message: { kind: 'have', bundle, pieces: Uint8Array.of(255) } })
-  machine.step({ type: 'message', from: sender, message: { kind: 'piece', bundle, index: 0, bytes: bytes() } })
+  send({ kind: 'have', bundle, pieces: Uint8Array.of(255) })
+  send({ kind: 'piece', bundle, index: 0, bytes: bytes() })
 }
 
 /** Sends a peer an entry that is signed with stolen keys of the previous trust root. The peer already knows the newest root (T14). */
@@ -117,8 +117,7 @@ function sendStolen({ world, scenario }: Fleet, machine: Machine, from: string):
   if (root.version === 1 || !machine.durable.has(rootKey(root))) return
   const { bytes } = world.stealEntry({ ...HOSTILE_ENTRY, lineages: scenario.lineages })
   machine.step({ type: 'published', from, topic: 'entry', bytes })
-  const message = { kind: 'delta' as const, more: false, entries: [bytes], statements: [], records: [] }
-  machine.step({ type: 'message', from, message })
+  machine.step({ type: 'message', from, message: deltaWith({ entries: [bytes] }) })
   machine.step({ type: 'inject', request: -1, topic: 'entry', bytes })
 }
 

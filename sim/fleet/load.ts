@@ -7,6 +7,7 @@
  * events.
  */
 import { listedPeer } from '../inventory.ts'
+import { roundTo, sum } from '../numbers.ts'
 import type { CallOptions, Scenario } from '../scenario.ts'
 import type { Downtime } from './downtime.ts'
 
@@ -59,7 +60,7 @@ export class Load {
     this.#backlog = new Float64Array(services)
     this.#aboveMs = new Float64Array(services)
     const listed = scenario.inventory?.rows.flatMap(({ capacity }) => (capacity === null ? [] : [capacity])) ?? []
-    const usual = calls.capacity ?? listed.reduce((sum, one) => sum + one, 0) / listed.length
+    const usual = calls.capacity ?? sum(listed) / listed.length
     this.#hasCapacity = !Number.isNaN(usual)
     if (this.#hasCapacity) downtime.weightOf = (node) => listedPeer(scenario, node)?.capacity ?? usual
     downtime.beforeChange = (service) => this.#advance(service)
@@ -93,11 +94,10 @@ export class Load {
   end(): LoadReport {
     for (let service = 0; service < this.#untilMs.length; service++) this.#advance(service)
     const aboveMs = this.#aboveMs.reduce((most, one) => Math.max(most, one), 0)
-    const rounded = (value: number) => Math.round(value * 1000) / 1000
     return {
-      highest: rounded(this.#highestPerPeer),
+      highest: roundTo(this.#highestPerPeer, 3),
       atMs: Math.round(this.#highestAtMs),
-      ...(this.#hasCapacity ? { ofCapacity: rounded(this.#highest), aboveMs: Math.round(aboveMs) } : {})
+      ...(this.#hasCapacity ? { ofCapacity: roundTo(this.#highest, 3), aboveMs: Math.round(aboveMs) } : {})
     }
   }
 

@@ -12,6 +12,7 @@ import { listedPeer, membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { SimulatedRoot } from '../machine/bytes.ts'
 import type { Machine } from '../machine/machine.ts'
+import { hasStored } from '../machine/observer.ts'
 import { groupName, peerName } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import { atVersion } from '../random/schedules.ts'
@@ -185,8 +186,8 @@ export class Operator {
   }
 
   /** Returns whether the bytes are stored on any machine that has not departed. */
-  #isStored({ bytes }: { bytes: Uint8Array }): boolean {
-    return this.#fleet.machines.some(({ departed, durable }) => !departed && [...durable.values()].includes(bytes))
+  #isStored(signed: { bytes: Uint8Array }): boolean {
+    return this.#fleet.machines.some((machine) => !machine.departed && hasStored(machine, signed))
   }
 
   /**
@@ -205,12 +206,12 @@ export class Operator {
     }
     const up = machines.filter((machine) => machine.up && !machine.corrupts)
     for (const { bytes } of world.roots.slice(1)) {
-      if (up.length === 0 || up.some(({ durable }) => [...durable.values()].includes(bytes))) continue
+      if (up.length === 0 || up.some((machine) => hasStored(machine, { bytes }))) continue
       this.#random.pick(up).step({ type: 'inject', request: -1, topic: 'root', bytes })
     }
     for (const { manifest, bytes } of [...world.entries, ...world.rivals]) {
       if (up.length === 0 || up.some((machine) => machine.disk.isUnpacked(manifest.bundle.sha256))) continue
-      const informed = up.filter((machine) => [...machine.durable.values()].includes(bytes))
+      const informed = up.filter((machine) => hasStored(machine, { bytes }))
       if (informed.length === 0) continue
       const machine = this.#random.pick(informed)
       this.#storeBundle(machine, { manifest })
@@ -272,11 +273,8 @@ export class Operator {
     const { world, machines } = this.#fleet
     if (index === undefined) return undefined
     const { made, rival } = this.#progress[index]!
-    const isKnown = ({ bytes }: Entry) => machines.some((machine) => [...machine.durable.values()].includes(bytes))
-    return [
-      ...world.entries.slice((made as Entry).version - 1),
-      ...(rival !== undefined && isKnown(rival.entry) ? [rival.entry] : [])
-    ]
+    const isRivalKnown = rival !== undefined && machines.some((machine) => hasStored(machine, rival.entry))
+    return [...world.entries.slice((made as Entry).version - 1), ...(isRivalKnown ? [rival.entry] : [])]
   }
 
   #make(action: Action): Entry | Statement | SimulatedRoot {

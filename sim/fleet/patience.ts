@@ -6,8 +6,7 @@
 
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
-import type { Fault, Scenario } from '../scenario.ts'
-import { schedulesOf, type UpgradeAction } from '../scenario.ts'
+import { type Fault, isUpgrade, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -26,7 +25,7 @@ const FETCHES = 10
 
 /** Returns the longest time for which a healthy fleet may show no progress. */
 export function patienceMs(scenario: Scenario): number {
-  const upgrades = scenario.actions.filter((one): one is UpgradeAction => one.what === 'upgrade')
+  const upgrades = scenario.actions.filter(isUpgrade)
   const quietMs = upgrades.map((one) => scheduleMs(one, scenario) + installMs(one, scenario))
   return SLACK_MS + Math.max(0, ...quietMs) + longestOff(scenario)
 }

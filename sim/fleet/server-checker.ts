@@ -8,7 +8,7 @@ import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
 import type { ServerChecks } from '../checks/checkers.ts'
 import type { Machine } from '../machine/machine.ts'
-import type { ObservedMachine } from '../machine/observer.ts'
+import { hasStatement, type ObservedMachine, storedObject } from '../machine/observer.ts'
 import type { Scenario } from '../scenario.ts'
 import type { Clusters } from './clusters.ts'
 import type { Fleet } from './fleet.ts'
@@ -32,9 +32,6 @@ interface History {
   readonly unmixed: Set<number>
   readonly finished: Set<number>
 }
-
-const stateOf = ({ durable }: ObservedMachine, object: string): ObjectState | undefined =>
-  durable.get(`object/${object}`) as ObjectState | undefined
 
 /** Returns whether the scenario is free of anything that could legitimately make a leader upgrade before another member. */
 function isUndisturbed({ faults, actions, servers, network, host, lateShare, powerCuts }: Scenario): boolean {
@@ -132,13 +129,13 @@ export class ServerChecker implements ServerChecks {
     const { world, checkers } = this.#fleet
     this.#historyOf(machine, object).finished.add(version)
     if (this.#restoredGroups.has(machine.group)) return
-    const statements = world.made.about('approve', finishTarget(stateOf(machine, object)!.current!.entry))
+    const statements = world.made.about('approve', finishTarget(storedObject(machine, object)!.current!.entry))
     const hasAgreed = (one: Machine): boolean => {
       const { ran } = this.#memberOf(one, object)
       // A member without data has nothing to lose, provided that it will not install an older version.
       if (ran.length === 0) return one.knownVersion >= version
       if (ran[0]! > version) return true
-      return ran.includes(version) && statements.some(({ hash }) => one.durable.has(`statement/${hash}`))
+      return ran.includes(version) && statements.some((statement) => hasStatement(one, statement))
     }
     const other = this.#clusterMembers(machine).find((one) => !this.#isDismissed(one) && !hasAgreed(one))
     if (other !== undefined)
@@ -158,7 +155,7 @@ export class ServerChecker implements ServerChecks {
 
   #checkOrder(machine: Machine, object: string): void {
     const { world, checkers } = this.#fleet
-    const { phase } = stateOf(machine, object)!
+    const { phase } = storedObject(machine, object)!
     if (!('entry' in phase) || (this.#clusters.leadsForMs(machine, object) ?? 0) < STABLE_MS) return
     const { version, manifest } = world.entryOf(phase.entry)!
     const isPlain = ['immediately', 'lock'].includes(manifest.classes[0]!.schedule.when.kind)
@@ -166,7 +163,7 @@ export class ServerChecker implements ServerChecks {
     if (this.#clusters.recipeOf(version)?.leader !== true || !isPlain || isReplaced) return
     if (!this.#clusters.isReady(machine, object) || this.#downgradeOf(phase.entry) !== undefined) return
     const later = this.#clusterMembers(machine).find((one) => {
-      const { current, failures = [] } = stateOf(one, object) ?? {}
+      const { current, failures = [] } = storedObject(one, object) ?? {}
       return one !== machine && current != null && current.version < version && failures.length === 0
     })
     if (later !== undefined)
@@ -176,7 +173,7 @@ export class ServerChecker implements ServerChecks {
   /** Explains why a server has not completed its upgrade, or returns undefined if it has. */
   whyNotDone({ index }: ObservedMachine, object: string): string | undefined {
     const machine = this.#fleet.machines[index]!
-    const { current, awaitsReady, finished } = stateOf(machine, object) ?? {}
+    const { current, awaitsReady, finished } = storedObject(machine, object) ?? {}
     if (current == null || !this.isServer(current.version)) return undefined
     const reason = machine.objects[object]?.reason ?? ''
     if (!this.#clusters.isReady(machine, object) || awaitsReady === true) return `${object} is not ready: ${reason}`
@@ -196,7 +193,7 @@ export class ServerChecker implements ServerChecks {
 
   #needsOperator(machine: Machine, object: string): boolean {
     const { world } = this.#fleet
-    const { current, phase, failures = [] } = stateOf(machine, object) ?? {}
+    const { current, phase, failures = [] } = storedObject(machine, object) ?? {}
     const isLive = (hash: string): boolean => !world.entries.some((one) => one.manifest.replaces?.includes(hash))
     const isRetried = (hash: string, retries: number): boolean => world.made.about('retry', hash).length > retries
     if (failures.some(({ entry, retries }) => isLive(entry) && !isRetried(entry, retries))) return true

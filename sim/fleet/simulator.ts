@@ -210,13 +210,14 @@ export class Simulator implements Fleet {
     })
     this.operator = new Operator(this, new Generator(seed, 4))
     this.byzantine = new ByzantinePeers(this, new Generator(seed, 9))
-    this.measures = new Measures(peers, () => kernel.now, {
-      bytes: () => this.links.bytes,
-      calls: () => this.clients.counts.calls,
-      failed: () => this.clients.counts.failed,
-      down: () => this.downtime.down,
-      asked: () => this.clients.load.fleetAt(kernel.now)
+    const counts = () => ({
+      bytes: this.links.bytes,
+      calls: this.clients.counts.calls,
+      failed: this.clients.counts.failed,
+      down: this.downtime.down,
+      asked: this.clients.load.fleetAt(kernel.now)
     })
+    this.measures = new Measures(peers, () => kernel.now, counts)
     this.downtime = new Downtime(scenario, () => kernel.now)
     this.convergence = new Convergence(this, this.operator)
     const context = this.#machineContext()
@@ -438,7 +439,6 @@ export class Simulator implements Fleet {
         host.run(command)
       },
       indexOf: (peer) => this.indexOf(peer),
-      addressOf,
       onAnswer: (node, answer) => operator.onAnswer(node, answer),
       onAlarm: ({ name }) => {
         this.alarms[name] = (this.alarms[name] ?? 0) + 1
@@ -449,10 +449,10 @@ export class Simulator implements Fleet {
           measures.onPhase(node, (value as ObjectState).phase.name)
           convergence.onObject(node, value as ObjectState)
         }
-        if (value === world.entries[operator.lastVersion - 1]?.bytes) measures.onInformed(node)
+        if (value === world.entries[operator.lastVersion - 1]?.bytes) measures.onReached(node, 'informed')
       },
       onUnpacked: (node, bundle) => {
-        if (world.bundles.get(bundle)?.version === operator.lastVersion) measures.onFetched(node)
+        if (world.bundles.get(bundle)?.version === operator.lastVersion) measures.onReached(node, 'fetched')
       },
       onShown: (node, objects) => measures.onShown(node, objects),
       onStopped: (node, object) => {
@@ -467,7 +467,7 @@ export class Simulator implements Fleet {
         this.clients.onServing(node, object, version)
         measures.onServing(node, version)
         this.checkers.history.onServing(node, version)
-        if (version === operator.lastVersion && this.#isUpgraded(node)) measures.onUpgraded(node)
+        if (version === operator.lastVersion && this.#isUpgraded(node)) measures.onReached(node, 'upgraded')
       }
     }
   }

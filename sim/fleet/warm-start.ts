@@ -23,6 +23,7 @@ import { UpgradeLog } from '../../src/upgrade/log.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { PackedLists } from '../kernel/compact-tables.ts'
 import { EventKind } from '../kernel/event-queue.ts'
+import { deltaWith } from '../machine/bytes.ts'
 import type { Image } from '../machine/disk.ts'
 import type { Machine, MachineContext } from '../machine/machine.ts'
 import { WarmStartMachine } from '../machine/warm-start-machine.ts'
@@ -208,7 +209,7 @@ export class WarmStart {
     const neighbours = this.#graph!.of(index)
     if (neighbours.length === 0) return []
     const from = this.#contacts[neighbours[0]!]!.peer
-    const messages = [...census, recordsOf(this.#recordsFor(index, neighbours))]
+    const messages = [...census, deltaWith({ records: this.#recordsFor(index, neighbours) })]
     return messages.map((message) => ({ type: 'message', from, message }))
   }
 
@@ -233,8 +234,12 @@ export class WarmStart {
       const news = group.filter((one) => one.signed !== sent.get(one))
       if (news.length === 0) return
       for (const one of news) sent.set(one, one.signed)
-      const messages = news.map((one): Event => {
-        return { type: 'message', from: one.id, message: recordsOf(one.signed === undefined ? [] : [one.signed.bytes]) }
+      const messages = news.map(({ id, signed }): Event => {
+        return {
+          type: 'message',
+          from: id,
+          message: deltaWith({ records: signed === undefined ? [] : [signed.bytes] })
+        }
       })
       for (const one of group) {
         const others = messages.filter((_, index) => news[index] !== one)
@@ -322,14 +327,8 @@ export class WarmStart {
 
   #groups(): number[][] {
     const { machines } = this.#fleet
-    const groups: number[][] = []
-    for (const node of this.#peers) {
-      const { group } = machines[node]!
-      if (group < 0) continue
-      groups[group] ??= []
-      groups[group].push(node)
-    }
-    return groups.filter((group) => group !== undefined)
+    const members = this.#peers.filter((node) => machines[node]!.group >= 0)
+    return [...Map.groupBy(members, (node) => machines[node]!.group).values()]
   }
 
   /** Returns the disk image of a peer that has installed version 1 and stored the operator's statements. */
@@ -377,14 +376,6 @@ interface CommonEvents {
 }
 
 const ACCEPTED: Message = { kind: 'neighbour', what: 'accept', urgent: false }
-
-const recordsOf = (records: Uint8Array[]): Message => ({
-  kind: 'delta',
-  entries: [],
-  statements: [],
-  records,
-  more: false
-})
 
 /** Returns the indexes of the actions that happen before the run: the installation, and the rosters before the next upgrade. */
 function formerActions({ actions }: Scenario): number[] {

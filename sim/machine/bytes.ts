@@ -5,6 +5,7 @@
  */
 import type { SignedAnnex } from '../../src/overlay/protocol/annex.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
+import type { MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { type PeerRecord, type SignedRecord, tellsFailure } from '../../src/overlay/protocol/record.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
@@ -86,6 +87,12 @@ export class RecordBytes extends SimulatedBytes implements SignedRecord {
 
 export const asArray = (bytes: SimulatedBytes): Uint8Array => bytes as unknown as Uint8Array
 export const bytesOf = (length: number): Uint8Array => asArray(new OtherBytes(length))
+
+/** Builds a `delta` message that contains only the given parts. */
+export function deltaWith(parts: Partial<MessageOf<'delta'>>): MessageOf<'delta'> {
+  return { kind: 'delta', entries: [], statements: [], records: [], more: false, ...parts }
+}
+
 /** Returns the argument as simulated bytes, or undefined if it is a real byte array. */
 export const simulated = (bytes: Uint8Array): SimulatedBytes | undefined =>
   (bytes as unknown) instanceof SimulatedBytes ? (bytes as unknown as SimulatedBytes) : undefined

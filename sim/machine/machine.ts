@@ -28,12 +28,14 @@ import type { DiskOptions, HostOptions, Range } from '../environment.ts'
 import { LayeredMap } from '../kernel/compact-tables.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Timers } from '../kernel/timers.ts'
+import { addressOf } from '../names.ts'
 import type { Network } from '../network/network.ts'
+import { drawWithin } from '../numbers.ts'
 import type { Curve } from '../scenario.ts'
 import { bytesOf } from './bytes.ts'
 import type { HostClusters } from './cluster-interface.ts'
 import { Disk, detached, type Image, reusedOn, unpackedOn } from './disk.ts'
-import type { MachineObserver, MachineRule, ObservedMachine } from './observer.ts'
+import { hasStatement, type MachineObserver, type MachineRule, type ObservedMachine, storedObject } from './observer.ts'
 import type { MakePeer, SimulatedPeer } from './peer-interface.ts'
 import { type PowerCuts, stepOf } from './power-loss.ts'
 import { type HostContext, SimulatedHost } from './simulated-host.ts'
@@ -65,7 +67,6 @@ export interface MachineContext {
   /** Passes a command to a host. */
   command(host: SimulatedHost, command: HostCommand, node: number): void
   indexOf(peer: string): number | undefined
-  addressOf(node: number): string
   onAnswer(node: number, answer: EffectOf<'answer'>): void
   onAlarm(alarm: EffectOf<'alarm'>): void
   /** Called when the host has reported that a version failed. */
@@ -267,7 +268,7 @@ export class Machine implements ObservedMachine, HostContext {
       case 'connect': {
         const to = this.#context.indexOf(effect.peer)
         if (to === undefined) throw new Error(`${this.id} dials ${effect.peer}, which is not in this fleet`)
-        return network.dial(this.index, to, effect.addresses.includes(this.#context.addressOf(to)))
+        return network.dial(this.index, to, effect.addresses.includes(addressOf(to)))
       }
       case 'disconnect': {
         const from = this.#context.indexOf(effect.peer)
@@ -396,8 +397,7 @@ export class Machine implements ObservedMachine, HostContext {
   }
 
   #drawMs(range: Range): number {
-    const least = range[0]
-    return (least + this.#context.random.fraction() * (range[1] - least)) * this.slowFactor
+    return drawWithin(this.#context.random, range) * this.slowFactor
   }
 
   // ---- the process
@@ -571,15 +571,14 @@ export class Machine implements ObservedMachine, HostContext {
     return this.#context.world.errors.get(version) ?? 0
   }
   committedAttempt(object: string): number | undefined {
-    return (this.durable.get(`object/${object}`) as ObjectState | undefined)?.current?.attempt
+    return storedObject(this, object)?.current?.attempt
   }
   withheld(object: string): readonly number[] {
-    return (this.durable.get(`object/${object}`) as ObjectState | undefined)?.withheld ?? []
+    return storedObject(this, object)?.withheld ?? []
   }
   mayDiscard(): boolean {
     for (const retries of this.#context.world.made.subjects('retry'))
-      if (retries.some(({ hash, body }) => body.discardFuture === true && this.durable.has(`statement/${hash}`)))
-        return true
+      if (retries.some((one) => one.body.discardFuture === true && hasStatement(this, one))) return true
     return false
   }
 

@@ -3,6 +3,7 @@
  * host commands. It does not rely on the peer's own reports, so a faulty peer cannot hide a violation.
  */
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
+import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import type { Disk } from './disk.ts'
 
@@ -27,6 +28,17 @@ export interface ObservedMachine {
   /** Returns the records that the peer holds about other peers. */
   known(): Iterable<PeerRecord>
 }
+
+export const hasStatement = ({ durable }: ObservedMachine, { hash }: { hash: string }): boolean =>
+  durable.has(`statement/${hash}`)
+
+/** Returns whether a machine has stored the bytes of an entry, a statement or a root. */
+export const hasStored = ({ durable }: ObservedMachine, { bytes }: { bytes: Uint8Array }): boolean =>
+  [...durable.values()].includes(bytes)
+
+/** Returns the durable state of an object, or undefined if the machine has not stored any. */
+export const storedObject = ({ durable }: ObservedMachine, object: string): ObjectState | undefined =>
+  durable.get(`object/${object}`) as ObjectState | undefined
 
 /** The rules in docs/internals/specification.md that the machine and its host check themselves. */
 export type MachineRule = 'M13' | 'M14' | 'M19' | 'M78'

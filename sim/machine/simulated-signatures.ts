@@ -10,16 +10,16 @@ import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protoc
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { contextOf } from '../../src/schedule/custom-api.ts'
-import type { Condition, Constraint, Schedule } from '../../src/schedule/schedule.ts'
+import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
 import { type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
-import { hash53, hash64 } from '../names.ts'
+import { hash53, hash64, hashFraction } from '../names.ts'
 import { matches } from '../network/topology.ts'
-import type { Effort, ScheduleCode, ServerVersion } from '../scenario.ts'
+import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
 import { bytesOf, type Kind, type Opened, OtherBytes, RecordBytes, type SimulatedRoot, simulated } from './bytes.ts'
 
 export interface SimulatedBundle {
@@ -30,30 +30,16 @@ export interface SimulatedBundle {
   bytes: Uint8Array[]
 }
 
-export interface EntryRequest {
+/** The contents of a log entry to create. Most fields are those of the operator's action. */
+export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'replaces'> {
   /** The lineages to upgrade. Each gets one class per version, such as Thingv1 and Thingv2. */
   lineages: string[]
-  schedule: Schedule
-  /** The condition under which future simulation objects start without waiting for a call. @default never */
-  simulate?: Condition | undefined
   /** The permissions that the code needs (SPEC H11). */
   needs?: Needs | undefined
-  /** Schedules that override `schedule` for individual lineages. */
-  schedules?: Record<string, Schedule>
   /** For each lineage, the lineages whose new version it calls. @default none */
   calls?: Record<string, string[]>
-  /** @default none */
-  code?: ScheduleCode | undefined
-  pieces: number
-  /** The size of each piece. @default the smallest allowed piece size */
-  pieceBytes?: number
-  /** Whether the class upgrades include a future and a past simulation object. */
-  future: boolean
-  past: boolean
   /** The entries that this entry replaces (SPEC R). */
   replaces?: Entry[]
-  /** @default its classes are ordinary objects */
-  server?: ServerVersion | undefined
 }
 
 const transformOf = ({ server }: EntryRequest): string | null =>
@@ -290,8 +276,8 @@ export class SigningWorld {
   breaks(version: number, { peer, labels }: Pick<PeerInit, 'peer' | 'labels'>): boolean {
     const rule = this.efforts.get(version)?.fails?.find(({ where }) => matches(labels, where))
     // The fleet id depends on the seed, so a `fails` rule hits different peers in each run.
-    if (rule !== undefined) return hash53(`${this.fleet} ${peer} ${version}`) / 2 ** 53 < rule.share
-    return hash53(`${peer} ${version}`) / 2 ** 53 < (this.broken.get(version) ?? 0)
+    if (rule !== undefined) return hashFraction(`${this.fleet} ${peer} ${version}`) < rule.share
+    return hashFraction(`${peer} ${version}`) < (this.broken.get(version) ?? 0)
   }
 
   /** Returns the size that each piece of the bundle would have in reality. */

@@ -90,14 +90,6 @@ export class Publication {
   }
 }
 
-/** An IHAVE that announces messages which the receiver lacked when the IHAVE was sent. */
-class Announcement {
-  readonly publications: readonly Publication[]
-  constructor(publications: readonly Publication[]) {
-    this.publications = publications
-  }
-}
-
 /**
  * The gossipsub routers of all simulated peers. Copies and control messages that cannot change anything are counted as traffic,
  * but are not scheduled as events.
@@ -189,10 +181,11 @@ export class SimulatedGossipsub {
   /**
    * Handles an event of kind `gossip`. If it returns a message, that message is new to the node; the caller then verifies it,
    * and calls `forward` if it is valid.
+   * @param payload a copy of a message, the list of messages that an IHAVE announces, or undefined for a heartbeat
    */
   act(node: number, from: number, payload: unknown): Publication | undefined {
     if (payload instanceof Publication) return this.#onCopy(node, from, payload) ? payload : undefined
-    if (payload instanceof Announcement) this.#onAnnouncement(node, from, payload)
+    if (Array.isArray(payload)) this.#onAnnouncement(node, from, payload)
     else this.#heartbeat(node)
     return undefined
   }
@@ -336,12 +329,12 @@ export class SimulatedGossipsub {
     }
     for (const [other, publications] of announcements) {
       const ms = this.#transport.carry(node, other, 'gossip-control', publications.length * CONTROL_BYTES)
-      if (ms !== undefined) this.#kernel.after(ms, EventKind.gossip, other, node, new Announcement(publications))
+      if (ms !== undefined) this.#kernel.after(ms, EventKind.gossip, other, node, publications)
     }
   }
 
   /** The receiver of an announcement requests the messages that it lacks (IWANT), and the announcer sends them. */
-  #onAnnouncement(node: number, from: number, { publications }: Announcement): void {
+  #onAnnouncement(node: number, from: number, publications: readonly Publication[]): void {
     if (!this.#transport.reaches(from, node)) return
     const lacking = publications.filter((one) => !one.has(node))
     if (lacking.length === 0) return

@@ -3,6 +3,7 @@
  * selects, or else by region. The cost assumes a price per gigabyte.
  */
 import type { Price } from '../environment.ts'
+import { roundTo } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
 import { type Peak, TrafficMeter } from './traffic-meter.ts'
@@ -32,8 +33,7 @@ export class LineTraffic {
   /** The kind of each peer's link, or undefined if there is only one kind. */
   readonly #kindOf: Uint8Array | undefined
   readonly #peers: Float64Array
-  readonly #sent: TrafficMeter
-  readonly #received: TrafficMeter
+  readonly #meter: TrafficMeter
 
   constructor(scenario: Scenario) {
     const { peers, places, price } = scenario
@@ -54,30 +54,21 @@ export class LineTraffic {
     }
     if (kinds.length > 1) this.#kindOf = Uint8Array.from({ length: peers }, (_, node) => kindAt(node))
     this.#peers = new Float64Array(kinds.length)
-    this.#sent = new TrafficMeter(kinds.length)
-    this.#received = new TrafficMeter(kinds.length)
+    this.#meter = new TrafficMeter(kinds.length)
     for (let node = 0; node < peers; node++) this.#peers[this.#kindOf?.[node] ?? 0]! += 1
   }
 
-  /** @param leftMs When the message left the sender's link. @param arrivedMs When it had passed the receiver's link. */
   add(from: number, to: number, bytes: number, leftMs: number, arrivedMs: number): void {
-    this.#sent.add(this.#kindOf === undefined ? 0 : this.#kindOf[from]!, bytes, leftMs)
-    this.#received.add(this.#kindOf === undefined ? 0 : this.#kindOf[to]!, bytes, arrivedMs)
+    this.#meter.add(this.#kindOf?.[from] ?? 0, this.#kindOf?.[to] ?? 0, bytes, leftMs, arrivedMs)
   }
 
   lines(): LineBytes[] {
     return this.#kinds.flatMap(({ name, price }, kind) => {
-      const [peers, sentBytes, receivedBytes] = [
-        this.#peers[kind]!,
-        this.#sent.bytes[kind]!,
-        this.#received.bytes[kind]!
-      ]
-      if (peers === 0) return []
-      const peaks = { peakSent: this.#sent.peak(kind), peakReceived: this.#received.peak(kind) }
-      const counted = { line: name, peers, sentBytes, receivedBytes, ...peaks }
+      const counted = { line: name, peers: this.#peers[kind]!, ...this.#meter.read(kind) }
+      if (counted.peers === 0) return []
       if (price === undefined) return [counted]
-      const cost = (sentBytes * price.sent + receivedBytes * price.received) / GIGABYTE
-      return [{ ...counted, cost: Math.round(cost * 1e4) / 1e4 }]
+      const cost = (counted.sentBytes * price.sent + counted.receivedBytes * price.received) / GIGABYTE
+      return [{ ...counted, cost: roundTo(cost, 4) }]
     })
   }
 }

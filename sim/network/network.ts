@@ -20,6 +20,9 @@ export interface Machines {
   isUp(node: number): boolean
 }
 
+/** What the target of a dial has to be told: that an older connection is gone, and that a new connection is open. */
+type DialResult = { gone: boolean; connected: boolean }
+
 /**
  * Opens and breaks the connections between all simulated peers, and carries messages over them. Each end is told at most once
  * that a connection has opened, and at most once that it has closed.
@@ -125,16 +128,14 @@ export class Network implements GossipTransport {
   dial(from: number, to: number, reachable: boolean): void {
     const existing = this.#neighbours.get(from, to)
     if (existing !== undefined && this.#isConnected(existing, from)) return
-    const process = this.#machines.processOf(from)
-    if (!reachable) {
-      this.#kernel.after(this.options.delayMs, EventKind.connectFailed, from, to, {
-        process,
-        reason: 'no such address'
-      })
-      return
-    }
+    if (!reachable) return this.#failDial(from, to, this.options.delayMs, 'no such address')
     const latencyMs = this.#links.delayMs(from, to) * (0.5 + this.#random.fraction()) + this.#slownessMs[to]!
-    this.#kernel.after(latencyMs, EventKind.dial, to, from, process)
+    this.#kernel.after(latencyMs, EventKind.dial, to, from, this.#machines.processOf(from))
+  }
+
+  /** Tells the dialler's current process, after a delay, that its connection attempt failed. */
+  #failDial(from: number, to: number, delayMs: number, reason: string): void {
+    this.#kernel.after(delayMs, EventKind.connectFailed, from, to, { process: this.#machines.processOf(from), reason })
   }
 
   /** Whether the connection is open, and this end knows it. */
@@ -142,21 +143,17 @@ export class Network implements GossipTransport {
     return this.#connections.isOpen(id) && this.#connections.told(this.#connections.end(id, node)) === CONNECTED
   }
 
-  /**
-   * Handles a dial that reaches its target. The result says which of two things to tell the target: that an older connection is
-   * gone, and that a new connection is open.
-   */
-  onDial(to: number, from: number, process: number): { gone: boolean; connected: boolean } {
+  /** Handles a dial that reaches its target. */
+  onDial(to: number, from: number, process: number): DialResult {
     const nothing = { gone: false, connected: false }
     if (!this.#machines.isUp(from) || this.#machines.processOf(from) !== process) return nothing
     const backMs = this.#links.delayMs(to, from) * (0.5 + this.#random.fraction())
     if (this.#isSeparated(from, to)) {
-      const failure = { process, reason: 'timed out' }
-      this.#kernel.after(this.options.dialTimeoutMs, EventKind.connectFailed, from, to, failure)
+      this.#failDial(from, to, this.options.dialTimeoutMs, 'timed out')
       return nothing
     }
     if (!this.#machines.isUp(to)) {
-      this.#kernel.after(backMs, EventKind.connectFailed, from, to, { process, reason: 'refused' })
+      this.#failDial(from, to, backMs, 'refused')
       return nothing
     }
     const existing = this.#neighbours.get(to, from)
@@ -168,12 +165,7 @@ export class Network implements GossipTransport {
     return this.#open(to, from, backMs, existing)
   }
 
-  #open(
-    to: number,
-    from: number,
-    latencyMs: number,
-    existing: number | undefined
-  ): { gone: boolean; connected: boolean } {
+  #open(to: number, from: number, latencyMs: number, existing: number | undefined): DialResult {
     const at = this.#kernel.now + latencyMs + this.#slownessMs[from]!
     // If the dialler has not noticed that its previous connection broke, it is told about the break before it is told about the
     // new connection.
@@ -217,8 +209,7 @@ export class Network implements GossipTransport {
     }
     this.#connections.tell(end, GONE)
     if (this.#neighbours.get(node, other) === id) this.#neighbours.delete(node, other)
-    const failure = { process: this.#machines.processOf(node), reason: 'broke at once' }
-    this.#kernel.after(0, EventKind.connectFailed, node, other, failure)
+    this.#failDial(node, other, 0, 'broke at once')
     return -1
   }
 

@@ -6,7 +6,7 @@
 import { Cron } from 'croner'
 import type { OnlineTimes } from '../environment.ts'
 import { listedPeer } from '../inventory.ts'
-import { hash53 } from '../names.ts'
+import { hashFraction } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import { labelsOf, matches } from './topology.ts'
 
@@ -98,7 +98,7 @@ export class OnlineSessions {
   }
 
   #drawn(node: number, what: string): number {
-    return hash53(`${this.#scenario.seed}/${what}/${node}`) / 2 ** 53
+    return hashFraction(`${this.#scenario.seed}/${what}/${node}`)
   }
 
   #calendarOf(times: OnlineTimes, timezone: string): Calendar {

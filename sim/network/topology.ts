@@ -6,24 +6,12 @@
 import type { Generator } from '../../src/prng.ts'
 import type { Where } from '../environment.ts'
 import { listedPeer, seatOf } from '../inventory.ts'
-import { hash53 } from '../names.ts'
+import { hashFraction } from '../names.ts'
+import { indexAt } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
 export const matches = (labels: Readonly<Record<string, string>>, where: Where): boolean =>
   Object.entries(where).every(([label, values]) => values.includes(labels[label] ?? ''))
-
-/** Hashes a string to a number between 0 and 1. */
-const fractionOf = (text: string): number => hash53(text) / 2 ** 53
-
-/** Makes a weighted choice: returns the index of the share that contains `point`, a number between 0 and 1. */
-function indexAt(shares: readonly number[], point: number): number {
-  let left = point * shares.reduce((sum, share) => sum + share, 0)
-  for (let index = 0; index < shares.length; index++) {
-    left -= shares[index]!
-    if (left < 0) return index
-  }
-  return shares.length - 1
-}
 
 /** Returns the index of a node's region, or 0 if the scenario has no regions. */
 export function placeOf(scenario: Scenario, node: number): number {
@@ -32,12 +20,13 @@ export function placeOf(scenario: Scenario, node: number): number {
   const listed = places.names.indexOf(listedPeer(scenario, node)?.labels['region'] ?? '')
   if (listed >= 0) return listed
   // Peers that share a link are in the same region.
-  if (typeof sites === 'number') return indexAt(places.shares, fractionOf(`${seed}/place/S${Math.floor(node / sites)}`))
+  if (typeof sites === 'number')
+    return indexAt(places.shares, hashFraction(`${seed}/place/S${Math.floor(node / sites)}`))
   const seat = seatOf(scenario, node)
-  if (seat === undefined) return indexAt(places.shares, fractionOf(`${seed}/place/${node}`))
+  if (seat === undefined) return indexAt(places.shares, hashFraction(`${seed}/place/${node}`))
   // Spacing the members of a group evenly spreads them over as many regions as the shares allow.
   const apart = places.groupsTogether || sites === 'group' ? 0 : seat.member / seat.of
-  return indexAt(places.shares, (fractionOf(`${seed}/place/G${seat.group}`) + apart) % 1)
+  return indexAt(places.shares, (hashFraction(`${seed}/place/G${seat.group}`) + apart) % 1)
 }
 
 const NO_LABELS: Record<string, string> = {}
@@ -54,7 +43,7 @@ export function labelsOf(scenario: Scenario, node: number): Record<string, strin
   const region = places === null ? regions[node % Math.max(1, regions.length)] : places.names[placeOf(scenario, node)]
   if (region !== undefined) labels['region'] = region
   for (const [label, values] of Object.entries(scenario.labels)) {
-    const chosen = indexAt(Object.values(values), fractionOf(`${seed}/label/${label}/${node}`))
+    const chosen = indexAt(Object.values(values), hashFraction(`${seed}/label/${label}/${node}`))
     labels[label] = Object.keys(values)[chosen]!
   }
   return listed === undefined ? labels : Object.assign(labels, listed)

@@ -1,4 +1,4 @@
-/** Counts the bytes of each link or site, and finds its busiest minute (SPEC M73). */
+/** Counts the bytes that each link or site sends and receives, and finds the busiest minute in each direction (SPEC M73). */
 
 const MINUTE_MS = 60_000
 
@@ -9,7 +9,44 @@ export interface Peak {
   atMs: number
 }
 
+export interface Traffic {
+  sentBytes: number
+  receivedBytes: number
+  peakSent: Peak
+  peakReceived: Peak
+}
+
+/** Measures the traffic of a fixed number of links or sites, which are identified by their index. */
 export class TrafficMeter {
+  readonly #sent: OneWayMeter
+  readonly #received: OneWayMeter
+
+  constructor(count: number) {
+    this.#sent = new OneWayMeter(count)
+    this.#received = new OneWayMeter(count)
+  }
+
+  /** @param leftMs when the message left the sender's link @param arrivedMs when it had passed the receiver's link */
+  add(sender: number, receiver: number, bytes: number, leftMs: number, arrivedMs: number): void {
+    this.#sent.add(sender, bytes, leftMs)
+    this.#received.add(receiver, bytes, arrivedMs)
+  }
+
+  read(index: number): Traffic {
+    return {
+      sentBytes: this.#sent.bytes[index]!,
+      receivedBytes: this.#received.bytes[index]!,
+      peakSent: this.#sent.peak(index),
+      peakReceived: this.#received.peak(index)
+    }
+  }
+}
+
+/** Returns the higher of the two peaks, in bytes per second. */
+export const peakRate = ({ peakSent, peakReceived }: Traffic): number =>
+  Math.max(peakSent.bytesPerSecond, peakReceived.bytesPerSecond)
+
+class OneWayMeter {
   readonly bytes: Float64Array
   readonly #minute: Int32Array
   /** The bytes in the current minute, and the bytes in the busiest minute. */

@@ -7,8 +7,8 @@ import { Generator } from '../../src/prng.ts'
 import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
 import { MILLION } from '../../src/schedule/schedule.ts'
 import { peerName } from '../names.ts'
-import { type Action, type Fault, immediateSchedule, type PausedOf, type UpgradeAction } from '../scenario.ts'
-import { REGIONS } from './schedules.ts'
+import type { Action, Fault, PausedOf } from '../scenario.ts'
+import { laterUpgrades, REGIONS } from './schedules.ts'
 
 export interface Draft {
   seed: number
@@ -35,12 +35,9 @@ function drawRotations(random: Generator, { actions, untilMs }: Draft): void {
     actions.push({ atMs: random.between(1000, untilMs), what: 'rotate' })
 }
 
-const upgradesIn = (actions: readonly Action[]): UpgradeAction[] =>
-  actions.filter((one): one is UpgradeAction => one.what === 'upgrade' && one.schedule !== immediateSchedule)
-
 /** May append a forked or bad upgrade, followed by an upgrade that replaces it. */
 function drawLastUpgrades(random: Generator, { actions, untilMs }: Draft): void {
-  const upgrades = upgradesIn(actions)
+  const upgrades = laterUpgrades(actions)
   const last = upgrades.at(-1)
   const isTaken = upgrades.some((one) => one.replaces !== undefined) || actions.some((one) => one.what === 'leave')
   if (last === undefined || isTaken) return
@@ -78,7 +75,7 @@ function firstCanaries(random: Generator): Condition {
 
 /** Makes some upgrades wait for a manual approval, and schedules that approval. */
 function waitForApproval(random: Generator, { actions }: Draft): void {
-  for (const action of upgradesIn(actions)) {
+  for (const action of laterUpgrades(actions)) {
     if (action.broken !== undefined || !random.chance(0.12)) continue
     const { when, constraints } = action.schedule
     action.schedule = { when: { kind: 'all', of: [when, { kind: 'manual' }] }, constraints }

@@ -3,7 +3,7 @@
  * a removed part is removed as well, so that the result is still a valid scenario.
  */
 
-import type { Condition } from '../../src/schedule/schedule.ts'
+import { type Condition, conditionsOf } from '../../src/schedule/schedule.ts'
 import type { Action, Fault, Scenario, UpgradeAction } from '../scenario.ts'
 
 /**
@@ -74,7 +74,7 @@ function isComplete(action: Action, kept: readonly Action[], all: readonly Actio
 
 const isWithout = ({ members }: { members?: number[] }, node: number): boolean => members?.includes(node) === false
 
-const isManual = (when: Condition): boolean => JSON.stringify(when).includes('"manual"')
+const isManual = (when: Condition): boolean => [...conditionsOf(when)].some(({ kind }) => kind === 'manual')
 
 /** Updates an action's references to other actions to their new indexes. */
 function withReferences(action: Action, place: (index: number) => number): Action {

@@ -5,6 +5,7 @@
 import { Generator } from '../../src/prng.ts'
 import type { Condition, Constraint } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
+import { indexAt, sum } from '../numbers.ts'
 import {
   type Action,
   type Fault,
@@ -15,7 +16,7 @@ import {
   scenario
 } from '../scenario.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
-import { addPeerConditions, REGIONS } from './schedules.ts'
+import { addPeerConditions, laterUpgrades, REGIONS } from './schedules.ts'
 
 /** Derives a new seed from the current time in seconds. The seed is short enough to retype. */
 export const freshSeed = (nowMs: number): number => 1_000_000 + (Math.floor(nowMs / 1000) % 1_000_000_000)
@@ -185,8 +186,8 @@ function drawActions(
 
 /** Adds canaries to some upgrades. */
 function addCanaries(random: Generator, actions: Action[]): void {
-  for (const action of actions) {
-    if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.3)) continue
+  for (const action of laterUpgrades(actions)) {
+    if (!random.chance(0.3)) continue
     const share = random.pick([{ count: random.between(1, 4) }, { perMillion: random.between(1, 600_000) }])
     const canary = { kind: 'canary' as const, share, soakMs: random.below(30_000) }
     const { when, constraints } = action.schedule
@@ -222,8 +223,8 @@ export const scheduleCodes: Readonly<Record<string, ScheduleCode>> = { moody }
 
 /** Adds a custom schedule to some upgrades. */
 function addCode(random: Generator, actions: Action[]): void {
-  for (const action of actions) {
-    if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.2)) continue
+  for (const action of laterUpgrades(actions)) {
+    if (!random.chance(0.2)) continue
     const { when, constraints } = action.schedule
     action.code = moody
     action.schedule = { when: { kind: 'all', of: [when, { kind: 'custom', module: 'moody.js' }] }, constraints }
@@ -232,8 +233,7 @@ function addCode(random: Generator, actions: Action[]): void {
 
 /** Adds further constraints to some upgrades. Each is eventually satisfied, or causes a wait that the convergence check accepts (M18). */
 function addConstraints(random: Generator, actions: Action[]): void {
-  for (const action of actions) {
-    if (action.what !== 'upgrade' || action.schedule === immediateSchedule) continue
+  for (const action of laterUpgrades(actions)) {
     const { when, constraints } = action.schedule
     const drawn: Constraint[] = []
     if (random.chance(0.25)) {
@@ -282,11 +282,13 @@ function drawWeights(random: Generator): Weights {
 }
 
 function drawEvents(random: Generator, weights: Weights, count: number, untilMs: number): Fault[] {
-  const total = Object.values(weights).reduce((sum, weight) => sum + weight, 0)
-  if (total === 0) return []
+  const kinds = Object.keys(weights) as (keyof Weights)[]
+  const shares = Object.values(weights)
+  if (sum(shares) === 0) return []
   const faults: Fault[] = []
   for (let left = random.between(0, count * 6); left > 0; left--) {
-    drawFault(random, drawKind(random, weights, total), random.between(1000, untilMs - 1), count, faults)
+    const kind = kinds[indexAt(shares, random.fraction())]!
+    faults.push(...drawFault(random, kind, random.between(1000, untilMs - 1), count))
   }
   return faults.sort((a, b) => a.atMs - b.atMs)
 }
@@ -318,42 +320,28 @@ function restoreCopies(random: Generator, faults: Fault[], count: number, untilM
   }
 }
 
-function drawKind(random: Generator, weights: Weights, total: number): keyof Weights {
-  let point = random.fraction() * total
-  for (const [kind, weight] of Object.entries(weights) as [keyof Weights, number][]) {
-    point -= weight
-    if (point < 0) return kind
-  }
-  return 'call'
-}
-
-function drawFault(random: Generator, what: keyof Weights, atMs: number, count: number, faults: Fault[]): void {
+function drawFault(random: Generator, what: keyof Weights, atMs: number, count: number): Fault[] {
   const node = random.below(count)
   const from = random.below(count)
   switch (what) {
     case 'crash':
-      faults.push({ atMs, what, node, downMs: random.pick([5, 500, 5000, 60_000]) * (0.5 + random.fraction()) })
-      return
+      return [{ atMs, what, node, downMs: random.pick([5, 500, 5000, 60_000]) * (0.5 + random.fraction()) }]
     case 'partition':
-      faults.push({ atMs, what, cells: Array.from({ length: count }, () => random.below(2)) })
-      faults.push({ atMs: atMs + random.between(1000, 40_000), what: 'heal' })
-      return
+      return [
+        { atMs, what, cells: Array.from({ length: count }, () => random.below(2)) },
+        { atMs: atMs + random.between(1000, 40_000), what: 'heal' }
+      ]
     case 'flap':
-      faults.push({ atMs, what, node, share: random.pick([0.3, 1]) })
-      return
+      return [{ atMs, what, node, share: random.pick([0.3, 1]) }]
     case 'slow':
-      faults.push({ atMs, what, node, delayMs: random.pick([50, 2000, 12_000]), factor: random.pick([3, 30]) })
-      return
+      return [{ atMs, what, node, delayMs: random.pick([50, 2000, 12_000]), factor: random.pick([3, 30]) }]
     case 'skew':
-      faults.push({ atMs, what, node, skewMs: random.between(-30_000, 600_000) })
-      return
+      return [{ atMs, what, node, skewMs: random.between(-30_000, 600_000) }]
     case 'forge':
     case 'call':
-      faults.push({ atMs, what, node, from })
-      return
+      return [{ atMs, what, node, from }]
     case 'kill':
     case 'rot':
-      faults.push({ atMs, what, node })
-      return
+      return [{ atMs, what, node }]
   }
 }

@@ -2,16 +2,20 @@
 import { Generator } from '../../src/prng.ts'
 import { type Condition, MILLION, type Schedule } from '../../src/schedule/schedule.ts'
 import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'
-import { type Action, immediateSchedule } from '../scenario.ts'
+import { type Action, immediateSchedule, isUpgrade, type UpgradeAction } from '../scenario.ts'
 
 /** The values of the label `region` in random scenarios. */
 export const REGIONS = ['eu', 'us', 'asia']
 
+/** Returns all upgrades except the installation of version 1, which is the only one that uses `immediateSchedule` itself. */
+export const laterUpgrades = (actions: readonly Action[]): UpgradeAction[] =>
+  actions.filter(isUpgrade).filter(({ schedule }) => schedule !== immediateSchedule)
+
 /** Adds a condition that depends on other peers to some of the upgrades. */
 export function addPeerConditions(seed: number, actions: Action[], lineages: readonly string[], untilMs: number): void {
   const random = new Generator(seed, 11)
-  for (const action of actions) {
-    if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.4)) continue
+  for (const action of laterUpgrades(actions)) {
+    if (!random.chance(0.4)) continue
     const { when, constraints } = action.schedule
     const condition = drawCondition(random, when, lineages)
     const of = random.chance(0.5) ? [condition, when] : [when, condition]
@@ -48,13 +52,13 @@ const NOWHERE = 'atlantis'
 
 /** Makes some upgrades wait for a domain that has no peers, until an operator hastens them (S47). */
 function misspellDomains(random: Generator, actions: Action[], untilMs: number): void {
-  for (const [upgrade, action] of actions.entries()) {
-    if (action.what !== 'upgrade' || action.schedule === immediateSchedule || !random.chance(0.06)) continue
+  for (const action of laterUpgrades(actions)) {
+    if (!random.chance(0.06)) continue
     const { when, constraints } = action.schedule
     const domains: Condition = { kind: 'domains', by: 'region', order: [[NOWHERE]], everyMs: 0, success: MILLION }
     const both: Condition = { kind: 'all', of: [domains, when] }
     action.schedule = { when: conflictingOrders(both) === undefined ? both : domains, constraints }
-    actions.push({ atMs: Math.max(action.atMs, untilMs) + 20_000, what: 'hasten', upgrade })
+    actions.push({ atMs: Math.max(action.atMs, untilMs) + 20_000, what: 'hasten', upgrade: actions.indexOf(action) })
   }
 }
 

@@ -5,11 +5,9 @@
 
 import { Generator } from '../../src/prng.ts'
 import { calmHost, calmNetwork, type Range, type ServerOptions } from '../environment.ts'
-import type { Action, Scenario, ServerVersion, UpgradeAction } from '../scenario.ts'
+import { type Action, isUpgrade, type Scenario, type ServerVersion, type UpgradeAction } from '../scenario.ts'
 import { withActions } from './parts.ts'
 import { drawScenario, type RandomScenario } from './scenario.ts'
-
-const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
 
 /** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawServerScenario(seed: number, peers?: number): RandomScenario {

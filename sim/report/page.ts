@@ -1,9 +1,8 @@
 /** Renders the report as a self-contained HTML page, without scripts, web fonts or other files (SPEC M31). */
 import { briefingOf } from '../runs/briefing.ts'
 import type { Run } from '../runs/outcome.ts'
-import { isTime, MEASURES, nameOf, type Spread, summarize } from '../runs/statistics.ts'
+import { formatSpread, MEASURES, nameOf, summarize } from '../runs/statistics.ts'
 import { answersOf, resultOf } from '../runs/terminal.ts'
-import { spanOf } from '../span.ts'
 import { comparisons, middleRuns, plotsOf } from './report-plots.ts'
 import { escaped, type Plot, svgOf } from './svg-plot.ts'
 
@@ -27,11 +26,6 @@ const figure = (plot: Plot): string =>
 export const gallery = (plots: readonly Plot[]): string => `<div class="plots">${plots.map(figure).join('\n')}</div>`
 const number = (one: number): string =>
   one.toLocaleString('en', { maximumFractionDigits: one >= 1 ? 1 : one > 0.99 ? 6 : 4 })
-function spread(measure: string, one: Spread | undefined): string {
-  if (one === undefined) return 'not measured'
-  const [p50, p95] = [one.p50, one.p95].map((value) => (isTime(measure) && value > 0 ? spanOf(value) : number(value)))
-  return p50 === p95 ? p50! : `${p50} / ${p95}`
-}
 
 /** Renders a table with the p50 and p95 of each measure over the runs of each variant. */
 function table(runs: readonly Run[]): string {
@@ -39,7 +33,9 @@ function table(runs: readonly Run[]): string {
   const row = (cells: readonly string[], tag = 'td') =>
     `<tr>${cells.map((one) => `<${tag}>${escaped(one)}</${tag}>`).join('')}</tr>`
   const measured = Object.keys(MEASURES).filter((name) => summaries.some((one) => one.measures[name] !== undefined))
-  const rows = measured.map((name) => row([name, ...summaries.map((one) => spread(name, one.measures[name]))]))
+  const rows = measured.map((name) =>
+    row([name, ...summaries.map((one) => formatSpread(one, name, number) ?? 'not measured')])
+  )
   const head = [row(['p50 / p95 of runs', ...summaries.map((one) => nameOf(one.variant))], 'th')]
   const counts = [
     row(['runs', ...summaries.map((one) => String(one.runs))]),

@@ -7,39 +7,23 @@ import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Run } from '../runs/outcome.ts'
 import { MEASURES, nameOf, type Summary } from '../runs/statistics.ts'
+import { describeFileError } from '../scenario-file/input-files.ts'
 import { reportOf } from './page.ts'
 import { svgOf } from './svg-plot.ts'
 import { sweepPlot } from './sweep-plots.ts'
 
 /** Creates the output directory. Call this before the runs, which may take hours. @throws Refusal Usage if the directory is not writable */
-export const prepareReport = (directory: string): Promise<void> =>
-  refusing(directory, async () => {
+export const prepareReport = (directory: string): Promise<void> => writeFiles(directory, {})
+
+/** Creates the directory if necessary, and writes the files into it. @param files the contents by file name */
+async function writeFiles(directory: string, files: Readonly<Record<string, string>>): Promise<void> {
+  try {
     await mkdir(directory, { recursive: true })
     await access(directory, constants.W_OK)
-  })
-
-const CAUSES: Readonly<Record<string, string>> = {
-  ENOENT: 'there is no such file',
-  EISDIR: 'it is a directory',
-  EEXIST: 'it is a file',
-  ENOTDIR: 'a part of this path is a file',
-  EACCES: 'permission denied',
-  EROFS: 'this disk is read-only',
-  ENOSPC: 'the disk is full'
-}
-export function describeFileError(error: unknown): string {
-  const { code = '', message } = error as NodeJS.ErrnoException
-  return CAUSES[code] ?? (code || message)
-}
-
-async function refusing(directory: string, write: () => Promise<unknown>): Promise<void> {
-  try {
-    await write()
+    await Promise.all(Object.entries(files).map(([name, text]) => writeFile(join(directory, name), text)))
   } catch (error) {
     const name = hasCode(error, 'ENOSPC') ? 'NoSpace' : hasCode(error, 'EIO', 'EROFS') ? 'DiskFailure' : 'Usage'
-    throw new Refusal(name, `--out ${directory}: ${describeFileError(error)}`, {
-      fix: 'choose a writable directory'
-    })
+    throw new Refusal(name, `--out ${directory}: ${describeFileError(error)}`, { fix: 'choose a writable directory' })
   }
 }
 
@@ -50,16 +34,12 @@ export async function writeReport(
   command: string
 ): Promise<void> {
   const { html, plots } = reportOf(runs, description, command)
-  const files = {
+  await writeFiles(directory, {
     'report.html': html,
     'series.csv': seriesOf(runs),
     'runs.csv': runsOf(runs),
     'runs.jsonl': runs.map((run) => `${JSON.stringify(run)}\n`).join(''),
     ...Object.fromEntries(Object.entries(plots).map(([name, svg]) => [`${name}.svg`, `${svg}\n`]))
-  }
-  await refusing(directory, async () => {
-    await mkdir(directory, { recursive: true })
-    await Promise.all(Object.entries(files).map(([name, text]) => writeFile(join(directory, name), text)))
   })
 }
 
@@ -83,12 +63,9 @@ export async function writeSweepPlot(
     throw new Refusal('Usage', `--plot ${measure}: no run has this measure`, {
       fix: 'choose a measure from the results table'
     })
-  const path = join(directory, `${plot.name}.svg`)
-  await refusing(directory, async () => {
-    await mkdir(directory, { recursive: true })
-    await writeFile(path, `${svgOf(plot)}\n`)
-  })
-  return path
+  const name = `${plot.name}.svg`
+  await writeFiles(directory, { [name]: `${svgOf(plot)}\n` })
+  return join(directory, name)
 }
 
 // ---- CSV

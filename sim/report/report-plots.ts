@@ -1,28 +1,20 @@
 /** Defines the plots in a report (SPEC M31). */
 
 import { formatPercent } from '../../src/format.ts'
-import type { Point } from '../checks/measures.ts'
-import { type Curves, type Run, STEPS } from '../runs/outcome.ts'
+import { countUpgrading, type Point, STAGES, type Stage } from '../checks/measures.ts'
+import { sum } from '../numbers.ts'
+import { countDown } from '../runs/earlier-releases.ts'
+import type { Curves, Run } from '../runs/outcome.ts'
 import { nameOf } from '../runs/statistics.ts'
-import { bytesOf } from '../span.ts'
+import { bytesOf, formatScaled } from '../span.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 
-const DOWN = ['draining', 'transforming', 'proving', 'activating', 'returning']
 /** The number of waiting reasons that are drawn separately. Rarer reasons are combined into one area. */
 const MOST_REASONS = 7
 /** The maximum number of runs that one plot compares. */
 const MOST_LINES = 10
 
-const time = (ms: number): string => {
-  const units: [number, string][] = [
-    [86_400_000, 'd'],
-    [3_600_000, 'h'],
-    [60_000, 'min'],
-    [1000, 's']
-  ]
-  const [length, unit] = units.find(([one]) => Math.abs(ms) >= one) ?? [1, 'ms']
-  return `${Number((ms / length).toPrecision(3))} ${unit}`
-}
+const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000, ms: 1 })
 
 /** Returns the median run of each variant, by the time that 99% of its peers took to upgrade. */
 export function middleRuns(runs: readonly Run[]): Run[] {
@@ -54,7 +46,7 @@ export function plotsOf(run: Run): Plot[] {
 const since = { label: 'since the upgrade was accepted (logarithmic)', format: time, time: true, log: true }
 
 /** Plots the fraction of peers that have reached a stage over time. A time of 0 is drawn as 0.5 ms, because the axis is logarithmic. */
-function reachedLine(name: string, { reached }: Curves, step: (typeof STEPS)[number]): Line {
+function reachedLine(name: string, { reached }: Curves, step: Stage): Line {
   const { share, quantilesMs } = reached[step]
   const last = quantilesMs.length - 1
   return { name, points: quantilesMs.map((ms, index): XY => [Math.max(0.5, ms), (index / last) * share]) }
@@ -68,44 +60,33 @@ function spread({ curves }: Run): Plot {
       'The percentage of peers that have learned of the last upgrade, downloaded its bundle, and started serving it.',
     x: since,
     y: { label: 'peers', format: formatPercent },
-    lines: STEPS.map((step) => reachedLine(step, curves, step)),
+    lines: STAGES.map((step) => reachedLine(step, curves, step)),
     steps: true
   }
 }
 
-/** Returns one series for each name. */
-const named = (
-  points: readonly Point[],
-  names: readonly string[],
-  of: (point: Point, name: string) => number
-): Line[] => names.map((name) => ({ name, points: points.map((point): XY => [point.atMs, of(point, name)]) }))
+/** Returns a time series with one value for each point. */
+const series = (name: string, points: readonly Point[], of: (point: Point) => number): Line => ({
+  name,
+  points: points.map((point) => [point.atMs, of(point)])
+})
 
 const simulated = { label: 'simulated time', format: time, time: true }
 
 function versions(points: readonly Point[]): Plot {
   const all = [...new Set(points.flatMap((point) => Object.keys(point.versions)))].sort((a, b) => Number(a) - Number(b))
-  const lines = named(points, all, (point, version) => point.versions[Number(version)] ?? 0)
   return {
     name: 'versions',
     title: 'Versions',
     caption: 'The number of peers on each version.',
     x: simulated,
     y: { label: 'peers' },
-    lines: lines.map((one) => ({ ...one, name: `version ${one.name}` })),
+    lines: all.map((version) => series(`version ${version}`, points, (point) => point.versions[Number(version)] ?? 0)),
     stacked: true
   }
 }
 
-/** Returns the number of peers that are not serving. Results from earlier releases only have the peers that are down for an upgrade. */
-const downIn = ({ down, phases: of }: Point): number => down ?? DOWN.reduce((sum, phase) => sum + (of[phase] ?? 0), 0)
-
 function phases(points: readonly Point[]): Plot {
-  const fetching = points.map((point): XY => [point.atMs, point.phases['fetching'] ?? 0])
-  const waitingToo = points.map((point): XY => [point.atMs, point.phases['waiting'] ?? 0])
-  const upgrading = points.map(
-    (point): XY => [point.atMs, DOWN.reduce((sum, phase) => sum + (point.phases[phase] ?? 0), 0)]
-  )
-  const down = points.map((point): XY => [point.atMs, downIn(point)])
   return {
     name: 'phases',
     title: 'Upgrade phases',
@@ -114,10 +95,10 @@ function phases(points: readonly Point[]): Plot {
     x: simulated,
     y: { label: 'peers' },
     lines: [
-      { name: 'fetching', points: fetching },
-      { name: 'waiting', points: waitingToo },
-      { name: 'down for the upgrade', points: upgrading },
-      { name: 'down for any reason', points: down }
+      series('fetching', points, (point) => point.phases['fetching'] ?? 0),
+      series('waiting', points, (point) => point.phases['waiting'] ?? 0),
+      series('down for the upgrade', points, countUpgrading),
+      series('down for any reason', points, countDown)
     ],
     steps: true
   }
@@ -129,15 +110,15 @@ function waiting(points: readonly Point[]): Plot {
     for (const [reason, count] of Object.entries(reasons)) weights.set(reason, (weights.get(reason) ?? 0) + count)
   const all = [...weights].sort(([, a], [, b]) => b - a).map(([reason]) => reason)
   const [drawn, rest] = [all.slice(0, MOST_REASONS), all.slice(MOST_REASONS)]
-  const lines = named(points, drawn, ({ reasons }, reason) => reasons[reason] ?? 0)
-  const others = points.map(({ atMs, reasons }): XY => [atMs, rest.reduce((sum, one) => sum + (reasons[one] ?? 0), 0)])
+  const lines = drawn.map((reason) => series(reason, points, ({ reasons }) => reasons[reason] ?? 0))
+  if (rest.length > 0) lines.push(series('others', points, ({ reasons }) => sum(rest.map((one) => reasons[one] ?? 0))))
   return {
     name: 'waiting',
     title: 'What peers wait for',
     caption: 'Waiting peers, by the reason that their schedule gives.',
     x: simulated,
     y: { label: 'peers' },
-    lines: [...lines, ...(rest.length === 0 ? [] : [{ name: 'others', points: others }])],
+    lines,
     stacked: true
   }
 }
@@ -212,13 +193,13 @@ function perPeer({ sentBytes }: Curves): Plot {
 export function comparisons(runs: readonly Run[]): Plot[] {
   const shown = middleRuns(runs).slice(0, MOST_LINES)
   if (shown.length < 2 || shown.some(({ curves }) => curves.points.length < 2)) return []
-  const reached = (step: (typeof STEPS)[number]) =>
+  const reached = (step: Stage) =>
     shown.map(({ outcome, curves }) => reachedLine(nameOf(outcome.variant), curves, step))
   const down = shown.map(({ outcome, curves: { points, acceptedAtMs } }) => ({
     name: nameOf(outcome.variant),
     points: points
       .filter(({ atMs }) => atMs > acceptedAtMs)
-      .map((point): XY => [point.atMs - acceptedAtMs, downIn(point)])
+      .map((point): XY => [point.atMs - acceptedAtMs, countDown(point)])
   }))
   const y = { label: 'peers', format: formatPercent }
   const plot = (name: string, title: string, caption: string, lines: Line[], axis: Axis = y): Plot => ({

@@ -1,6 +1,7 @@
 /** Summarises a run in about ten lines for decision makers: what happens, when, and at what risk (SPEC M75). */
-import { formatPercent } from '../../src/format.ts'
+import { formatCount, formatPercent } from '../../src/format.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
+import { hasPlanningMeasures } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
 
 /** The fraction of peers that the example of a rare bug affects. */
@@ -8,7 +9,7 @@ const RARE = 0.01
 
 /** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
 export function briefingOf(outcome: Outcome): string[] {
-  if (outcome.mostDown === undefined) return []
+  if (!hasPlanningMeasures(outcome)) return []
   const { peers, sites, scenario, upgraded, availability, mostDown, seed } = outcome
   const version = `version ${outcome.versions.at(-1)?.version ?? 1}`
   const there = sites === undefined ? '' : ` at ${sites.sites.toLocaleString('en')} sites`
@@ -17,7 +18,7 @@ export function briefingOf(outcome: Outcome): string[] {
   const order =
     first === undefined
       ? 'There are no canaries.'
-      : `${count(first, 'peer')} ${first === 1 ? 'upgrades' : 'upgrade'} first, and the others follow if that succeeds.`
+      : `${formatCount(first, 'peer')} ${first === 1 ? 'upgrades' : 'upgrade'} first, and the others follow if that succeeds.`
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
   const reached =
     upgraded.peers === 0
@@ -30,19 +31,17 @@ export function briefingOf(outcome: Outcome): string[] {
     `What happens: the upgrade is injected at ${source}. ${order}`,
     `When: counting from the injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
-    `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${count(mostDown.peers, 'peer')} down at once.`,
+    `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${formatCount(mostDown.peers, 'peer')} down at once.`,
     `Network: ${networkIn(outcome)}`,
-    `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${count(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
+    `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${formatCount(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
     `Risk if a bug affects 1% of the peers: ${rareFault(first)}`
   ]
 }
 
-const count = (of: number, what: string): string => `${of.toLocaleString('en')} ${what}${of === 1 ? '' : 's'}`
-
 function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}
   const back = failed === 0 ? '' : `, and it failed on ${failed.toLocaleString('en')}`
-  const reached = `${upgraded.peers.toLocaleString('en')} of ${count(peers, 'peer')} run it${back}`
+  const reached = `${upgraded.peers.toLocaleString('en')} of ${formatCount(peers, 'peer')} run it${back}`
   if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} are blocked: ${halted.why}`
   if (gaveUp !== undefined) return `NOT FINISHED: ${reached} at the end of the simulation`
   return `${outcome ?? 'finished'}; ${reached}.`
@@ -61,7 +60,7 @@ function networkIn({ sites, messages, peers, cost }: Outcome): string {
 function rareFault(first: number | undefined): string {
   if (first === undefined) return 'without canaries, it is found only when it occurs.'
   const missed = Math.round((1 - RARE) ** first * 100)
-  const who = first === 1 ? 'the first peer misses' : `the first ${count(first, 'peer')} miss`
+  const who = first === 1 ? 'the first peer misses' : `the first ${formatCount(first, 'peer')} miss`
   return `${who} it with a probability of ${missed}%.`
 }
 

@@ -16,7 +16,7 @@ import {
   filtersOf
 } from '../../src/schedule/schedule.ts'
 import { MOST_SIMULATED } from '../fleet/clients.ts'
-import type { Scenario, UpgradeAction } from '../scenario.ts'
+import { isUpgrade, type Scenario } from '../scenario.ts'
 import { expectedEndMs, presenceUntil } from '../scenario-file/expected-duration.ts'
 
 /** The number of events per peer, by cause. */
@@ -99,7 +99,7 @@ function countPanels(when: Condition): number {
 
 export function estimateOf(scenario: Scenario): Estimate {
   const { peers, groupSize, actions, faults, calls, writesPerSecond, idleMs, limits, bandwidth } = scenario
-  const made = actions.filter((one): one is UpgradeAction => one.what === 'upgrade').slice(1)
+  const made = actions.filter(isUpgrade).slice(1)
   const panels = made.reduce((sum, { schedule }) => sum + countPanels(combinedCondition(schedule)), 0)
   const groups = groupSize > 0 ? peers / groupSize : 0
   const endMs = Math.min(expectedEndMs(scenario), scenario.durationMs) + idleMs

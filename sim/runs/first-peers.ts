@@ -1,11 +1,11 @@
 /** Computes how many peers try the latest upgrade before the others check the result (SPEC M75). A bad version affects these peers. */
 import { type Condition, combinedCondition, conditionsOf, MILLION } from '../../src/schedule/schedule.ts'
-import type { Scenario } from '../scenario.ts'
+import { isUpgrade, type Scenario } from '../scenario.ts'
 
 /** Returns the number of peers that upgrade first, or undefined if the schedule has no canaries or waves. */
 export function firstPeers({ actions, peers }: Scenario): number | undefined {
-  const last = actions.findLast((one) => one.what === 'upgrade')
-  if (last?.what !== 'upgrade') return undefined
+  const last = actions.findLast(isUpgrade)
+  if (last === undefined) return undefined
   const counts = [...conditionsOf(combinedCondition(last.schedule))].flatMap((one) => countOf(one, peers))
   return counts.length === 0 ? undefined : Math.min(...counts)
 }

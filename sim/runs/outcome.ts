@@ -4,8 +4,9 @@
  */
 
 import { type CensusError, censusError } from '../checks/census-error.ts'
-import { type Percentiles, type Point, quantilesOf, type Reached } from '../checks/measures.ts'
+import { type Percentiles, type Point, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
 import { type Result, Simulator } from '../fleet/simulator.ts'
+import { roundTo, sum } from '../numbers.ts'
 import { drawScenario } from '../random/scenario.ts'
 import { drawServerScenario } from '../random/servers.ts'
 import type { Scenario } from '../scenario.ts'
@@ -86,15 +87,13 @@ export interface Outcome
   stuck: { peers: number; first: Result['stuck'] }
 }
 
-export const STEPS = ['informed', 'fetched', 'upgraded'] as const
-
 /** The data for the plots. Quantiles are in ascending order. */
 export interface Curves {
   points: Point[]
   /** The virtual time at which the latest upgrade was accepted. */
   acceptedAtMs: number
   /** For each stage, the fraction of peers that reached it, and the quantiles of their times after `acceptedAtMs`. */
-  reached: Record<(typeof STEPS)[number], { share: number; quantilesMs: number[] }>
+  reached: Record<Stage, { share: number; quantilesMs: number[] }>
   /** The percentiles of the number of bytes that each peer sent. */
   sentBytes: number[]
 }
@@ -137,14 +136,12 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   optimizeFor(scenario.peers)
   const simulator = new Simulator(scenario, {
     commit,
-    ...('faults' in task && task.rechecks !== undefined ? { rechecks: task.rechecks } : {}),
-    ...(watch === undefined
-      ? {}
-      : { watch: (one: Simulator) => watch({ ...progressOf(one), endMs, tookMs: performance.now() - begunMs }) })
+    rechecks: 'faults' in task ? task.rechecks : undefined,
+    watch: watch && ((one) => watch({ ...progressOf(one), endMs, tookMs: performance.now() - begunMs }))
   })
-  const begun = process.hrtime.bigint()
+  const runBegunMs = performance.now()
   const result = simulator.run()
-  const wallMs = Number(process.hrtime.bigint() - begun) / 1e6
+  const wallMs = performance.now() - runBegunMs
   const outcome = outcomeOf(result, scenario, wallMs, {
     scenario: task.scenario,
     variant,
@@ -198,7 +195,7 @@ function outcomeOf(
     ...costOf(result),
     messages: {
       sent: messages,
-      perPeer: Math.round((messages / peers) * 10) / 10,
+      perPeer: roundTo(messages / peers, 1),
       bytesPerPeer: traffic.bytesPerPeer,
       duplicates: traffic.duplicates
     },
@@ -214,13 +211,13 @@ function endOf({ converged, gaveUp, halted }: Result): End {
 
 function costOf({ lines }: Result): { cost?: number } {
   const costs = lines.flatMap(({ cost }) => cost ?? [])
-  return costs.length === 0 ? {} : { cost: Math.round(costs.reduce((sum, one) => sum + one, 0) * 1e4) / 1e4 }
+  return costs.length === 0 ? {} : { cost: roundTo(sum(costs), 4) }
 }
 
 function availabilityOf({ availability, groupDownMax, served }: Result): Outcome['availability'] {
   const { calls, failed, disallowed } = availability
   const { time, peerTime, longestOutageMs, outageAtMs } = served
-  const answered = calls === 0 ? 1 : Math.round((1 - (failed + disallowed) / calls) * 1e6) / 1e6
+  const answered = calls === 0 ? 1 : roundTo(1 - (failed + disallowed) / calls, 6)
   return {
     ...availability,
     groupDownMax,
@@ -237,7 +234,7 @@ export function roundMsOf(scenario: Scenario): number {
 }
 
 const inRounds = ({ p50, p95 = 0, p99, p9999, max }: Percentiles, roundMs: number): Percentiles => {
-  const rounds = (ms: number) => Math.round((ms / roundMs) * 10) / 10
+  const rounds = (ms: number) => roundTo(ms / roundMs, 1)
   return { p50: rounds(p50), p95: rounds(p95), p99: rounds(p99), p9999: rounds(p9999), max: rounds(max) }
 }
 
@@ -245,19 +242,16 @@ const inRounds = ({ p50, p95 = 0, p99, p9999, max }: Percentiles, roundMs: numbe
 function meanDelayMs({ places, network }: Scenario): number {
   if (places === null) return Math.max(network.delayMs, Number.MIN_VALUE)
   const { shares, delaysMs } = places
-  const total = shares.reduce((sum, share) => sum + share, 0)
+  const total = sum(shares)
   const mean = delaysMs.flatMap((row, a) => row.map((delay, b) => (delay * shares[a]! * shares[b]!) / total ** 2))
-  return Math.max(
-    mean.reduce((sum, one) => sum + one, 0),
-    Number.MIN_VALUE
-  )
+  return Math.max(sum(mean), Number.MIN_VALUE)
 }
 
 function curvesOf({ measures, links, operator }: Simulator): Curves {
   const sent = links.sentBytes.slice().sort()
   const at = (percent: number) => sent[Math.min(sent.length - 1, Math.floor((percent / 100) * sent.length))]!
   const since = operator.lastAcceptedMs
-  const reached = (step: (typeof STEPS)[number]) => {
+  const reached = (step: Stage) => {
     const { at: times, count } = measures[step]
     return { share: count / times.length, quantilesMs: quantilesOf(times, since) }
   }

@@ -1,4 +1,5 @@
 /** Performs multiple runs, either sequentially or in worker threads (SPEC M30). Each run is single-threaded. */
+import { on } from 'node:events'
 import { extname } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
@@ -42,23 +43,14 @@ const workerFile = new URL(`./worker${extname(import.meta.url)}`, import.meta.ur
 
 export type FromWorker = { run: Run } | { progress: RunProgress }
 
-function performIn(worker: Worker, task: Task, watch: (progress: RunProgress) => void): Promise<Run> {
-  return new Promise((resolve, reject) => {
-    const ended = (code: number) =>
-      reject(new Error(`the worker thread for seed ${task.seed} exited with code ${code}`))
-    const settle = () => worker.off('message', onMessage).off('error', onError).off('exit', ended)
-    const onMessage = (message: FromWorker) => {
-      if ('progress' in message) return watch(message.progress)
-      settle()
-      resolve(message.run)
-    }
-    const onError = (error: Error) => {
-      settle()
-      reject(error)
-    }
-    worker.on('message', onMessage).on('error', onError).on('exit', ended)
-    worker.postMessage(task)
-  })
+async function performIn(worker: Worker, task: Task, watch: (progress: RunProgress) => void): Promise<Run> {
+  worker.postMessage(task)
+  // The loop throws if the worker emits an error, and ends if the worker exits.
+  for await (const [message] of on(worker, 'message', { close: ['exit'] }) as AsyncIterable<[FromWorker]>) {
+    if ('run' in message) return message.run
+    watch(message.progress)
+  }
+  throw new Error(`the worker thread for seed ${task.seed} exited before it finished the run`)
 }
 
 /** Reports runs in the order of their tasks, so that the output does not depend on which thread finishes first. */

@@ -5,7 +5,7 @@
  */
 import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
-import { FieldError } from '../scenario-file/yaml-parser.ts'
+import { FieldError } from '../scenario-file/issues.ts'
 import { type Estimate, estimateOf } from './estimate.ts'
 import { optimizeFor } from './optimizing.ts'
 import type { Task } from './outcome.ts'

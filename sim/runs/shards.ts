@@ -1,5 +1,6 @@
 /** Splits a sweep across several processes, and merges their results (SPEC M30). */
 import { Refusal } from '../../src/errors.ts'
+import { malformed, parseJson } from '../scenario-file/input-files.ts'
 import { NO_CURVES, type Outcome, type Run } from './outcome.ts'
 
 /** One of `count` shards. `index` is zero-based. */
@@ -53,12 +54,10 @@ export function mergeRuns(files: readonly { file: string; text: string }[]): Run
     const { variant, seed, trace, scenario } = run.outcome
     const key = JSON.stringify([scenario, variant, seed])
     const known = runs.get(key)
-    if (known !== undefined && known.outcome.trace !== trace)
-      throw new Refusal(
-        'Malformed',
-        `${file}: seed ${seed} has a different result in another file, so the shards used different commits or scenarios`,
-        { fix: 'run the shards again' }
-      )
+    if (known !== undefined && known.outcome.trace !== trace) {
+      const problem = `seed ${seed} has a different result in another file, so the shards used different commits or scenarios`
+      throw malformed(file, problem, 'run the shards again')
+    }
     runs.set(key, run)
   }
   if (runs.size === 0)
@@ -121,20 +120,14 @@ const NEEDED = [
 ] as const
 
 function parseRun(line: string, where: string): Run | undefined {
-  let value: (Omit<Partial<Run>, 'outcome'> & { outcome?: Outcome | string }) | null
-  try {
-    value = JSON.parse(line)
-  } catch (error) {
-    throw new Refusal('Malformed', `${where}: not JSON (${(error as Error).message})`, { fix: 'run this shard again' })
-  }
+  const fix = 'run this shard again'
+  const value = parseJson(where, line, fix) as (Omit<Partial<Run>, 'outcome'> & { outcome?: Outcome | string }) | null
   // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the whole line is the outcome object,
   // and its field `outcome` is a string.
   const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
   if (typeof outcome?.trace !== 'string') return undefined
   if (outcome.run === undefined)
-    throw new Refusal('Malformed', `${where}: this result is from an earlier release and lacks required fields`, {
-      fix: 'run this shard again'
-    })
+    throw malformed(where, 'this result is from an earlier release and lacks required fields', fix)
   return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }
 }
 

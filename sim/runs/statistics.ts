@@ -1,6 +1,6 @@
 /** Computes the distribution of each measure over the runs of a variant, and formats a table that compares variants (SPEC M30). */
 import type { Reached } from '../checks/measures.ts'
-import type { SiteBytes } from '../network/site-traffic.ts'
+import { peakRate } from '../network/traffic-meter.ts'
 import { spanOf } from '../span.ts'
 import type { Outcome, Variant } from './outcome.ts'
 
@@ -26,9 +26,6 @@ const ofSome = ({ peers }: Reached, ms: number | undefined): number => (peers ==
 /** Returns the bad version that the largest number of peers tried. */
 const worstVersion = ({ versions }: Outcome) =>
   versions?.filter(({ isBad }) => isBad).toSorted((one, other) => other.tried - one.tried)[0]
-
-const peakOf = (site: SiteBytes | undefined): number =>
-  site === undefined ? Number.NaN : Math.max(site.peakSent.bytesPerSecond, site.peakReceived.bytesPerSecond)
 
 /** The measures that tables show, by name. NaN means that a value was not measured, for example in a run from an earlier release. */
 export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = {
@@ -62,7 +59,8 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'mostDown.ofGroup': (one) => one.mostDown?.ofGroup?.members ?? Number.NaN,
   'badVersion.tried': (one) => worstVersion(one)?.tried ?? Number.NaN,
   'badVersion.canaries': (one) => worstVersion(one)?.canaries ?? Number.NaN,
-  'sites.peakBytesPerSecond': ({ sites }) => peakOf(sites?.busiest[0]),
+  'sites.peakBytesPerSecond': ({ sites }) =>
+    sites?.busiest[0] === undefined ? Number.NaN : peakRate(sites.busiest[0]),
   'sites.source.sentBytes': ({ sites }) => sites?.source?.sentBytes ?? Number.NaN,
   'load.highest': (one) => one.load?.highest ?? Number.NaN,
   'load.aboveMs': (one) => one.load?.aboveMs ?? Number.NaN,
@@ -112,16 +110,23 @@ function shortened(variant: Variant): Variant {
   return new Set(short.map(([key]) => key)).size < short.length ? variant : Object.fromEntries(short)
 }
 
+/** Formats the p50 and p95 of a measure, or returns undefined if no run has the measure. @param format formats values other than times */
+export function formatSpread(
+  { measures }: Summary,
+  measure: string,
+  format: (value: number) => string
+): string | undefined {
+  const spread = measures[measure]
+  if (spread === undefined) return undefined
+  const [p50, p95] = [spread.p50, spread.p95].map((one) => (isTime(measure) && one > 0 ? spanOf(one) : format(one)))
+  return p50 === p95 ? p50 : `${p50} / ${p95}`
+}
+
 /** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
 export function tableOf(summaries: readonly Summary[]): string {
   const many = summaries.length > 1
-  const say = (measure: string, spread: Spread | undefined) => {
-    if (spread === undefined) return '-'
-    const [p50, p95] = [spread.p50, spread.p95].map((one) => (isTime(measure) && one > 0 ? spanOf(one) : short(one)))
-    return p50 === p95 ? p50! : `${p50} / ${p95}`
-  }
   const rows = Object.keys(MEASURES).flatMap((measure) => {
-    const cells = summaries.map((one) => say(measure, one.measures[measure]))
+    const cells = summaries.map((one) => formatSpread(one, measure, short) ?? '-')
     const shown = many ? cells.some((cell) => cell !== cells[0]) : cells[0] !== '0' && cells[0] !== '-'
     return shown ? [[measure, ...cells]] : []
   })

@@ -5,6 +5,7 @@ import { formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { bytesOf, rateOf, spanOf } from '../span.ts'
+import { hasPlanningMeasures } from './earlier-releases.ts'
 import type { Outcome, RunProgress } from './outcome.ts'
 
 const BAR_WIDTH = 24
@@ -122,7 +123,7 @@ export function summaryOf(outcome: Outcome): string {
 
 /** Returns the report lines that matter for planning a roll-out. A run from an earlier release lacks the measures and gets no lines. */
 export function answersOf(outcome: Outcome): string[] {
-  if (outcome.mostDown === undefined) return []
+  if (!hasPlanningMeasures(outcome)) return []
   return [
     ...describeBundle(outcome),
     ...describeService(outcome),

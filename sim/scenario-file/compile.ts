@@ -7,15 +7,24 @@ import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
 import { findServer } from '../../src/upgrade/server.ts'
-import type { Places, TimeZones, Where } from '../environment.ts'
-import { calmHost, calmNetwork, freeProcessors, type HostOptions, type NetworkOptions } from '../environment.ts'
-import { groupCount } from '../inventory.ts'
-import type { Effort } from '../scenario.ts'
 import {
-  type Action,
+  calmHost,
+  calmNetwork,
+  freeProcessors,
+  type HostOptions,
+  type NetworkOptions,
+  type Places,
+  type Range,
+  type TimeZones,
+  type Where
+} from '../environment.ts'
+import { groupCount } from '../inventory.ts'
+import {
   type CallOptions,
   type Curve,
+  type Effort,
   EPOCH_MS,
+  firstRosters,
   immediateSchedule,
   type Scenario,
   scenario,
@@ -26,18 +35,17 @@ import type { Enclosed, RealRehearsal, RealUpgrade } from './attachments.ts'
 import { strikes } from './faults.ts'
 import type { PeerList } from './inventory.ts'
 import { fleetOf } from './inventory-fleet.ts'
+import { FieldError, type FieldPath } from './issues.ts'
 import { checkApprovals, operatorActions } from './operator.ts'
 import { functionOf } from './schedule-code.ts'
 import { bare, takesArguments, type WrittenSchedule } from './schedules.ts'
-import { type Document, type DocumentUpgrade, requestsSchema } from './schema.ts'
+import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
-import { FieldError } from './yaml-parser.ts'
 
 /** In a fleet that starts empty, the starts of the peers are spread over this period by default. */
 const STARTS_WITHIN_MS = 1000
 const INSTALL_MS = 1500
-const ROSTERS_MS = 2000
 const FIRST_UPGRADE_MS = 20_000
 /** The time that a fleet is given to install version 1 before the first upgrade. */
 const INSTALLED_MS = 18_000
@@ -52,9 +60,8 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const { peers, groups, late, disk } = document
   const start = startingOf(document)
   const lineages = lineagesOf(document, enclosed)
-  const upgrades = [document.install, ...document.upgrades]
   const times = timesOf(document)
-  const made = upgrades.map((one, index) => upgradeAction(document, enclosed, one, index, lineages, times[index]!))
+  const made = times.map((atMs, index) => upgradeAction(document, enclosed, index, lineages, atMs))
   const inventory = enclosed.inventory === undefined ? undefined : fleetOf(enclosed.inventory, peers)
   const places = placesOf(document, enclosed.inventory)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
@@ -100,7 +107,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     history: strict ? 24 : 0
   })
   checkApprovals(document, made)
-  const stated = rosters(groupCount(bare))
+  const stated = firstRosters(groupCount(bare))
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
   const faults = strikes(document, bare)
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
@@ -179,6 +186,9 @@ function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }
 const mapValues = <A, B>(map: Record<string, A>, of: (value: A) => B): Record<string, B> =>
   Object.fromEntries(Object.entries(map).map(([key, value]) => [key, of(value)]))
 
+const withoutUndefined = <Fields extends object>(fields: Fields): Fields =>
+  Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as Fields
+
 /** Decides how the fleet starts. It starts empty if the scenario configures the installation or has servers, and formed otherwise. */
 function startingOf({ start, install, servers }: Document): 'formed' | number {
   const isInstalled = Object.values(install).some((one) => one !== undefined && one !== false)
@@ -205,12 +215,11 @@ function timesOf(document: Document): number[] {
 function upgradeAction(
   document: Document,
   enclosed: Enclosed,
-  one: DocumentUpgrade,
   index: number,
   lineages: string[],
   atMs: number
 ): UpgradeAction {
-  const path = index === 0 ? ['install'] : ['upgrades', index - 1]
+  const [one, path] = upgradesWithPaths(document)[index]!
   const real = one.file === undefined ? undefined : enclosed.upgrades[one.file]!
   if (real?.version === 1)
     throw new FieldError(
@@ -276,7 +285,7 @@ function scheduleOf(
   document: Document,
   written: WrittenSchedule | string | undefined,
   isRepair: boolean,
-  path: (string | number)[]
+  path: FieldPath
 ): Schedule | undefined {
   if (written === undefined) return undefined
   if (written === DEFAULT && !(DEFAULT in document.schedules)) return productsDefault(document, isRepair)
@@ -298,18 +307,16 @@ function scheduleOf(
   return withWaveGuard({ when, constraints }, [])
 }
 
-/** Varies a rehearsal's duration by ±25%, because machines and their data differ. */
-const around = (ms: number): Curve => [
-  [0, ms * 0.75],
-  [1, ms * 1.25]
+const uniform = ([least, most]: Range): Curve => [
+  [0, least],
+  [1, most]
 ]
 
+/** Varies a rehearsal's duration by ±25%, because machines and their data differ. */
+const around = (ms: number): Curve => uniform([ms * 0.75, ms * 1.25])
+
 function curveOf(written: NonNullable<DocumentUpgrade['transform']>, rehearsal: RealRehearsal | undefined): Curve {
-  if (Array.isArray(written))
-    return [
-      [0, written[0]],
-      [1, written[1]]
-    ]
+  if (Array.isArray(written)) return uniform(written)
   if ('rehearsal' in written) return around(rehearsal!.transformMs)
   return [
     [0, written.least],
@@ -329,10 +336,6 @@ function effortOf({ transform, fails, simulation }: DocumentUpgrade, { rehearsal
     ...(fails === undefined ? {} : { fails }),
     ...(simulation === undefined ? {} : { simulation: { costMs: simulation.cost, disallows: simulation.disallows } })
   }
-}
-
-function rosters(groups: number): Action[] {
-  return Array.from({ length: groups }, (_, group) => ({ atMs: ROSTERS_MS, what: 'roster', group, number: 1 }))
 }
 
 function startOf({ startsAt, timezone }: Document): number {
@@ -436,18 +439,17 @@ function processorsOf({ processors: written }: Document): Scenario['processors']
   if (written === undefined) return null
   const { count, steps, host, ...each } = written
   const costs = Object.fromEntries(Object.entries(each).map(([name, ms]) => [`${name}Ms`, ms]))
-  const commands = Object.fromEntries(Object.entries(host).filter(([, ms]) => ms !== undefined))
-  return { ...freeProcessors, ...costs, count, steps, host: commands }
+  return { ...freeProcessors, ...costs, count, steps, host: withoutUndefined(host) }
 }
 
-function hostOf({ host: { failures, ...written } }: Document): HostOptions {
-  const times = Object.entries(written).filter(([, times]) => times !== undefined)
-  return { durationsMs: { ...calmHost.durationsMs, ...Object.fromEntries(times) }, failures }
-}
+const hostOf = ({ host: { failures, ...durations } }: Document): HostOptions => ({
+  durationsMs: { ...calmHost.durationsMs, ...withoutUndefined(durations) },
+  failures
+})
 
 function limitsOf({ limits }: Document): Partial<PeerLimits> {
   const { round, roundMax, drain, keep, census, epoch, ...same } = limits
-  const renamed = {
+  return withoutUndefined({
     ...same,
     roundMs: round,
     roundMaxMs: roundMax,
@@ -455,8 +457,7 @@ function limitsOf({ limits }: Document): Partial<PeerLimits> {
     keepMs: keep,
     censusMs: census,
     epochMs: epoch
-  }
-  return Object.fromEntries(Object.entries(renamed).filter(([, value]) => value !== undefined))
+  })
 }
 
 /** Validates the groups, and rejects a setup in which a peer without a group would wait forever. @throws FieldError */
@@ -502,7 +503,7 @@ function checkLabels(
       throw new FieldError(['labels', 'region'], 'the topology already sets this label; remove it here')
     values.set('region', places.names)
   }
-  const check = (where: Where, path: (string | number)[], field = ['where']) => {
+  const check = (where: Where, path: FieldPath, field = ['where']) => {
     for (const [label, wanted] of Object.entries(where)) {
       const known = values.get(label)
       const unknown = wanted.find((one) => known?.includes(one) !== true)
@@ -539,8 +540,7 @@ function checkLabels(
       ['sites'],
       `no peer has the label "${sites}"; known labels: ${[...values.keys()].join(', ') || 'none'}`
     )
-  for (const [index, { fails }] of [document.install, ...document.upgrades].entries())
-    for (const [place, { where }] of (fails ?? []).entries())
-      check(where, [...(index === 0 ? ['install'] : ['upgrades', index - 1]), 'fails', place])
+  for (const [{ fails = [] }, path] of upgradesWithPaths(document))
+    for (const [place, { where }] of fails.entries()) check(where, [...path, 'fails', place])
   for (const [index, one] of document.operator.entries()) if (one.do === 'hold') check(one.where, ['operator', index])
 }

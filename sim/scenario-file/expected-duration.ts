@@ -7,8 +7,7 @@ import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
 import { type Condition, combinedCondition } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
 import { OnlineSessions } from '../network/online-times.ts'
-import type { Scenario } from '../scenario.ts'
-import { schedulesOf, type UpgradeAction } from '../scenario.ts'
+import { type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 /** Counts an endless wait as 0, because either an operator ends it or the run stops. */
 const finite = (ms: number): number => (ms === Number.POSITIVE_INFINITY ? 0 : ms)

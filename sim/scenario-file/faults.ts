@@ -1,9 +1,10 @@
 /** Expands the faults in a scenario file into concrete faults. The affected peers and times are derived from the seed (SPEC M28). */
 import { Generator } from '../../src/prng.ts'
 import { labelsOf, matches } from '../network/topology.ts'
+import { drawWithin } from '../numbers.ts'
 import type { Fault, Scenario } from '../scenario.ts'
+import { FieldError, type FieldPath } from './issues.ts'
 import type { Document, DocumentFault } from './schema.ts'
-import { FieldError } from './yaml-parser.ts'
 
 const FAULTS_STREAM = 9
 const CHURN_STREAM = 10
@@ -14,7 +15,7 @@ export function strikes(document: Document, scenario: Scenario): Fault[] {
   return faults.concat(churn(document, scenario)).sort((a, b) => a.atMs - b.atMs)
 }
 
-function strike(random: Generator, fault: DocumentFault, scenario: Scenario, path: (string | number)[]): Fault[] {
+function strike(random: Generator, fault: DocumentFault, scenario: Scenario, path: FieldPath): Fault[] {
   if (fault.what === 'stop') return [{ atMs: fault.at, what: 'stop' }]
   const nodes = chosen(random, fault, scenario, path)
   if (fault.what === 'partition') {
@@ -34,13 +35,11 @@ function one(
   node: number,
   atMs: number,
   { peers }: Scenario,
-  path: (string | number)[]
+  path: FieldPath
 ): Fault[] {
   switch (fault.what) {
     case 'crash':
-      return [
-        { atMs, what: 'crash', node, downMs: fault.down[0] + random.fraction() * (fault.down[1] - fault.down[0]) }
-      ]
+      return [{ atMs, what: 'crash', node, downMs: drawWithin(random, fault.down) }]
     case 'flap':
       return [{ atMs, what: 'flap', node, share: fault.links }]
     case 'slow': {
@@ -68,7 +67,7 @@ function one(
 }
 
 /** Parses a signed duration into milliseconds. */
-function signed(by: string | number, path: (string | number)[]): number {
+function signed(by: string | number, path: FieldPath): number {
   const found = /^\s*([+-]?)(\d+)\s*(ms|s|m|h)?\s*$/.exec(String(by))
   if (found === null)
     throw new FieldError([...path, 'by'], `"${by}" is not a signed duration; write it like +10m or -30s`)
@@ -88,7 +87,7 @@ function chosen(
   random: Generator,
   { nodes, count, share, where }: Choice,
   scenario: Scenario,
-  path: (string | number)[]
+  path: FieldPath
 ): number[] {
   const { peers } = scenario
   const given = Object.entries({ nodes, count, share }).flatMap(([name, one]) => (one === undefined ? [] : [name]))

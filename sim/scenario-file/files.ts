@@ -1,23 +1,25 @@
 /** Reads scenario files and the files that they refer to (SPEC M28). All I/O is done before a run begins (M1). */
 
-import { open, readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { extract } from 'tar-stream'
 import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
-import { errorCode, hasCode } from '../../src/error-codes.ts'
+import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
 import { type Enclosed, type RealRehearsal, type RealUpgrade, realUpgrade } from './attachments.ts'
-import { type PeerList, parseInventory } from './inventory.ts'
+import { malformed, parseJson, readPrefix } from './input-files.ts'
+import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
 import { labelsNamedIn, withLabels } from './inventory-fleet.ts'
+import { FieldError, type FieldPath } from './issues.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
-import type { Document } from './schema.ts'
+import { type Document, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
-import { FieldError, type Override, overrideOf, ScenarioText } from './yaml-parser.ts'
+import { type Override, overrideOf, ScenarioText } from './yaml-parser.ts'
 
 const MAX_SCENARIO_BYTES = 4 * 1024 * 1024
 const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
@@ -70,25 +72,15 @@ export async function loadScenario(named: string | undefined, overrides: readonl
   if (Array.isArray((text.plain as { peers?: unknown }).peers)) throw listsPeers(named!)
   const document = text.document()
   const enclosed: Enclosed = { upgrades: {}, rehearsals: {} }
-  for (const [index, { file, transform }] of [document.install, ...document.upgrades].entries()) {
-    const path = index === 0 ? ['install'] : ['upgrades', index - 1]
-    if (file !== undefined)
-      enclosed.upgrades[file] ??= await attributeToField(text, [...path, 'file'], readUpgrade(resolve(folder, file)))
-    if (transform !== undefined && 'rehearsal' in transform) {
-      const rehearsal = resolve(folder, transform.rehearsal)
-      enclosed.rehearsals[transform.rehearsal] ??= await attributeToField(
-        text,
-        [...path, 'transform'],
-        readRehearsal(rehearsal)
-      )
-    }
-  }
-  for (const [index, { schedule }] of [document.install, ...document.upgrades].entries()) {
-    const path = index === 0 ? ['install', 'schedule'] : ['upgrades', index - 1, 'schedule']
-    const used = typeof schedule === 'string' ? document.schedules[schedule] : schedule
-    for (const module of customModulesIn(used)) {
+  for (const [{ file, transform, schedule }, path] of upgradesWithPaths(document)) {
+    const load = <T>(field: string, read: (path: string) => Promise<T>, name: string): Promise<T> =>
+      attributeToField(text, [...path, field], read(resolve(folder, name)))
+    if (file !== undefined) enclosed.upgrades[file] ??= await load('file', readUpgrade, file)
+    if (transform !== undefined && 'rehearsal' in transform)
+      enclosed.rehearsals[transform.rehearsal] ??= await load('transform', readRehearsal, transform.rehearsal)
+    for (const module of customModulesIn(typeof schedule === 'string' ? document.schedules[schedule] : schedule)) {
       enclosed.code ??= {}
-      enclosed.code[module] ??= await attributeToField(text, path, readCode(resolve(folder, module)))
+      enclosed.code[module] ??= await load('schedule', readCode, module)
     }
   }
   if (document.inventory !== undefined) {
@@ -103,8 +95,7 @@ export async function loadScenario(named: string | undefined, overrides: readonl
 /** Takes the number of peers and the group size from the inventory, unless the scenario sets them. */
 function withInventory(text: ScenarioText, document: Document, enclosed: Enclosed, list: PeerList): PeerList {
   const { peers, groups } = text.plain as { peers?: unknown; groups?: { size?: unknown } }
-  const sizes = new Map<string, number>()
-  for (const { group } of list.peers) if (group !== null) sizes.set(group, (sizes.get(group) ?? 0) + 1)
+  const sizes = groupSizes(list)
   if (sizes.size > 0 && groups?.size !== undefined)
     throw text.refusal(
       ['groups', 'size'],
@@ -133,7 +124,7 @@ interface Written {
 const empty = (): Written => ({ name: 'calm', text: '', folder: process.cwd() })
 
 /** Attributes an error in a referenced file to the scenario field that refers to the file. */
-async function attributeToField<T>(text: ScenarioText, path: (string | number)[], read: Promise<T>): Promise<T> {
+async function attributeToField<T>(text: ScenarioText, path: FieldPath, read: Promise<T>): Promise<T> {
   try {
     return await read
   } catch (error) {
@@ -170,34 +161,14 @@ async function readScenario(named: string): Promise<Written> {
   return { name: basename(named, extname(named)), text: normalText(named, bytes), folder: dirname(resolve(named)) }
 }
 
-/** Reads up to `most` bytes from the start of a file. */
-async function readPrefix(path: string, most: number, fix: string): Promise<Buffer> {
-  try {
-    const file = await open(path, 'r')
-    try {
-      const bytes = Buffer.alloc(Math.min(most, (await file.stat()).size))
-      const { bytesRead } = await file.read(bytes, 0, bytes.length, 0)
-      return bytes.subarray(0, bytesRead)
-    } finally {
-      await file.close()
-    }
-  } catch (error) {
-    const code = errorCode(error)
-    if (code === undefined) throw error
-    const why = code === 'ENOENT' ? 'there is no such file' : code === 'EISDIR' ? 'it is a directory' : code
-    throw new Refusal('Usage', `${path}: ${why}`, { fix })
-  }
-}
-
 /** Reads the log entry, which is the first member of an upgrade file. Signatures are irrelevant to a simulation and are not verified. */
 async function readUpgrade(path: string): Promise<RealUpgrade> {
-  const head = await readPrefix(path, HEAD_BYTES, 'specify a file created by "upstart pack"')
+  const fix = 'specify a file created by "upstart pack"'
+  const head = await readPrefix(path, HEAD_BYTES, fix)
   const archive = extract()
   Readable.from([head])
     .on('error', (error) => archive.destroy(error))
     .pipe(archive)
-  const refusal = (why: string) =>
-    new Refusal('Malformed', `${path}: ${why}`, { fix: 'specify a file created by "upstart pack"' })
   try {
     for await (const member of archive) {
       if (member.header.name !== 'entry.json' || (member.header.size ?? 0) > MAX_ENTRY_BYTES) break
@@ -206,9 +177,9 @@ async function readUpgrade(path: string): Promise<RealUpgrade> {
       return realUpgrade(parseEntry(new Uint8Array(Buffer.concat(parts))).content)
     }
   } catch (error) {
-    throw refusal(`it is not an upgrade file (${(error as Error).message})`)
+    throw malformed(path, `it is not an upgrade file (${(error as Error).message})`, fix)
   }
-  throw refusal('it does not begin with entry.json')
+  throw malformed(path, 'it does not begin with entry.json', fix)
 }
 
 /** Loads a schedule for --compare from an upgrade file, from a YAML file, or from an inline name or condition. */
@@ -231,19 +202,10 @@ const rehearsalSchema = z.object({
 async function readRehearsal(path: string): Promise<RealRehearsal> {
   const fix = 'specify a file with the output of "upstart rehearse … --json"'
   const text = normalText(path, await readPrefix(path, MAX_SCENARIO_BYTES, fix))
-  let told: unknown
-  try {
-    told = JSON.parse(text)
-  } catch (error) {
-    throw new Refusal('Malformed', `${path}: not JSON (${(error as Error).message})`, { fix })
-  }
-  const parsed = rehearsalSchema.safeParse(told)
-  if (!parsed.success) throw new Refusal('Malformed', `${path}: not the output of a rehearsal`, { fix })
+  const parsed = rehearsalSchema.safeParse(parseJson(path, text, fix))
+  if (!parsed.success) throw malformed(path, 'not the output of a rehearsal', fix)
   const { ok, objects } = parsed.data
-  if (!ok)
-    throw new Refusal('Malformed', `${path}: this rehearsal failed`, {
-      fix: 'correct the upgrade and rehearse it again'
-    })
+  if (!ok) throw malformed(path, 'this rehearsal failed', 'correct the upgrade and rehearse it again')
   return {
     transformMs: Math.max(...objects.map((one) => one.transformMs)),
     proveMs: Math.max(...objects.map((one) => one.startMs))

@@ -14,19 +14,8 @@ interface Unit {
 const kindOf = ({ name: _, group: __, ...rest }: ListedPeer): string => JSON.stringify(rest)
 
 function unitsOf(peers: readonly ListedPeer[]): Unit[] {
-  const groups = new Map<string, ListedPeer[]>()
-  const units: ListedPeer[][] = []
-  for (const peer of peers) {
-    const known = peer.group === null ? undefined : groups.get(peer.group)
-    if (known !== undefined) {
-      known.push(peer)
-      continue
-    }
-    const members = [peer]
-    units.push(members)
-    if (peer.group !== null) groups.set(peer.group, members)
-  }
-  return units.map((members) => ({ members, kind: members.map(kindOf).sort().join() }))
+  const units = Map.groupBy(peers, ({ group }, index) => group ?? index)
+  return [...units.values()].map((members) => ({ members, kind: members.map(kindOf).sort().join() }))
 }
 
 /** Returns how many copies of each unit a fleet of `wanted` peers contains. Sorting by kind gives each kind its proportional share. */

@@ -5,11 +5,12 @@
 
 import { z } from 'zod'
 import { nearest } from '../../src/did-you-mean.ts'
-import { Refusal } from '../../src/errors.ts'
+import type { Refusal } from '../../src/errors.ts'
 import { MAX_GROUP_MEMBERS } from '../../src/names.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import type { ListedPeer } from '../environment.ts'
 import { translated } from './foreign-columns.ts'
+import { malformed, parseJson } from './input-files.ts'
 import { type DecimalSign, decimalSignOf, parseNumber, parseRateUnit, simple } from './inventory-cells.ts'
 import { show } from './quantities.ts'
 import { normalText, parseTable, type TableRow } from './table.ts'
@@ -64,18 +65,20 @@ interface Column {
 export function parseInventory(name: string, bytes: Uint8Array): PeerList {
   const text = normalText(name, bytes)
   const list = /^\s*[[{]/.test(text) ? parseStatus(name, text) : parseRows(name, parseTable(name, text))
-  if (list.peers.length === 0)
-    throw new Refusal('Malformed', `${name}: it lists no peers`, { fix: 'add one row per peer' })
-  const members = new Map<string, number>()
-  for (const { group } of list.peers) if (group !== null) members.set(group, (members.get(group) ?? 0) + 1)
-  for (const [group, count] of members)
-    if (count > MAX_GROUP_MEMBERS)
-      throw new Refusal(
-        'Malformed',
-        `${name}: group "${group}" has ${count} members, but the limit is ${MAX_GROUP_MEMBERS}`,
-        { fix: 'a group is a set of replicas, so rename the column if it means something else' }
-      )
+  if (list.peers.length === 0) throw malformed(name, 'it lists no peers', 'add one row per peer')
+  for (const [group, count] of groupSizes(list)) {
+    if (count <= MAX_GROUP_MEMBERS) continue
+    const fix = 'a group is a set of replicas, so rename the column if it means something else'
+    throw malformed(name, `group "${group}" has ${count} members, but the limit is ${MAX_GROUP_MEMBERS}`, fix)
+  }
   return list
+}
+
+/** Returns the number of members of each group. */
+export function groupSizes({ peers }: PeerList): Map<string, number> {
+  const sizes = new Map<string, number>()
+  for (const { group } of peers) if (group !== null) sizes.set(group, (sizes.get(group) ?? 0) + 1)
+  return sizes
 }
 
 // ---- tables
@@ -91,9 +94,7 @@ function parseRows(name: string, rows: TableRow[]): PeerList {
   checkTitles(name, rows[head]!.number, columns, body)
   const remark = body.findLast((row, index) => isRemark(filled(row), row, isWide ? body[index - 1] : undefined))
   if (remark !== undefined)
-    throw new Refusal('Malformed', `${name}: row ${remark.number}: ${show(filled(remark)[0])} would count as a peer`, {
-      fix: 'delete the row'
-    })
+    throw malformed(name, `row ${remark.number}: ${show(filled(remark)[0])} would count as a peer`, 'delete the row')
   const numbers = columns.filter(({ meaning }) => ['up', 'down', 'capacity'].includes(meaning))
   const sign = decimalSignOf(body.flatMap(({ cells }) => numbers.map(({ index }) => cells[index] ?? '')))
   const peers: ListedPeer[] = []
@@ -105,7 +106,7 @@ function parseRows(name: string, rows: TableRow[]): PeerList {
     if (twin !== undefined) {
       const text = `row ${row.number}: ${show(peer.name)} is already listed in row ${twin}`
       const fix = 'give each peer a unique name, or use one row with a "count" column'
-      throw new Refusal('Malformed', `${name}: ${text}`, { fix })
+      throw malformed(name, text, fix)
     }
     if (peer.name !== null) rowOf.set(peer.name, row.number)
     for (let left = reader.count(); left > 0; left--) peers.push(peer)
@@ -143,7 +144,7 @@ function parseColumns(name: string, { number, cells }: TableRow, body: readonly 
       const first = body.find((row) => (row.cells[index] ?? '') !== '')
       if (first === undefined) continue
       const text = `column ${index + 1} has no header, but contains ${show(first.cells[index])} in row ${first.number}; add a header in row ${number}`
-      throw new Refusal('Malformed', `${name}: ${text}`)
+      throw malformed(name, text)
     }
     const [title, unit] = splitHeader(written)
     const bytesPerMs = unit === undefined ? undefined : parseRateUnit(unit)
@@ -154,7 +155,7 @@ function parseColumns(name: string, { number, cells }: TableRow, body: readonly 
     )
     if (twin !== undefined) {
       const text = `columns "${twin.name}" and "${written}" ${meaning === 'label' ? 'have the same name' : `both mean "${meaning}"`}`
-      throw new Refusal('Malformed', `${name}: row ${number}: ${text}`, { fix: 'rename or delete one of them' })
+      throw malformed(name, `row ${number}: ${text}`, 'rename or delete one of them')
     }
     columns.push(column)
   }
@@ -196,22 +197,10 @@ function checkTitles(name: string, row: number, columns: readonly Column[], body
     if (cell === undefined) continue
     const [title] = splitHeader(column.name)
     const known = translated(title)
+    const unknown = `row ${row}: column "${title}" is not recognised`
     if (known !== undefined && lacks(meaningOf(known)))
-      throw new Refusal(
-        'Malformed',
-        `${name}: row ${row}: column "${title}" is not recognised and would be treated as a label`,
-        {
-          fix: `rename it to "${known}"`
-        }
-      )
-    const refusal = (text: string) =>
-      new Refusal(
-        'Malformed',
-        `${name}: row ${row}: column "${title}" is not recognised, and ${show(cell)} does not look like a label`,
-        {
-          fix: text
-        }
-      )
+      throw malformed(name, `${unknown} and would be treated as a label`, `rename it to "${known}"`)
+    const refusal = (fix: string) => malformed(name, `${unknown}, and ${show(cell)} does not look like a label`, fix)
     for (const [meaning, fits] of Object.entries(CELLS)) {
       if (!lacks(meaning) || !fits(cell, column)) continue
       const similar = similarName(title, MEANINGS[meaning as Meaning])
@@ -377,7 +366,7 @@ class RowReader {
 
   #refusal(meaning: Meaning, text: string): Refusal {
     const column = this.#column(meaning)?.name ?? meaning
-    return new Refusal('Malformed', `${this.#file}: row ${this.#row.number}, column "${column}": ${text}`)
+    return malformed(this.#file, `row ${this.#row.number}, column "${column}": ${text}`)
   }
 }
 
@@ -401,16 +390,10 @@ const statusSchema = z.object({
 
 function parseStatus(name: string, text: string): PeerList {
   const fix = 'specify a CSV file, or a file with the output of "upstart status --json"'
-  let written: unknown
-  try {
-    written = JSON.parse(text)
-  } catch (error) {
-    throw new Refusal('Malformed', `${name}: not JSON (${(error as Error).message})`, { fix })
-  }
-  const parsed = statusSchema.safeParse(written)
+  const parsed = statusSchema.safeParse(parseJson(name, text, fix))
   if (!parsed.success) {
     const [issue] = parsed.error.issues
-    throw new Refusal('Malformed', `${name}: ${issue!.path.join('.') || 'it'}: ${issue!.message}`, { fix })
+    throw malformed(name, `${issue!.path.join('.') || 'it'}: ${issue!.message}`, fix)
   }
   const there = parsed.data.peers.filter((one) => one.left !== true && one.excluded !== true && one.gone !== true)
   // Each class has its own version, so the fleet is mixed only if a single class runs several versions.

@@ -5,6 +5,19 @@
 import type { z } from 'zod'
 import { show } from './quantities.ts'
 
+/** The location of a field in a scenario, as a list of field names and list indexes. */
+export type FieldPath = (string | number)[]
+
+/** An error in a field that the schema cannot detect, such as a conflict with another field. */
+export class FieldError extends Error {
+  readonly path: FieldPath
+  constructor(path: FieldPath, message: string) {
+    super(message)
+    this.name = 'FieldError'
+    this.path = path
+  }
+}
+
 export interface Issue {
   readonly code?: string | undefined
   readonly path: readonly PropertyKey[]

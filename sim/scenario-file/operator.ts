@@ -3,10 +3,9 @@
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'
 import { peerName } from '../names.ts'
-import type { Action, PausedOf, Scenario } from '../scenario.ts'
-import { schedulesOf, type UpgradeAction } from '../scenario.ts'
+import { type Action, type PausedOf, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
+import { FieldError } from './issues.ts'
 import type { Document } from './schema.ts'
-import { FieldError } from './yaml-parser.ts'
 
 type Written = Document['operator'][number]
 

@@ -1,6 +1,7 @@
 /** Schemas for the quantities in a scenario: durations, sizes, rates and fractions, each with its unit (SPEC M28). */
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../../src/schedule/duration.ts'
+import { sum } from '../numbers.ts'
 
 const SIZES: Readonly<Record<string, number>> = {
   B: 1,
@@ -22,17 +23,27 @@ const RATES: Readonly<Record<string, number>> = {
 }
 const PERCENT: Readonly<Record<string, number>> = { '%': 0.01 }
 
-/** Returns a schema for a number with one of these units. `plain` is the factor for a bare number. Without it, a unit is required. */
-function quantity(units: Readonly<Record<string, number>>, what: string, plain?: number) {
-  return z.unknown().transform((value, context): number => {
-    const found = typeof value === 'string' ? /^\s*(\d+(?:\.\d+)?)\s*([A-Za-z/%]*)\s*$/.exec(value) : null
-    const unit = found === null ? plain : found[2] === '' ? plain : units[found[2]!]
-    const number =
-      (found === null ? (typeof value === 'number' ? value : Number.NaN) : Number(found[1])) * (unit ?? NaN)
-    if (Number.isFinite(number) && number >= 0) return number
-    context.issues.push({ code: 'custom', input: value, message: `${show(value)} is not a ${what}` })
+/** Turns a parser into a schema. @param parse returns undefined for an invalid value @param explain returns the error message */
+export const parsedBy = <T>(parse: (value: unknown) => T | undefined, explain: (value: unknown) => string) =>
+  z.unknown().transform((value, context): T => {
+    const parsed = parse(value)
+    if (parsed !== undefined) return parsed
+    context.issues.push({ code: 'custom', input: value, message: explain(value) })
     return z.NEVER
   })
+
+const nonNegative = (value: unknown): number | undefined =>
+  typeof value === 'number' && Number.isFinite(value) && value >= 0 ? value : undefined
+
+/** Returns a schema for a number with one of these units. `plain` is the factor for a bare number. Without it, a unit is required. */
+function quantity(units: Readonly<Record<string, number>>, what: string, plain?: number) {
+  const parse = (value: unknown): number | undefined => {
+    const isText = typeof value === 'string'
+    const [, digits, unit = ''] = (isText && /^\s*(\d+(?:\.\d+)?)\s*([A-Za-z/%]*)\s*$/.exec(value)) || []
+    const factor = (unit === '' ? plain : units[unit]) ?? Number.NaN
+    return nonNegative((typeof value === 'number' ? value : Number(digits)) * factor)
+  }
+  return parsedBy(parse, (value) => `${show(value)} is not a ${what}`)
 }
 
 export const show = (value: unknown): string => {
@@ -41,23 +52,19 @@ export const show = (value: unknown): string => {
   return text.length > 60 ? `${text.slice(0, 57)}…` : text
 }
 
-/** A duration, converted to milliseconds. A bare number means milliseconds. A fractional value must have a single unit, as in 1.5h. */
-export const duration = z.unknown().transform((value, context): number => {
-  const fraction = typeof value === 'string' ? /^\s*(\d+\.\d+)\s*([a-z]+)\s*$/.exec(value) : null
-  const written = typeof value === 'string' && /^\s*\d+(\.\d+)?\s*$/.test(value) ? Number(value) : value
-  const ms =
-    fraction !== null
-      ? Number(fraction[1]) * (parseDuration(`1${fraction[2]}`) ?? Number.NaN)
-      : typeof written === 'string'
-        ? parseDuration(written)
-        : written
-  if (typeof ms === 'number' && Number.isFinite(ms) && ms >= 0) return ms
-  context.issues.push({
-    code: 'custom',
-    input: value,
-    message: `${value === undefined ? 'the value is missing' : `${show(value)} is not a duration`}: write ${DURATION_FORM}`
-  })
-  return z.NEVER
+/** Parses a duration into milliseconds. A bare number means milliseconds. A fractional value must have a single unit, as in 1.5h. */
+function parseMs(value: unknown): number | undefined {
+  if (typeof value !== 'string') return nonNegative(value)
+  if (/^\s*\d+(\.\d+)?\s*$/.test(value)) return nonNegative(Number(value))
+  const [, fraction, unit] = /^\s*(\d+\.\d+)\s*([a-z]+)\s*$/.exec(value) ?? []
+  if (fraction === undefined) return parseDuration(value)
+  return nonNegative(Number(fraction) * (parseDuration(`1${unit}`) ?? Number.NaN))
+}
+
+/** A duration, converted to milliseconds. */
+export const duration = parsedBy(parseMs, (value) => {
+  const problem = value === undefined ? 'the value is missing' : `${show(value)} is not a duration`
+  return `${problem}: write ${DURATION_FORM}`
 })
 /** A size, converted to bytes. */
 export const size = quantity(SIZES, 'size; use a number with the unit B, kB, MB, GB, KiB, MiB or GiB (like 40MiB)', 1)
@@ -76,7 +83,6 @@ export const share = quantity(PERCENT, 'share; use a number from 0 to 1, or a pe
 
 const percentagesIn = (all: object): number[] =>
   Object.values(all).flatMap((one) => (/^\s*[\d.]+\s*%\s*$/.test(String(one)) ? [Number.parseFloat(one)] : []))
-const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, one) => sum + one, 0)
 /** How far percentages may deviate from a total of 100, so that three thirds can be written as 33% each. */
 const ROUNDED_PERCENT = 1.5
 
@@ -92,13 +98,13 @@ export const sharesOf = (name: z.ZodType<string, string>) =>
       else if (percentages.length === 0) return
       else if (percentages.length < count)
         wrong('percentages and weights cannot be mixed; use only percentages, or only weights such as 3 and 1')
-      else if (Math.abs(sumOf(percentages) - 100) > ROUNDED_PERCENT) {
-        const sum = Number(sumOf(percentages).toFixed(2))
-        wrong(`the percentages add up to ${sum}%; make them add up to 100%, or use weights such as 3 and 1`)
+      else if (Math.abs(sum(percentages) - 100) > ROUNDED_PERCENT) {
+        const total = Number(sum(percentages).toFixed(2))
+        wrong(`the percentages add up to ${total}%; make them add up to 100%, or use weights such as 3 and 1`)
       }
     })
     .pipe(z.record(name, weight))
-    .refine((all) => sumOf(Object.values(all)) > 0, 'all shares are 0; at least one must be greater than 0')
+    .refine((all) => sum(Object.values(all)) > 0, 'all shares are 0; at least one must be greater than 0')
 
 /** A minimum and a maximum duration, or a single duration that serves as both. */
 export const range = z.union(

@@ -8,7 +8,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import * as combinators from '../../src/schedule/dsl.ts'
 import { type Schedule, scheduleSchema } from '../../src/schedule/schedule.ts'
-import { describeIssue } from './issues.ts'
+import { describeIssue, FieldError, type FieldPath } from './issues.ts'
 import { show } from './quantities.ts'
 
 const { durationMs: _, defaultSchedule: __, ...known } = combinators
@@ -43,27 +43,15 @@ const CANARIES = ['fraction', 'count', 'where']
 /** The combinators that create constraints. They cannot be used as conditions. */
 const CONSTRAINTS = ['rolling', 'notWhile', 'guard']
 
-class ScheduleError extends Error {
-  readonly path: (string | number)[]
-  constructor(message: string, path: (string | number)[]) {
-    super(message)
-    this.name = 'ScheduleError'
-    this.path = path
-  }
-}
-
 const isMap = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
 
-function called(name: string, written: unknown, path: (string | number)[]): object {
+function called(name: string, written: unknown, path: FieldPath): object {
   const args = written === undefined || written === null ? [] : [written].flat()
   const forms = FORMS[name] ?? ['plain']
   const [few, ...others] = name === 'canary' && isMap(written) ? CANARIES.filter((one) => one in written) : []
   if (others.length > 0)
-    throw new ScheduleError(`"${few}" already selects the canaries; remove one of the two fields`, [
-      ...path,
-      others[0]!
-    ])
+    throw new FieldError([...path, others[0]!], `"${few}" already selects the canaries; remove one of the two fields`)
   const read = (one: unknown, index: number) => {
     const form = forms[Math.min(index, forms.length - 1)]!
     if (form === 'plain') return argumentOf(one, name === 'where')
@@ -72,11 +60,11 @@ function called(name: string, written: unknown, path: (string | number)[]): obje
   try {
     return functions[name]!(...args.map(read))
   } catch (error) {
-    if (error instanceof ScheduleError) throw error
+    if (error instanceof FieldError) throw error
     // A combinator throws a Refusal for an invalid value. Any other error means that an argument has the wrong type.
     const text = error instanceof Refusal ? error.message : 'the arguments have the wrong form'
     const fix = EXAMPLES[name] === undefined ? '' : `; write it like ${EXAMPLES[name]}`
-    throw new ScheduleError(`${text.startsWith(name) ? text : `${name}: ${text}`}${fix}`, path)
+    throw new FieldError(path, `${text.startsWith(name) ? text : `${name}: ${text}`}${fix}`)
   }
 }
 
@@ -96,16 +84,15 @@ function argumentOf(value: unknown, isLabel: boolean): unknown {
   return percentage === undefined ? value : Number(percentage) / 100
 }
 
-const READERS: Readonly<Record<Exclude<Form, 'plain'>, (value: unknown, path: (string | number)[]) => unknown>> = {
+const READERS: Readonly<Record<Exclude<Form, 'plain'>, (value: unknown, path: FieldPath) => unknown>> = {
   condition: conditionOf,
   conditions: (value, path) => {
-    if (!isMap(value))
-      throw new ScheduleError(`${show(value)} is not a map of conditions, like { eu: immediately }`, path)
+    if (!isMap(value)) throw new FieldError(path, `${show(value)} is not a map of conditions, like { eu: immediately }`)
     return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, conditionOf(one, [...path, key])]))
   }
 }
 
-function conditionIn(value: unknown, path: (string | number)[]): object | undefined {
+function conditionIn(value: unknown, path: FieldPath): object | undefined {
   if (typeof value === 'string') return value in functions ? called(value, undefined, path) : undefined
   if (!isMap(value)) return undefined
   if (typeof value['kind'] === 'string') return value
@@ -115,31 +102,31 @@ function conditionIn(value: unknown, path: (string | number)[]): object | undefi
     : undefined
 }
 
-function conditionOf(value: unknown, path: (string | number)[]): object {
+function conditionOf(value: unknown, path: FieldPath): object {
   const condition = limitOrConditionOf(value, path)
   const { kind } = condition as { kind: string }
   if (!CONSTRAINTS.includes(kind)) return condition
   const fix = `write { when: immediately, constraints: [{ ${kind}: … }] }`
-  throw new ScheduleError(`"${kind}" is a constraint, not a condition; ${fix}`, path)
+  throw new FieldError(path, `"${kind}" is a constraint, not a condition; ${fix}`)
 }
 
-function limitOrConditionOf(value: unknown, path: (string | number)[]): object {
+function limitOrConditionOf(value: unknown, path: FieldPath): object {
   const condition = conditionIn(value, path)
   if (condition !== undefined) return condition
   const [name, ...more] = isMap(value) ? Object.keys(value) : [value]
   if (more.length > 0 && [name, ...more].every((one) => typeof one === 'string' && one in functions)) {
     const list = [name, ...more].map((one) => `{ ${one}: … }`).join(', ')
-    throw new ScheduleError(
-      `found ${more.length + 1} conditions where one is expected; combine them with { all: [${list}] } or with "sequence"`,
-      path
+    throw new FieldError(
+      path,
+      `found ${more.length + 1} conditions where one is expected; combine them with { all: [${list}] } or with "sequence"`
     )
   }
   const meant = more.length === 0 && typeof name === 'string' ? didYouMean(name, names) : ''
-  throw new ScheduleError(
+  throw new FieldError(
+    path,
     meant === ''
       ? `${show(value)} is not a condition; the conditions are ${names.join(', ')}`
-      : `there is no condition "${name}"${meant}`,
-    path
+      : `there is no condition "${name}"${meant}`
   )
 }
 
@@ -168,18 +155,19 @@ export const scheduleOrName = z.unknown().transform((value, context): WrittenSch
     const inWhen = whole === value ? ['when'] : []
     const unknown = Object.keys(whole).find((name) => name !== 'when' && name !== 'constraints')
     if (unknown !== undefined)
-      throw new ScheduleError(`there is no field "${unknown}" here; the valid fields are when, constraints`, [unknown])
+      throw new FieldError([unknown], `there is no field "${unknown}" here; the valid fields are when, constraints`)
     const list = whole['constraints']
     if (list !== undefined && !Array.isArray(list))
-      throw new ScheduleError('constraints must be a list, such as [{ rolling: { by: group, unavailable: 1 } }]', [
-        'constraints'
-      ])
+      throw new FieldError(
+        ['constraints'],
+        'constraints must be a list, such as [{ rolling: { by: group, unavailable: 1 } }]'
+      )
     const when = conditionOf(whole['when'], inWhen)
     const constraints = list?.map((one, index) => limitOrConditionOf(one, ['constraints', index]))
     const parsed = scheduleSchema.parse({ when, constraints: constraints ?? [] }, { error: describeIssue })
     return { when: parsed.when, constraints: constraints === undefined ? undefined : parsed.constraints }
   } catch (error) {
-    const path = error instanceof ScheduleError ? error.path : []
+    const path = error instanceof FieldError ? error.path : []
     const [issue] = error instanceof z.ZodError ? error.issues : []
     const message = issue === undefined ? (error as Error).message : `${issue.path.join('.')}: ${issue.message}`
     context.issues.push({ code: 'custom', input: value, path, message })

@@ -4,6 +4,7 @@ import { didYouMean, nearest } from '../../src/did-you-mean.ts'
 import { MAX_LOCK_MS } from '../../src/overlay/rollout/upgrade-locks.ts'
 import { dailyWindow, windowError } from '../../src/schedule/window.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'
+import type { FieldPath } from './issues.ts'
 import { duration, range, rate, share, sharesOf, show, size } from './quantities.ts'
 import { scheduleOrName } from './schedules.ts'
 import {
@@ -153,15 +154,10 @@ const operatorSchema = z.discriminatedUnion(
       version: version.nullable().default(null),
       for: duration
     }),
-    fields({ at, do: z.literal('resume') }),
-    fields({ at, do: z.literal('release') }),
-    fields({ at, do: z.literal('approve'), version }),
-    fields({ at, do: z.literal('hasten'), version }),
-    fields({ at, do: z.literal('abort'), version }),
-    fields({ at, do: z.literal('finish'), version }),
+    fields({ at, do: z.literal(['resume', 'release']) }),
+    fields({ at, do: z.literal(['approve', 'hasten', 'abort', 'finish']), version }),
     fields({ at, do: z.literal('retry'), version, node: whole.optional(), discardFuture: z.boolean().default(false) }),
-    fields({ at, do: z.literal('forget'), version }),
-    fields({ at, do: z.literal('retire'), version }),
+    fields({ at, do: z.literal(['forget', 'retire']), version }),
     fields({ at, do: z.literal('rotate') }),
     fields({ at, do: z.literal('leave'), node: whole }),
     fields({ at, do: z.literal('exclude'), node: whole, roster: version }),
@@ -182,8 +178,7 @@ const faultSchema = z.discriminatedUnion(
   'what',
   [
     fields({ ...struck, what: z.literal('crash'), down: range.default([5000, 5000]) }),
-    fields({ ...struck, what: z.literal('depart') }),
-    fields({ ...struck, what: z.literal('kill') }),
+    fields({ ...struck, what: z.literal(['depart', 'kill']) }),
     fields({ ...struck, what: z.literal('flap'), links: share.default(1) }),
     fields({
       ...struck,
@@ -201,8 +196,7 @@ const faultSchema = z.discriminatedUnion(
       what: z.literal('lock'),
       for: duration.refine((one) => one <= MAX_LOCK_MS, 'a lock can last at most 7d')
     }),
-    fields({ ...struck, what: z.literal('forge') }),
-    fields({ ...struck, what: z.literal('rot') }),
+    fields({ ...struck, what: z.literal(['forge', 'rot']) }),
     /** An attacker controls the peers for a while. They forge and replay messages, and offer pieces that they do not have. */
     fields({ ...struck, what: z.literal('hostile'), for: duration }),
     /** Separates the selected peers from all others. */
@@ -267,20 +261,15 @@ const HOST_COMMANDS = [
   'remove',
   'clean'
 ] as const
+const FALLIBLE_COMMANDS = ['start', 'copy', 'warm', 'transform', 'prove', 'serve', 'simulate'] as const
+
+/** Returns the shape of a map in which all these fields are optional and have the same schema. */
+const allOptional = <Name extends string, Value extends z.ZodType>(names: readonly Name[], value: Value) =>
+  Object.fromEntries(names.map((name) => [name, value.optional()])) as Record<Name, z.ZodOptional<Value>>
+
 const hostSchema = fields({
-  ...(Object.fromEntries(HOST_COMMANDS.map((name) => [name, range.optional()])) as Record<
-    (typeof HOST_COMMANDS)[number],
-    z.ZodOptional<typeof range>
-  >),
-  failures: fields({
-    start: share.optional(),
-    copy: share.optional(),
-    warm: share.optional(),
-    transform: share.optional(),
-    prove: share.optional(),
-    serve: share.optional(),
-    simulate: share.optional()
-  }).default({})
+  ...allOptional(HOST_COMMANDS, range),
+  failures: fields(allOptional(FALLIBLE_COMMANDS, share)).default({})
 })
 
 /** The CPUs that the peers share, and the CPU time of each operation. */
@@ -300,12 +289,7 @@ const processorsSchema = fields({
   unpackKib: duration.default(0),
   /** The CPU time per second that each peer uses even when idle. */
   rest: duration.default(0),
-  host: fields(
-    Object.fromEntries(HOST_COMMANDS.map((name) => [name, duration.optional()])) as Record<
-      (typeof HOST_COMMANDS)[number],
-      z.ZodOptional<typeof duration>
-    >
-  ).default({})
+  host: fields(allOptional(HOST_COMMANDS, duration)).default({})
 })
 
 const limitsSchema = fields({
@@ -533,3 +517,7 @@ export const documentSchema = fields({
 export type Document = z.infer<typeof documentSchema>
 export type DocumentUpgrade = Document['upgrades'][number]
 export type DocumentFault = Document['faults'][number]
+
+/** Returns the installation and the upgrades in the order of their versions, each with the path of its field. */
+export const upgradesWithPaths = ({ install, upgrades }: Document): [DocumentUpgrade, FieldPath][] =>
+  [install, ...upgrades].map((one, index) => [one, index === 0 ? ['install'] : ['upgrades', index - 1]])

@@ -1,7 +1,7 @@
 /** Compiles the server settings of a scenario file (SPEC M28). */
 import type { Scenario, ServerVersion } from '../scenario.ts'
+import { FieldError, type FieldPath } from './issues.ts'
 import type { Document, DocumentUpgrade } from './schema.ts'
-import { FieldError } from './yaml-parser.ts'
 
 /** @throws FieldError */
 export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers'> {
@@ -19,7 +19,7 @@ export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers
 export function serverOf(
   { servers }: Document,
   { server, transform, replaces, file }: DocumentUpgrade,
-  path: (string | number)[]
+  path: FieldPath
 ): { server: ServerVersion; future: false; past: false } | undefined {
   if (servers === undefined) {
     if (server === undefined) return undefined

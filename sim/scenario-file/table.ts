@@ -1,6 +1,6 @@
 /** Parses CSV-like tables, and detects their separator, encoding and line endings (SPEC M64). */
-import { Refusal } from '../../src/errors.ts'
 import { decodeText } from '../../src/text-decoding.ts'
+import { malformed } from './input-files.ts'
 
 export interface TableRow {
   /** The one-based row number, as a spreadsheet shows it. */
@@ -54,9 +54,7 @@ function parseRows(
     for (let ended = false; !ended; ) {
       const found = cellAt(text, at, separator)
       if (found.isOpen && name !== undefined)
-        throw new Refusal('Malformed', `${name}: row ${number}: a quoted cell is not closed`, {
-          fix: 'add the closing quote'
-        })
+        throw malformed(name, `row ${number}: a quoted cell is not closed`, 'add the closing quote')
       cells.push(found.text)
       at = found.end
       ended = text[at] !== separator

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { parseDuration, parseTime } from '../../src/schedule/duration.ts'
 import type { OnlineTimes } from '../environment.ts'
-import { duration, show } from './quantities.ts'
+import { duration, parsedBy, show } from './quantities.ts'
 
 const DAY_MINUTES = 1440
 const NAMES = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday']
@@ -79,12 +79,10 @@ export function parseLocalTime(text: string, timeZone: string): number | undefin
 
 /** Wraps one of the parsers above in a schema. */
 const parsed = <T>(parse: (text: string) => T | undefined, form: string) =>
-  z.unknown().transform((value, context): T => {
-    const found = typeof value === 'string' || typeof value === 'number' ? parse(String(value)) : undefined
-    if (found !== undefined) return found
-    context.issues.push({ code: 'custom', input: value, message: `${show(value)} is not ${form}` })
-    return z.NEVER
-  })
+  parsedBy(
+    (value) => (typeof value === 'string' || typeof value === 'number' ? parse(String(value)) : undefined),
+    (value) => `${show(value)} is not ${form}`
+  )
 
 export const timeOfDay = parsed(parseTimeOfDay, TIME_OF_DAY_FORM)
 export const daysOfWeek = parsed(parseDays, DAYS_FORM)

@@ -9,18 +9,9 @@ import {
   type Document as YamlDocument
 } from 'yaml'
 import { Refusal } from '../../src/errors.ts'
+import { malformed } from './input-files.ts'
 import { deepest, describeIssue } from './issues.ts'
 import { type Document, documentSchema } from './schema.ts'
-
-/** An error in a field that the schema cannot detect, such as a conflict with another field. */
-export class FieldError extends Error {
-  readonly path: (string | number)[]
-  constructor(path: (string | number)[], message: string) {
-    super(message)
-    this.name = 'FieldError'
-    this.path = path
-  }
-}
 
 /** A field that is set on the command line, as in `--peers 300` or `--set network.loss=0.1`. */
 export interface Override {
@@ -60,7 +51,7 @@ export class ScenarioText {
     if (error !== undefined) {
       const { line, col } = this.#lines.linePos(error.pos[0])
       const fix = FIXES[error.code] ?? `${error.message.split('\n')[0]}; correct the text there, or quote it`
-      throw new Refusal('Malformed', `${name}: line ${line}, column ${col}: ${fix}`)
+      throw malformed(name, `line ${line}, column ${col}: ${fix}`)
     }
     // Limit aliases, because a document of a few lines could otherwise expand to gigabytes.
     const plain: unknown = this.#yaml.toJS({ maxAliasCount: 100 }) ?? {}
@@ -98,7 +89,7 @@ export class ScenarioText {
       ({ path: own }) => field === own || field.startsWith(`${own}.`) || (!isWritten && own.startsWith(`${field}.`))
     )
     const where = override?.option ?? `${this.#name}: ${this.#position(path)}`
-    return new Refusal('Malformed', `${where}: ${field === '' ? 'the scenario' : field}: ${message}`)
+    return malformed(where, `${field === '' ? 'the scenario' : field}: ${message}`)
   }
 
   /** Returns the line and column of a field, or of its nearest ancestor that appears in the file. */

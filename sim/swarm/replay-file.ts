@@ -2,9 +2,9 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { Refusal } from '../../src/errors.ts'
 import { scheduleCodes } from '../random/scenario.ts'
 import { type Scenario, scenario } from '../scenario.ts'
+import { malformed, parseJson } from '../scenario-file/input-files.ts'
 
 export interface ReplayFile {
   /** The rule that the scenario broke at this commit. */
@@ -34,31 +34,21 @@ export function formatReplay({ rule, commit, scenario }: ReplayFile): string {
   return `${JSON.stringify({ format: 1, rule, commit, scenario }, plain, 1)}\n`
 }
 
+const FIX = 'specify a file created by scripts/swarm'
+
 /** @throws Refusal Malformed */
 export function parseReplay(file: string, text: string): ReplayFile {
   const revive = (key: string, value: unknown): unknown => {
     if (value === 'Infinity') return Number.POSITIVE_INFINITY
     if (key !== 'code') return value
     const code = scheduleCodes[value as string]
-    if (code === undefined) throw new Refusal('Malformed', `${file}: there is no schedule code "${value}"`)
+    if (code === undefined) throw malformed(file, `there is no schedule code "${value}"`)
     return code
   }
-  let value: unknown
-  try {
-    value = JSON.parse(text, revive)
-  } catch (error) {
-    if (error instanceof Refusal) throw error
-    throw new Refusal('Malformed', `${file}: ${(error as Error).message}`, {
-      fix: 'specify a file created by scripts/swarm'
-    })
-  }
-  const parsed = fileSchema.safeParse(value)
+  const parsed = fileSchema.safeParse(parseJson(file, text, FIX, revive))
   if (!parsed.success) {
     const [issue] = parsed.error.issues
-    const where = issue?.path.join('.') ?? ''
-    throw new Refusal('Malformed', `${file}: ${where}: ${issue?.message}`, {
-      fix: 'specify a file created by scripts/swarm'
-    })
+    throw malformed(file, `${issue!.path.join('.')}: ${issue!.message}`, FIX)
   }
   const { rule, commit } = parsed.data
   return { rule, commit, scenario: scenario(parsed.data.scenario as unknown as Scenario) }

@@ -24,13 +24,21 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
     best = candidate
     return true
   }
+  const dropFaults: Drop = (isInRange) => {
+    const faults = best.faults.filter((fault, index) => !isInRange(index) || !isRemovable(fault))
+    return faults.length < best.faults.length && takes({ ...best, faults })
+  }
+  const dropActions: Drop = (isInRange) => {
+    const kept = best.actions.filter((_, index) => !isInRange(index))
+    const candidate = withActions(best, kept)
+    return candidate.actions.length < best.actions.length && takes(candidate)
+  }
   for (let before = ''; before !== JSON.stringify(best) && asked < runs; ) {
     before = JSON.stringify(best)
     dropGroups(() => best, takes)
-    const faults = reduced(best.faults, (left) => takes({ ...best, faults: left }), isRemovable)
-    if (faults.length !== best.faults.length)
-      throw new Error('the smallest scenario does not match the faults that remain after shrinking')
-    dropActions(() => best, takes)
+    dropRanges(0, () => best.faults.length, dropFaults)
+    // The first action installs version 1, so it is always kept.
+    dropRanges(1, () => best.actions.length, dropActions)
     for (const simpler of SIMPLER) {
       const candidate = simpler(best)
       if (JSON.stringify(candidate) !== JSON.stringify(best)) takes(candidate)
@@ -39,34 +47,17 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
   return { scenario: best, runs: asked }
 }
 
-/** Removes halves of a list, then quarters, and so on down to single items. A removal is kept if `takes` accepts the remainder. */
-function reduced<Item>(
-  items: readonly Item[],
-  takes: (left: Item[]) => boolean,
-  isRemovable: (item: Item) => boolean
-): Item[] {
-  let left = [...items]
-  for (let size = Math.ceil(left.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let from = 0; from < left.length; ) {
-      const without = left.filter((item, index) => index < from || index >= from + size || !isRemovable(item))
-      if (without.length < left.length && takes(without)) left = without
-      else from += size
-    }
-  }
-  return left
-}
+/** Tries to remove the items in a range of indexes from the best scenario, and returns whether they were removed. */
+type Drop = (isInRange: (index: number) => boolean) => boolean
 
-function dropActions(best: () => Scenario, takes: (candidate: Scenario) => boolean): void {
-  // Removing an action may remove dependent actions, so each attempt starts from the current best scenario.
-  for (let size = Math.ceil(best().actions.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let from = 1; from < best().actions.length; ) {
-      const { actions } = best()
-      const candidate = withActions(
-        best(),
-        actions.filter((_, index) => index < from || index >= from + size)
-      )
-      if (candidate.actions.length === actions.length || !takes(candidate)) from += size
-    }
+/**
+ * Tries to remove halves of a list, then quarters, and so on down to single items.
+ * @param first the index of the first item that may be removed
+ * @param length returns the current length of the list, which shrinks with every successful attempt
+ */
+function dropRanges(first: number, length: () => number, drop: Drop): void {
+  for (let size = Math.ceil(length() / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
+    for (let from = first; from < length(); ) if (!drop((index) => index >= from && index < from + size)) from += size
   }
 }
 
