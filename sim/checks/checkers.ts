@@ -14,7 +14,7 @@ import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { groupCount } from '../inventory.ts'
 import { hasStatement, hasStored, type MachineObserver, type ObservedMachine } from '../machine/observer.ts'
-import type { Links } from '../machine/reference-object.ts'
+import type { ServedVersions } from '../machine/reference-object.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
@@ -370,7 +370,7 @@ export class Checkers implements MachineObserver {
   }
 
   /** Called when the peer has signed a record. @param links returns the versions of an object that the host currently serves */
-  onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => Links | undefined): void {
+  onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => ServedVersions | undefined): void {
     this.#records.onSealed(machine, record, links)
   }
 }

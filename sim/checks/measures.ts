@@ -207,7 +207,7 @@ export class Measures {
 
   /** Returns the index of a reason. Names and numbers are ignored, so that similar reasons are counted together. */
   #reason(sentence: string): number {
-    const reason = withoutNames(sentence)
+    const reason = summarizeReason(sentence)
     let index = this.#reasonOf.get(reason)
     if (index === undefined) {
       index = Math.min(this.#reasons.length, MAX_REASONS)
@@ -231,7 +231,7 @@ function named(counts: readonly number[], name: (index: number) => string): Reco
 const ALTERNATIVES = 'any of these: '
 
 /** Reduces a waiting reason to its first clause, and replaces peer names and numbers with an ellipsis. */
-export function withoutNames(sentence: string): string {
+export function summarizeReason(sentence: string): string {
   let text = sentence.replace(/^(step \d+ of \d+: )+/, '').replace(/\d{4}-\d\d-\d\dT[\d:]+Z/g, '…')
   if (text.startsWith(ALTERNATIVES)) {
     text = text.slice(ALTERNATIVES.length)

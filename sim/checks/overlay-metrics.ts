@@ -2,7 +2,7 @@
 import type { Machine } from '../machine/machine.ts'
 import { roundTo, sum } from '../numbers.ts'
 
-export interface Spread {
+export interface Distribution {
   least: number
   median: number
   most: number
@@ -17,15 +17,15 @@ export interface Shape {
   components: number
   /** The number of pairs in which only one peer considers the other a neighbour. */
   oneSided: number
-  neighbours: Spread
+  neighbours: Distribution
   /**
    * For each peer, the number of passive sets that contain it. If this number varies little between peers, picking a random
    * contact picks a uniformly random peer.
    */
-  known: Spread
+  known: Distribution
 }
 
-export function shapeOf(machines: readonly Machine[], indexOf: (peer: string) => number | undefined): Shape {
+export function measureOverlay(machines: readonly Machine[], indexOf: (peer: string) => number | undefined): Shape {
   const parents = machines.map((_, index) => index)
   const rootOf = (index: number): number => {
     let root = index
@@ -63,7 +63,7 @@ export function shapeOf(machines: readonly Machine[], indexOf: (peer: string) =>
   }
 }
 
-function spreadOf(numbers: number[]): Spread {
+function spreadOf(numbers: number[]): Distribution {
   const sorted = numbers.toSorted((a, b) => a - b)
   const mean = sum(sorted) / Math.max(1, sorted.length)
   const variance = sum(sorted.map((one) => (one - mean) ** 2)) / Math.max(1, sorted.length)

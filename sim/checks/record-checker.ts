@@ -8,7 +8,7 @@ import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { entriesUnder } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits.ts'
 import type { ObservedMachine } from '../machine/observer.ts'
-import { hosts, type Links, linksOf } from '../machine/reference-object.ts'
+import { hosts, listVersions, type ServedVersions } from '../machine/reference-object.ts'
 import type { Violations } from './violations.ts'
 
 /** The values that one peer process has persisted, including writes that are not yet durable. */
@@ -78,13 +78,13 @@ export class RecordChecker {
   }
 
   /** @param links returns the versions of an object that the host currently serves */
-  onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => Links | undefined): void {
+  onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => ServedVersions | undefined): void {
     for (const name in record.objects) {
       const { serving, version, lowest, highest } = record.objects[name]!
       if (!serving) continue
       const hosted = links(name)
       if (hosted !== undefined && hosts(hosted, lowest) && hosts(hosted, version) && hosts(hosted, highest)) continue
-      const served = hosted === undefined ? [] : linksOf(hosted)
+      const served = hosted === undefined ? [] : listVersions(hosted)
       const missing = [lowest, version, highest].find((one) => !served.includes(one))
       const serves = served.join(', ') || 'none'
       const text = `its record claims that ${name} serves version ${missing}; its host serves ${serves}`

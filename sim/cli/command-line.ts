@@ -3,20 +3,20 @@ import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
-import { briefingOf } from '../runs/briefing.ts'
-import { memoryHere, warningOf } from '../runs/estimate.ts'
-import { commitOf } from '../runs/git-commit.ts'
+import { formatBriefing } from '../runs/briefing.ts'
+import { availableMemory, checkResources } from '../runs/estimate.ts'
+import { readCommit } from '../runs/git-commit.ts'
 import { NO_CURVES, type Run } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
 import { correctedByPilot } from '../runs/pilot.ts'
 import { measureNamed, parseRequirement, type Requirement, unmetBy } from '../runs/requirements.ts'
 import { assignedShard, countMissing, mergeRuns, parseShard, runsOfShard } from '../runs/shards.ts'
-import { nameOf, summarize, tableOf } from '../runs/statistics.ts'
-import { progressOn, summaryOf } from '../runs/terminal.ts'
-import { readyScenarios } from '../scenario-file/files.ts'
+import { formatComparison, formatVariant, summarize } from '../runs/statistics.ts'
+import { createProgressDisplay, formatSummary } from '../runs/terminal.ts'
+import { builtInScenarios } from '../scenario-file/files.ts'
 import { readText } from '../scenario-file/input-files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
-import { planOf, type RunOptions } from './plan.ts'
+import { type PlanOptions, planRuns } from './plan.ts'
 
 export interface Streams {
   out(text: string): void
@@ -26,7 +26,7 @@ export interface Streams {
   environment: NodeJS.ProcessEnv
 }
 
-interface Options extends RunOptions {
+interface Options extends PlanOptions {
   json: boolean
   out?: string
   brief: boolean
@@ -221,7 +221,7 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
 }
 
 async function listed(json: boolean): Promise<string> {
-  const ready = (await readyScenarios()).map(({ name, text }) => {
+  const ready = (await builtInScenarios()).map(({ name, text }) => {
     const { description, peers } = new ScenarioText(name, text).document()
     return { name, peers, description }
   })
@@ -236,19 +236,19 @@ async function runAll(
   command: string,
   streams: Streams
 ): Promise<boolean> {
-  const plan = await planOf(scenario, options, commitOf())
+  const plan = await planRuns(scenario, options, readCommit())
   const shard = options.shard === undefined ? assignedShard(streams.environment) : parseShard(options.shard)
   const ours = <T>(all: T[]): T[] => (shard === undefined ? all : runsOfShard(all, shard))
   const tasks = ours(plan.tasks)
   for (const measure of options.plot) checkSwept(tasks, measure)
-  const warning = warningOf(correctedByPilot(tasks, ours(plan.estimates)), {
+  const warning = checkResources(correctedByPilot(tasks, ours(plan.estimates)), {
     jobs: options.jobs,
-    memoryBytes: memoryHere()
+    memoryBytes: availableMemory()
   })
   if (warning !== undefined) streams.error(`upstart: ${warning}\n`)
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
   if (options.out !== undefined) await prepareReport(options.out)
-  const display = progressOn(streams.screen, tasks.length)
+  const display = createProgressDisplay(streams.screen, tasks.length)
   const runs: Run[] = []
   await performAll(tasks, options.jobs, {
     progress: display.progress,
@@ -259,7 +259,7 @@ async function runAll(
       if (options.json) streams.out(`${JSON.stringify(run.outcome)}\n`)
       else if (tasks.length <= MAX_SUMMARIES || run.outcome.violations.length > 0) {
         display.done()
-        streams.out(options.brief ? `${briefingOf(run.outcome).join('\n')}\n` : summaryOf(run.outcome))
+        streams.out(options.brief ? `${formatBriefing(run.outcome).join('\n')}\n` : formatSummary(run.outcome))
       }
     }
   })
@@ -290,11 +290,11 @@ async function conclude(
   if (outcomes.length > 1) {
     const summaries = summarize(outcomes)
     if (json) streams.out(`${JSON.stringify({ runs: outcomes.length, summaries })}\n`)
-    else streams.out(`${tableOf(summaries)}\n`)
+    else streams.out(`${formatComparison(summaries)}\n`)
   }
   if (out !== undefined && !json) streams.out(`${join(out, 'report.html')}\n`)
   const unmet = outcomes.flatMap((one) =>
-    unmetBy(one, require).map((text) => `${nameOf(one.variant)} seed ${one.seed}: ${text}`)
+    unmetBy(one, require).map((text) => `${formatVariant(one.variant)} seed ${one.seed}: ${text}`)
   )
   for (const text of unmet.slice(0, MAX_SUMMARIES)) streams.error(`upstart: requirement not met: ${text}\n`)
   if (unmet.length > MAX_SUMMARIES) streams.error(`upstart: and ${unmet.length - MAX_SUMMARIES} more\n`)

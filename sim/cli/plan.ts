@@ -4,22 +4,22 @@ import { basename, extname, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
-import { type Estimate, estimateOf } from '../runs/estimate.ts'
+import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
-import { fitting, type Loaded, loadScenario, scheduleIn } from '../scenario-file/files.ts'
+import { type Loaded, loadScenario, loadSchedule, withFieldPositions } from '../scenario-file/files.ts'
 import type { PeerList } from '../scenario-file/inventory.ts'
 import { simple } from '../scenario-file/inventory-cells.ts'
 import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
-import { type Override, overrideOf } from '../scenario-file/yaml-parser.ts'
+import { type Override, parseOverride } from '../scenario-file/yaml-parser.ts'
 
 /** A request for more runs than this is assumed to be a typo. */
 const MAX_RUNS = 1_000_000
 /** The maximum number of columns that a warning lists. */
 const MAX_NAMED = 8
 
-export interface RunOptions {
+export interface PlanOptions {
   peers?: number
   groups?: number
   seed: number
@@ -41,7 +41,7 @@ export interface RunOptions {
 type Axis = { key: string; values: { label: string; override: Override }[] }
 
 /** Converts command-line options into overrides of scenario fields. */
-function collectOverrides(options: RunOptions): Override[] {
+function collectOverrides(options: PlanOptions): Override[] {
   const { peers, groups, idle, duration, schedule, upgrade, rehearsal, transformMs } = options
   const given: [string, string, unknown][] = [
     ['--peers', 'peers', peers],
@@ -55,27 +55,27 @@ function collectOverrides(options: RunOptions): Override[] {
   const flags = given.flatMap(([flag, path, value]) =>
     value === undefined ? [] : [{ option: `${flag} ${typeof value === 'object' ? '' : value}`.trim(), path, value }]
   )
-  const written = options.set.map(([path, value]) => overrideOf('--set', path, value))
+  const written = options.set.map(([path, value]) => parseOverride('--set', path, value))
   const named =
     schedule === undefined
       ? []
-      : [{ ...overrideOf('--schedule', 'upgrades.last.schedule', schedule), option: `--schedule ${schedule}` }]
+      : [{ ...parseOverride('--schedule', 'upgrades.last.schedule', schedule), option: `--schedule ${schedule}` }]
   return [...flags, ...named, ...written]
 }
 
 const around = (ms: number) => [`${ms * 0.75}ms`, `${ms * 1.25}ms`]
 
-async function loadAxes({ sweep, compare }: RunOptions): Promise<Axis[]> {
+async function loadAxes({ sweep, compare }: PlanOptions): Promise<Axis[]> {
   const axes: Axis[] = sweep.map(([key, values]) => ({
     key,
-    values: values.map((value) => ({ label: value, override: overrideOf('--sweep', key, value) }))
+    values: values.map((value) => ({ label: value, override: parseOverride('--sweep', key, value) }))
   }))
   if (compare !== undefined) {
     const path = 'upgrades.last.schedule'
     const values = await Promise.all(
       compare.map(async (label) => ({
         label: labelOf(label),
-        override: { option: `--compare ${label}`, path, value: await scheduleIn(label) }
+        override: { option: `--compare ${label}`, path, value: await loadSchedule(label) }
       }))
     )
     axes.push({ key: 'schedule', values })
@@ -101,7 +101,7 @@ function combinations(axes: readonly Axis[]): { variant: Variant; overrides: Ove
   )
 }
 
-export interface Plan {
+export interface RunPlan {
   tasks: Task[]
   /** One estimate per task. The array is empty for random scenarios, which are always small. */
   estimates: Estimate[]
@@ -183,7 +183,7 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
 }
 
 /** Loads and validates all inputs before the first run begins. @throws Refusal */
-export async function planOf(scenario: string | undefined, options: RunOptions, commit: string): Promise<Plan> {
+export async function planRuns(scenario: string | undefined, options: PlanOptions, commit: string): Promise<RunPlan> {
   const seeds = Array.from({ length: options.seeds }, (_, index) => options.seed + index)
   if (options.faults) {
     const flags = ['groups', 'idle', 'duration', 'schedule', 'upgrade', 'rehearsal', 'transformMs', 'compare'] as const
@@ -214,7 +214,7 @@ export async function planOf(scenario: string | undefined, options: RunOptions, 
   for (const { variant, overrides } of variants) {
     const loaded: Loaded = await loadScenario(scenario, [...flags, ...overrides])
     const { name, document, enclosed } = loaded
-    const compiled = fitting(loaded, () => compile(document, enclosed, options.seed))
+    const compiled = withFieldPositions(loaded, () => compile(document, enclosed, options.seed))
     const columns = enclosed.inventory?.labels ?? []
     const inventory = enclosed.inventory ?? {}
     const limits = [
@@ -224,7 +224,7 @@ export async function planOf(scenario: string | undefined, options: RunOptions, 
     ]
     for (const note of [...labelNotes(compiled, columns), ...groupNotes(compiled), ...limits, ...windowNotes(compiled)])
       notes.add(note)
-    const estimate = estimateOf(compiled)
+    const estimate = estimateRun(compiled)
     description = document.description
     for (const seed of seeds) {
       const run = { number: tasks.length + 1, of: variants.length * seeds.length }

@@ -6,7 +6,7 @@
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import type { Generator } from '../../src/prng.ts'
-import { bytesOf, deltaWith } from '../machine/bytes.ts'
+import { deltaWith, makeBytes } from '../machine/bytes.ts'
 import { hash64, peerName } from '../names.ts'
 import type { Fleet } from './fleet.ts'
 
@@ -48,7 +48,7 @@ export class ByzantinePeers {
     const random = this.#random
     const bundle = world.bundles.size > 0 ? random.pick([...world.bundles.keys()]) : hash64('no bundle')
     const index = random.below(12)
-    const forged = bytesOf(300)
+    const forged = makeBytes(300)
     const delta = deltaWith({ more: random.chance(0.5) })
     const received = this.#received.get(node)!
     if (random.chance(0.3) && received.length > 0) return random.pick(received)

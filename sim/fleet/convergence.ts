@@ -3,7 +3,7 @@ import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { PHASES } from '../../src/overlay/protocol/record.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { type Condition, combinedCondition, dependsOnPeers, type Schedule } from '../../src/schedule/schedule.ts'
-import { withoutNames } from '../checks/measures.ts'
+import { summarizeReason } from '../checks/measures.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
@@ -174,7 +174,7 @@ export class Convergence {
       )
       return waiting === undefined ? [] : [waiting[1].reason]
     })
-    const [most] = [...Map.groupBy(reasons, withoutNames).values()].toSorted((a, b) => b.length - a.length)
+    const [most] = [...Map.groupBy(reasons, summarizeReason).values()].toSorted((a, b) => b.length - a.length)
     return most === undefined ? undefined : { atMs: Math.round(this.progressMs), peers: reasons.length, why: most[0]! }
   }
 

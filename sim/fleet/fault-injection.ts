@@ -3,7 +3,7 @@
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
-import { bytesOf, deltaWith } from '../machine/bytes.ts'
+import { deltaWith, makeBytes } from '../machine/bytes.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hash64, peerName } from '../names.ts'
 import { type Fault, immediateSchedule } from '../scenario.ts'
@@ -93,7 +93,7 @@ function forge(fleet: FaultyFleet, node: number, from: number): void {
   const machine = machines[node]!
   const sender = peerName(from)
   const forged = world.forgeEntry({ ...HOSTILE_ENTRY, lineages: scenario.lineages })
-  const bytes = () => bytesOf(400)
+  const bytes = () => makeBytes(400)
   machine.step({ type: 'published', from: sender, topic: 'entry', bytes: forged.bytes })
   machine.step({ type: 'published', from: sender, topic: 'statement', bytes: bytes() })
   const send = (message: Message) => machine.step({ type: 'message', from: sender, message })

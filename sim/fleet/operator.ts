@@ -8,6 +8,7 @@ import type { Generator } from '../../src/prng.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
+import { formatElapsed } from '../format.ts'
 import { listedPeer, membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { SimulatedRoot } from '../machine/bytes.ts'
@@ -17,7 +18,6 @@ import { groupName, peerName } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import { atVersion } from '../random/schedules.ts'
 import type { Action, UpgradeAction } from '../scenario.ts'
-import { spanOf } from '../span.ts'
 import type { Fleet } from './fleet.ts'
 
 /** The delay before an action is retried. */
@@ -77,7 +77,7 @@ export class Operator {
       made === undefined
         ? 'is waiting for an earlier action or upgrade'
         : `was not accepted by any peer${refusal === undefined ? '' : ` (last error: ${refusal})`}`
-    return `the operator's action "${what}" at ${spanOf(atMs)} ${why}`
+    return `the operator's action "${what}" at ${formatElapsed(atMs)} ${why}`
   }
 
   /** Creates the entries and statements of these actions and marks them as done, for a fleet that starts with them (SPEC M32). */

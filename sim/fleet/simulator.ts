@@ -14,10 +14,11 @@ import { Generator } from '../../src/prng.ts'
 import { Checkers } from '../checks/checkers.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
 import { Measures, percentiles, type Reached } from '../checks/measures.ts'
-import { type Shape, shapeOf } from '../checks/overlay-metrics.ts'
+import { measureOverlay, type Shape } from '../checks/overlay-metrics.ts'
 import type { VersionCount } from '../checks/version-history.ts'
 import type { Violation } from '../checks/violations.ts'
 import type { HostOptions } from '../environment.ts'
+import { formatElapsed } from '../format.ts'
 import { groupOf } from '../inventory.ts'
 import { EventKind, Kernel } from '../kernel/event-queue.ts'
 import { Timers } from '../kernel/timers.ts'
@@ -34,7 +35,6 @@ import { Network } from '../network/network.ts'
 import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
-import { spanOf } from '../span.ts'
 import { ByzantinePeers } from './byzantine.ts'
 import { type Availability, Clients } from './clients.ts'
 import { Clusters } from './clusters.ts'
@@ -558,9 +558,9 @@ export class Simulator implements Fleet {
   #describeStuck(stuck: Result['stuck']): string {
     const { kernel, scenario, convergence, operator } = this
     const peers = `${stuck.length} of ${scenario.peers} peers have not reached version ${operator.lastVersion}`
-    const quiet = `no peer has made progress for ${spanOf(kernel.now - convergence.progressMs)}`
+    const quiet = `no peer has made progress for ${formatElapsed(kernel.now - convergence.progressMs)}`
     const why = stuck[0] === undefined ? operator.describeUnfinished() : `first stuck peer: ${stuck[0].why}`
-    return `${peers} after ${spanOf(kernel.now)}, and ${quiet}; ${why}`
+    return `${peers} after ${formatElapsed(kernel.now)}, and ${quiet}; ${why}`
   }
 
   #result(): Result {
@@ -568,7 +568,7 @@ export class Simulator implements Fleet {
     const { isReached: converged, atMs } = this.convergence
     const stuck = converged ? [] : this.convergence.stuck()
     this.convergence.checkIdle()
-    const overlay = shapeOf(machines, (peer) => this.indexOf(peer))
+    const overlay = measureOverlay(machines, (peer) => this.indexOf(peer))
     this.convergence.checkShape(overlay)
     const unfinished = this.clients.unfinished()
     if (unfinished !== undefined) checkers.violation('M44', machines[0]!, unfinished)

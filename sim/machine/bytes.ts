@@ -16,7 +16,7 @@ export interface SimulatedRoot extends TrustedRoot {
   readonly vouches: ReadonlySet<string>
 }
 
-export type Kind = 'entry' | 'statement' | 'record' | 'annex' | 'root'
+export type SignedKind = 'entry' | 'statement' | 'record' | 'annex' | 'root'
 export type Opened = Entry | Statement | SignedRecord | SignedAnnex | SimulatedRoot
 
 /** The approximate size of a real record. */
@@ -25,7 +25,7 @@ const RECORD_BYTES = 600
 export abstract class SimulatedBytes {
   abstract readonly byteLength: number
   abstract readonly signer: object | undefined
-  abstract readonly kind: Kind | undefined
+  abstract readonly kind: SignedKind | undefined
   abstract readonly opened: Opened | undefined
 
   get length(): number {
@@ -33,7 +33,7 @@ export abstract class SimulatedBytes {
   }
   /** Returns a copy. The copy is a different object, so it carries no signature. */
   slice(): Uint8Array {
-    return bytesOf(this.byteLength)
+    return makeBytes(this.byteLength)
   }
 }
 Object.setPrototypeOf(SimulatedBytes.prototype, Uint8Array.prototype)
@@ -42,7 +42,7 @@ Object.setPrototypeOf(SimulatedBytes.prototype, Uint8Array.prototype)
 export class OtherBytes extends SimulatedBytes {
   readonly byteLength: number
   signer: object | undefined
-  kind: Kind | undefined
+  kind: SignedKind | undefined
   opened: Opened | undefined
   /** The version of the trust root whose keys signed the bytes. */
   under = 0
@@ -71,7 +71,7 @@ export class RecordBytes extends SimulatedBytes implements SignedRecord {
   get byteLength(): number {
     return RECORD_BYTES
   }
-  get kind(): Kind {
+  get kind(): SignedKind {
     return 'record'
   }
   get opened(): SignedRecord {
@@ -86,7 +86,7 @@ export class RecordBytes extends SimulatedBytes implements SignedRecord {
 }
 
 export const asArray = (bytes: SimulatedBytes): Uint8Array => bytes as unknown as Uint8Array
-export const bytesOf = (length: number): Uint8Array => asArray(new OtherBytes(length))
+export const makeBytes = (length: number): Uint8Array => asArray(new OtherBytes(length))
 
 /** Builds a `delta` message that contains only the given parts. */
 export function deltaWith(parts: Partial<MessageOf<'delta'>>): MessageOf<'delta'> {

@@ -32,12 +32,12 @@ import { addressOf } from '../names.ts'
 import type { Network } from '../network/network.ts'
 import { drawWithin } from '../numbers.ts'
 import type { Curve } from '../scenario.ts'
-import { bytesOf } from './bytes.ts'
+import { makeBytes } from './bytes.ts'
 import type { HostClusters } from './cluster-interface.ts'
 import { Disk, detached, type Image, reusedOn, unpackedOn } from './disk.ts'
 import { hasStatement, type MachineObserver, type MachineRule, type ObservedMachine, storedObject } from './observer.ts'
 import type { MakePeer, SimulatedPeer } from './peer-interface.ts'
-import { type PowerCuts, stepOf } from './power-loss.ts'
+import { classifyWrite, type PowerCuts } from './power-loss.ts'
 import { type HostContext, SimulatedHost } from './simulated-host.ts'
 import type { InFlight, ObjectTable } from './simulated-object.ts'
 import type { SigningWorld } from './simulated-signatures.ts'
@@ -221,7 +221,7 @@ export class Machine implements ObservedMachine, HostContext {
 
   /** Commits a batch while the power may fail at the write or at one action (SPEC M62). Returns whether the machine is still running. */
   #commitUnderCuts(persist: Persist, actions: readonly Action[], effects: readonly Effect[]): boolean {
-    if (!this.#riskCut(stepOf(persist), () => this.#write(persist, effects))) return false
+    if (!this.#riskCut(classifyWrite(persist), () => this.#write(persist, effects))) return false
     const risky = this.#context.power!.placeAmong(actions.length)
     const step = effects.length - actions.length > 1 ? 'action after several persists' : 'action after a persist'
     for (const [place, action] of actions.entries()) {
@@ -318,7 +318,7 @@ export class Machine implements ObservedMachine, HostContext {
     const piece = world.bundles.get(bundle)?.bytes[index]
     let lineMs = 0
     if (to !== undefined && piece !== undefined && this.disk.holds(bundle, index)) {
-      const bytes = this.corrupts ? bytesOf(1) : piece
+      const bytes = this.corrupts ? makeBytes(1) : piece
       lineMs = network.send(this.index, to, { kind: 'piece', bundle, index, bytes }, 5 * this.slowFactor)
     } else if (to !== undefined) network.send(this.index, to, { kind: 'lack', bundle, index })
     kernel.after(lineMs, EventKind.completion, this.index, this.process, {

@@ -71,7 +71,7 @@ export class PowerCuts {
 }
 
 /** Classifies a write. Writes of an object's state are further distinguished by the phase that they store. */
-export function stepOf({ put, delete: removed }: Persist): string {
+export function classifyWrite({ put, delete: removed }: Persist): string {
   for (const kind of KINDS) {
     const written = put.find(([key]) => key === kind || key.startsWith(`${kind}/`))
     if (written === undefined) continue

@@ -7,20 +7,20 @@
 import { SmallMap } from '../../src/small-map.ts'
 
 /** The versions that a process serves: the object's own version, and the versions of its past and future simulation objects. */
-export interface Links {
+export interface ServedVersions {
   version: number
   past: readonly number[]
   future: readonly number[]
 }
 
-export const linksOf = ({ version, past, future }: Links): number[] => [...past, version, ...future]
-export const countLinks = ({ past, future }: Links): number => past.length + 1 + future.length
-/** Returns `linksOf(links)[index]` without allocating an array. */
-export function linkAt({ version, past, future }: Links, index: number): number {
+export const listVersions = ({ version, past, future }: ServedVersions): number[] => [...past, version, ...future]
+export const countVersions = ({ past, future }: ServedVersions): number => past.length + 1 + future.length
+/** Returns `listVersions(links)[index]` without allocating an array. */
+export function versionAt({ version, past, future }: ServedVersions, index: number): number {
   if (index < past.length) return past[index]!
   return index === past.length ? version : future[index - past.length - 1]!
 }
-export const hosts = (links: Links, version: number): boolean =>
+export const hosts = (links: ServedVersions, version: number): boolean =>
   links.version === version || links.past.includes(version) || links.future.includes(version)
 
 export class Contents {
@@ -64,7 +64,7 @@ export class Contents {
  * @param withheld the future simulation objects whose state is kept although they are not served
  */
 export function lost(
-  links: Links,
+  links: ServedVersions,
   held: Contents,
   acknowledged: Contents,
   withheld: readonly number[]
@@ -72,7 +72,7 @@ export function lost(
   if (held.writes !== acknowledged.writes)
     return `serves with ${held.writes} of ${acknowledged.writes} acknowledged writes`
   if (held.own.size === 0 && acknowledged.own.size === 0) return undefined
-  for (const version of linksOf(links)) {
+  for (const version of listVersions(links)) {
     const [has, should] = [held.own.get(version) ?? 0, acknowledged.own.get(version) ?? 0]
     if (has !== should) return `has ${has} of ${should} writes that were made at version ${version}`
   }

@@ -13,7 +13,7 @@ import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
 import type { HookCommand, HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
-import { Contents, countLinks, type Links, linkAt, lost } from './reference-object.ts'
+import { Contents, countVersions, lost, type ServedVersions, versionAt } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
 
 /** Returns the duration at the quantile `point`, which is between 0 and 1. */
@@ -94,7 +94,7 @@ export class SimulatedHost {
     return open?.state === 'serving' ? open.version : 0
   }
   /** Returns the versions that an object serves, or undefined if it is not serving. */
-  links(object: string): Links | undefined {
+  links(object: string): ServedVersions | undefined {
     const open = this.#objects.get(object)?.open
     return open?.state === 'serving' ? open : undefined
   }
@@ -128,7 +128,7 @@ export class SimulatedHost {
       this.#context.violation('M14', `${object} serves from attempt ${open.attempt}, whose directory is deleted`)
       return false
     }
-    const version = linkAt(open, workload.below(countLinks(open)))
+    const version = versionAt(open, workload.below(countVersions(open)))
     attempt.contents.write(version)
     hosted.acknowledged.write(version)
     if (isCounted) this.#count(object, hosted)
@@ -202,7 +202,7 @@ export class SimulatedHost {
   run(command: HostCommand): void {
     const hosted = this.#objects.edit(command.object)
     const problem = this.#begin(hosted, command)
-    if (problem !== undefined) this.#context.violation('M13', `${describe(command)}: ${problem}`)
+    if (problem !== undefined) this.#context.violation('M13', `${describeCommand(command)}: ${problem}`)
     const inFlight: InFlight = { command, cancelled: false, killed: false }
     hosted.inFlight.add(inFlight)
     const timeoutMs = isHook(command) ? this.#context.clusters?.beginHook() : undefined
@@ -315,12 +315,15 @@ export class SimulatedHost {
     const heir = isDeleted(committed) ? undefined : attempts.get(committed)
     for (const [attempt, { isSeen, contents }] of attempts) {
       if (isSeen !== true || !isDeleted(attempt) || (heir?.contents.writes ?? -1) >= contents.writes) continue
-      this.#context.violation('M78', `${describe(command)} discards attempt ${attempt}, on which a server has run`)
+      this.#context.violation(
+        'M78',
+        `${describeCommand(command)} discards attempt ${attempt}, on which a server has run`
+      )
     }
   }
 
   /** Starts a server. A server writes to its directory as soon as it runs, for example to record its vote in an election. */
-  #launch(hosted: SimulatedObject, object: string, { attempt, version }: Links & { attempt: number }): void {
+  #launch(hosted: SimulatedObject, object: string, { attempt, version }: ServedVersions & { attempt: number }): void {
     const directory = hosted.attempts.get(attempt)
     if (directory === undefined || this.#context.committedAttempt(object) !== attempt)
       return this.#context.violation(
@@ -520,7 +523,7 @@ export class SimulatedHost {
   /** Removes simulation objects and their state: past ones that were retired, or future ones that an operator discarded. */
   #remove(
     hosted: SimulatedObject,
-    open: Links,
+    open: ServedVersions,
     { object, versions }: Extract<HostCommand, { command: 'remove' }>
   ): string {
     const isOut = (version: number) => !versions.includes(version)
@@ -562,7 +565,7 @@ export class SimulatedHost {
 /** Returns the bundles that past simulation objects need. The code that simulates version p is in the bundle of version p + 1. */
 const needs = (past: readonly number[]): number[] => past.map((version) => version + 1)
 
-export function describe(command: HostCommand): string {
+export function describeCommand(command: HostCommand): string {
   const attempt = attemptOf(command)
   const version = versionOf(command)
   const of = version > 0 ? ` version ${version}` : ''

@@ -6,7 +6,7 @@ import type { CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import type { HostCommand } from '../../src/overlay/protocol/events.ts'
 import { SmallMap, SmallSet } from '../../src/small-map.ts'
 import { SharedValues } from '../kernel/compact-tables.ts'
-import { Contents, type Links } from './reference-object.ts'
+import { Contents, type ServedVersions } from './reference-object.ts'
 
 /** A state directory. */
 export interface Attempt {
@@ -37,7 +37,9 @@ export class SimulatedObject {
   /** The writes that were acknowledged to clients. */
   acknowledged = new Contents()
   /** The process that has a state directory open, or null. There is at most one such process. */
-  open: (Links & { attempt: number; state: 'starting' | 'serving' | 'draining' | 'proving' | 'proven' }) | null = null
+  open:
+    | (ServedVersions & { attempt: number; state: 'starting' | 'serving' | 'draining' | 'proving' | 'proven' })
+    | null = null
   inFlight = new SmallSet<InFlight>()
   /** The attempt whose process most recently died. */
   died = 0

@@ -20,7 +20,15 @@ import type { Needs } from '../../src/upgrade/permissions.ts'
 import { hash53, hash64, hashFraction } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
-import { bytesOf, type Kind, type Opened, OtherBytes, RecordBytes, type SimulatedRoot, simulated } from './bytes.ts'
+import {
+  makeBytes,
+  type Opened,
+  OtherBytes,
+  RecordBytes,
+  type SignedKind,
+  type SimulatedRoot,
+  simulated
+} from './bytes.ts'
 
 export interface SimulatedBundle {
   sha256: string
@@ -166,7 +174,7 @@ export class SigningWorld {
   }
 
   #root(version: number, hash: string, parent: string, vouches: ReadonlySet<string>): SimulatedRoot {
-    const root = { version, hash, parent, vouches, expires: Number.POSITIVE_INFINITY, bytes: bytesOf(4000) }
+    const root = { version, hash, parent, vouches, expires: Number.POSITIVE_INFINITY, bytes: makeBytes(4000) }
     this.#sign('root', root.bytes, root)
     return root
   }
@@ -217,7 +225,7 @@ export class SigningWorld {
     this.#sign('entry', entry.bytes, entry)
     const { sha256, pieces } = entry.manifest.bundle
     const bytes = pieces.map((hash) => {
-      const piece = bytesOf(1)
+      const piece = makeBytes(1)
       this.#pieceHashes.set(piece, hash)
       return piece
     })
@@ -242,7 +250,7 @@ export class SigningWorld {
   }
 
   makeStatement(body: StatementBody, expires = Number.POSITIVE_INFINITY): Statement {
-    const bytes = bytesOf(300)
+    const bytes = makeBytes(300)
     // Pauses that differ only in their expiry are different statements.
     const hash = hash64(JSON.stringify([body, String(expires)]))
     const statement: Statement = { hash, keys: [hash64('operator')], body, expires, bytes }
@@ -267,7 +275,7 @@ export class SigningWorld {
     return this.#pieceHashes.get(bytes)
   }
 
-  isAuthentic(kind: Kind, bytes: Uint8Array): boolean {
+  isAuthentic(kind: SignedKind, bytes: Uint8Array): boolean {
     const known = simulated(bytes)
     return known?.signer === this && known.kind === kind
   }
@@ -315,7 +323,7 @@ export class SigningWorld {
   }
 
   sealAnnex(annex: Annex): Uint8Array {
-    const bytes = bytesOf(200)
+    const bytes = makeBytes(200)
     this.#sign('annex', bytes, signedAnnex(this.#strict ? structuredClone(annex) : annex, bytes, hash53))
     return bytes
   }
@@ -344,7 +352,7 @@ export class SigningWorld {
     return ticket
   }
 
-  open(kind: Kind, bytes: Uint8Array): Opened {
+  open(kind: SignedKind, bytes: Uint8Array): Opened {
     const known = simulated(bytes)
     if (known?.signer !== this || known.kind !== kind) {
       throw new Refusal(
@@ -355,7 +363,7 @@ export class SigningWorld {
     return known.opened!
   }
 
-  #sign(kind: Kind, bytes: Uint8Array, what: Opened): void {
+  #sign(kind: SignedKind, bytes: Uint8Array, what: Opened): void {
     const signed = simulated(bytes)
     if (!(signed instanceof OtherBytes)) throw new Error('only simulated bytes can be signed')
     signed.signer = this
@@ -399,7 +407,7 @@ export class SigningWorld {
       version,
       hash: hash64(`entry ${name}`),
       parent: parent?.hash ?? this.fleet,
-      bytes: bytesOf(2000),
+      bytes: makeBytes(2000),
       manifest: {
         format: 1,
         fleet: this.fleet,

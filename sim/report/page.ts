@@ -1,10 +1,10 @@
 /** Renders the report as a self-contained HTML page, without scripts, web fonts or other files (SPEC M31). */
-import { briefingOf } from '../runs/briefing.ts'
+import { formatBriefing } from '../runs/briefing.ts'
 import type { Run } from '../runs/outcome.ts'
-import { formatSpread, MEASURES, nameOf, summarize } from '../runs/statistics.ts'
-import { answersOf, resultOf } from '../runs/terminal.ts'
-import { comparisons, middleRuns, plotsOf } from './report-plots.ts'
-import { escaped, type Plot, svgOf } from './svg-plot.ts'
+import { formatSpread, formatVariant, MEASURES, summarize } from '../runs/statistics.ts'
+import { formatFindings, formatResult } from '../runs/terminal.ts'
+import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
+import { escapeXml, type Plot, renderSvg } from './svg-plot.ts'
 
 const STYLE = `
 :root { color-scheme: light; }
@@ -22,7 +22,7 @@ th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:firs
 `
 
 const figure = (plot: Plot): string =>
-  `<figure>${svgOf(plot)}<figcaption>${escaped(plot.caption)}</figcaption></figure>`
+  `<figure>${renderSvg(plot)}<figcaption>${escapeXml(plot.caption)}</figcaption></figure>`
 export const gallery = (plots: readonly Plot[]): string => `<div class="plots">${plots.map(figure).join('\n')}</div>`
 const number = (one: number): string =>
   one.toLocaleString('en', { maximumFractionDigits: one >= 1 ? 1 : one > 0.99 ? 6 : 4 })
@@ -31,12 +31,12 @@ const number = (one: number): string =>
 function table(runs: readonly Run[]): string {
   const summaries = summarize(runs.map(({ outcome }) => outcome))
   const row = (cells: readonly string[], tag = 'td') =>
-    `<tr>${cells.map((one) => `<${tag}>${escaped(one)}</${tag}>`).join('')}</tr>`
+    `<tr>${cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')}</tr>`
   const measured = Object.keys(MEASURES).filter((name) => summaries.some((one) => one.measures[name] !== undefined))
   const rows = measured.map((name) =>
     row([name, ...summaries.map((one) => formatSpread(one, name, number) ?? 'not measured')])
   )
-  const head = [row(['p50 / p95 of runs', ...summaries.map((one) => nameOf(one.variant))], 'th')]
+  const head = [row(['p50 / p95 of runs', ...summaries.map((one) => formatVariant(one.variant))], 'th')]
   const counts = [
     row(['runs', ...summaries.map((one) => String(one.runs))]),
     row(['with violations', ...summaries.map((one) => String(one.failed))])
@@ -53,11 +53,12 @@ function troubles(runs: readonly Run[]): string {
       ...violations
         .slice(0, 3)
         .map(
-          (one) => `${nameOf(variant)} seed ${seed} at ${one.atMs.toFixed(0)} ms: ${one.rule}: ${one.peer}: ${one.text}`
+          (one) =>
+            `${formatVariant(variant)} seed ${seed} at ${one.atMs.toFixed(0)} ms: ${one.rule}: ${one.peer}: ${one.text}`
         ),
-      ...stuck.first.slice(0, 3).map(({ peer, why }) => `${nameOf(variant)} seed ${seed}: ${peer} ${why}`)
+      ...stuck.first.slice(0, 3).map(({ peer, why }) => `${formatVariant(variant)} seed ${seed}: ${peer} ${why}`)
     ])
-  return `<h2 class="bad">${bad.length} of ${runs.length} runs violated a rule</h2><pre>${escaped(lines.join('\n'))}</pre>`
+  return `<h2 class="bad">${bad.length} of ${runs.length} runs violated a rule</h2><pre>${escapeXml(lines.join('\n'))}</pre>`
 }
 
 export interface Report {
@@ -66,28 +67,28 @@ export interface Report {
   plots: Record<string, string>
 }
 
-export function reportOf(runs: readonly Run[], description: string, command: string): Report {
+export function renderReport(runs: readonly Run[], description: string, command: string): Report {
   const { scenario, commit } = runs[0]!.outcome
   const compared = comparisons(runs)
-  const single = middleRuns(runs)
-  const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, svgOf(plot)]))
+  const single = medianRuns(runs)
+  const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, renderSvg(plot)]))
   const sections = single.map((run, index) => {
-    const drawn = plotsOf(run)
+    const drawn = buildPlots(run)
     const prefix = single.length > 1 ? `${index + 1}-` : ''
-    for (const plot of drawn) plots[`${prefix}${plot.name}`] = svgOf(plot)
+    for (const plot of drawn) plots[`${prefix}${plot.name}`] = renderSvg(plot)
     const { variant, seed, peers, trace } = run.outcome
-    const title = single.length > 1 ? nameOf(variant) : 'The run'
+    const title = single.length > 1 ? formatVariant(variant) : 'The run'
     const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; this is the median run among all seeds' : ''}.`
-    const answers = [resultOf(run.outcome), ...answersOf(run.outcome)]
-    const brief = `<p>${briefingOf(run.outcome).slice(1).map(escaped).join('<br>')}</p>`
-    const told = `<ul>${answers.map((line) => `<li>${escaped(line.trim())}</li>`).join('')}</ul>`
+    const answers = [formatResult(run.outcome), ...formatFindings(run.outcome)]
+    const brief = `<p>${formatBriefing(run.outcome).slice(1).map(escapeXml).join('<br>')}</p>`
+    const told = `<ul>${answers.map((line) => `<li>${escapeXml(line.trim())}</li>`).join('')}</ul>`
     return drawn.length === 0
       ? ''
-      : `<h2>${escaped(title)}</h2><p class="dim">${escaped(said)}</p>${brief}${told}${gallery(drawn)}`
+      : `<h2>${escapeXml(title)}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}${gallery(drawn)}`
   })
-  const body = `<h1>${escaped(scenario)}</h1>
-<p>${escaped(description)}</p>
-<p class="dim said">${runs.length} run${runs.length === 1 ? '' : 's'}; commit ${escaped(commit)}; <code>${escaped(command)}</code></p>
+  const body = `<h1>${escapeXml(scenario)}</h1>
+<p>${escapeXml(description)}</p>
+<p class="dim said">${runs.length} run${runs.length === 1 ? '' : 's'}; commit ${escapeXml(commit)}; <code>${escapeXml(command)}</code></p>
 ${troubles(runs)}
 ${compared.length === 0 ? sections.join('\n') : `<h2>Comparison</h2>${gallery(compared)}`}
 <h2>Measurements</h2><p class="dim">Times are measured from when the last upgrade was accepted. A round is the mean time that a broadcast takes for one hop.</p>
@@ -101,7 +102,7 @@ export const framed = (title: string, body: string): string => `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'; img-src data:">
 <link rel="icon" href="data:,">
-<title>${escaped(title)}</title><style>${STYLE}</style></head><body>
+<title>${escapeXml(title)}</title><style>${STYLE}</style></head><body>
 ${body}
 </body></html>
 `

@@ -6,10 +6,10 @@ import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Run } from '../runs/outcome.ts'
-import { MEASURES, nameOf, type Summary } from '../runs/statistics.ts'
+import { formatVariant, MEASURES, type Summary } from '../runs/statistics.ts'
 import { describeFileError } from '../scenario-file/input-files.ts'
-import { reportOf } from './page.ts'
-import { svgOf } from './svg-plot.ts'
+import { renderReport } from './page.ts'
+import { renderSvg } from './svg-plot.ts'
 import { sweepPlot } from './sweep-plots.ts'
 
 /** Creates the output directory. Call this before the runs, which may take hours. @throws Refusal Usage if the directory is not writable */
@@ -33,11 +33,11 @@ export async function writeReport(
   description: string,
   command: string
 ): Promise<void> {
-  const { html, plots } = reportOf(runs, description, command)
+  const { html, plots } = renderReport(runs, description, command)
   await writeFiles(directory, {
     'report.html': html,
-    'series.csv': seriesOf(runs),
-    'runs.csv': runsOf(runs),
+    'series.csv': formatSeriesCsv(runs),
+    'runs.csv': formatRunsCsv(runs),
     'runs.jsonl': runs.map((run) => `${JSON.stringify(run)}\n`).join(''),
     ...Object.fromEntries(Object.entries(plots).map(([name, svg]) => [`${name}.svg`, `${svg}\n`]))
   })
@@ -45,7 +45,7 @@ export async function writeReport(
 
 /** Checks that the runs can be plotted. Call this before the runs, which may take hours. @throws Refusal Usage if no field is swept */
 export function checkSwept(runs: readonly Pick<Summary, 'variant'>[], measure: string): void {
-  if (new Set(runs.map(({ variant }) => nameOf(variant))).size < 2)
+  if (new Set(runs.map(({ variant }) => formatVariant(variant))).size < 2)
     throw new Refusal('Usage', `--plot ${measure}: there is no swept field to plot against`, {
       fix: 'add --sweep field=a,b,c'
     })
@@ -64,7 +64,7 @@ export async function writeSweepPlot(
       fix: 'choose a measure from the results table'
     })
   const name = `${plot.name}.svg`
-  await writeFiles(directory, { [name]: `${svgOf(plot)}\n` })
+  await writeFiles(directory, { [name]: `${renderSvg(plot)}\n` })
   return join(directory, name)
 }
 
@@ -75,13 +75,13 @@ const cell = (value: string | number): string => {
   return /[",\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
 }
 
-export const csvOf = (rows: readonly (readonly (string | number)[])[]): string =>
+export const formatCsv = (rows: readonly (readonly (string | number)[])[]): string =>
   `${rows.map((row) => row.map(cell).join(',')).join('\n')}\n`
 
 const COUNTS = ['informed', 'fetched', 'upgraded', 'bytes', 'calls', 'failed', 'down', 'asked'] as const
 
 /** Returns a CSV with one row per point of each run, and one column for each version, phase and waiting reason that occurs. */
-export function seriesOf(runs: readonly Run[]): string {
+export function formatSeriesCsv(runs: readonly Run[]): string {
   const points = runs.flatMap(({ curves }) => curves.points)
   const all = (of: 'versions' | 'phases' | 'reasons') =>
     [...new Set(points.flatMap((point) => Object.keys(point[of])))].sort()
@@ -90,7 +90,7 @@ export function seriesOf(runs: readonly Run[]): string {
   const named = [...versions.map((one) => `version ${one}`), ...phases, ...reasons.map((one) => `waits: ${one}`)]
   const rows = runs.flatMap(({ outcome, curves }) =>
     curves.points.map((point) => [
-      nameOf(outcome.variant),
+      formatVariant(outcome.variant),
       outcome.seed,
       Number(point.atMs.toFixed(3)),
       ...COUNTS.map((count) => point[count] ?? Number.NaN),
@@ -99,18 +99,18 @@ export function seriesOf(runs: readonly Run[]): string {
       ...reasons.map((one) => point.reasons[one] ?? 0)
     ])
   )
-  return csvOf([[...head, ...named], ...rows])
+  return formatCsv([[...head, ...named], ...rows])
 }
 
-export function runsOf(runs: readonly Run[]): string {
+export function formatRunsCsv(runs: readonly Run[]): string {
   const head = ['variant', 'seed', 'trace', 'converged', 'violations', ...Object.keys(MEASURES)]
   const rows = runs.map(({ outcome }) => [
-    nameOf(outcome.variant),
+    formatVariant(outcome.variant),
     outcome.seed,
     outcome.trace,
     String(outcome.converged),
     outcome.violations.length,
     ...Object.values(MEASURES).map((of) => of(outcome))
   ])
-  return csvOf([head, ...rows])
+  return formatCsv([head, ...rows])
 }

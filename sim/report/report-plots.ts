@@ -2,11 +2,11 @@
 
 import { formatPercent } from '../../src/format.ts'
 import { countUpgrading, type Point, STAGES, type Stage } from '../checks/measures.ts'
+import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
 import { countDown } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
-import { nameOf } from '../runs/statistics.ts'
-import { bytesOf, formatScaled } from '../span.ts'
+import { formatVariant } from '../runs/statistics.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 
 /** The number of waiting reasons that are drawn separately. Rarer reasons are combined into one area. */
@@ -17,7 +17,7 @@ const MOST_LINES = 10
 const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000, ms: 1 })
 
 /** Returns the median run of each variant, by the time that 99% of its peers took to upgrade. */
-export function middleRuns(runs: readonly Run[]): Run[] {
+export function medianRuns(runs: readonly Run[]): Run[] {
   const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
   const reached = ({ outcome }: Run) => outcome.upgraded.p99
   return [...variants.values()].map(
@@ -26,7 +26,7 @@ export function middleRuns(runs: readonly Run[]): Run[] {
 }
 
 /** Returns the plots for a single run. */
-export function plotsOf(run: Run): Plot[] {
+export function buildPlots(run: Run): Plot[] {
   const { curves } = run
   const { points } = curves
   if (points.length < 2) return []
@@ -171,7 +171,7 @@ function traffic(points: readonly Point[]): Plot {
     title: 'Traffic of the fleet',
     caption: 'The total number of bytes per second that the peers sent.',
     x: simulated,
-    y: { label: 'per second', format: bytesOf },
+    y: { label: 'per second', format: formatBytes },
     lines: [{ name: 'sent', points: perSecond }],
     steps: true
   }
@@ -184,19 +184,19 @@ function perPeer({ sentBytes }: Curves): Plot {
     caption:
       'The bytes that each peer sent during the run, by percentile. A flat line means that the traffic is spread evenly.',
     x: { label: 'percentile of peers', format: (value) => `${value}%` },
-    y: { label: 'sent', format: bytesOf },
+    y: { label: 'sent', format: formatBytes },
     lines: [{ name: 'sent', points: sentBytes.map((sent, share): XY => [share, sent]) }]
   }
 }
 
 /** Returns plots that compare the progress of several variants, or an empty array if there is only one variant. */
 export function comparisons(runs: readonly Run[]): Plot[] {
-  const shown = middleRuns(runs).slice(0, MOST_LINES)
+  const shown = medianRuns(runs).slice(0, MOST_LINES)
   if (shown.length < 2 || shown.some(({ curves }) => curves.points.length < 2)) return []
   const reached = (step: Stage) =>
-    shown.map(({ outcome, curves }) => reachedLine(nameOf(outcome.variant), curves, step))
+    shown.map(({ outcome, curves }) => reachedLine(formatVariant(outcome.variant), curves, step))
   const down = shown.map(({ outcome, curves: { points, acceptedAtMs } }) => ({
-    name: nameOf(outcome.variant),
+    name: formatVariant(outcome.variant),
     points: points
       .filter(({ atMs }) => atMs > acceptedAtMs)
       .map((point): XY => [point.atMs - acceptedAtMs, countDown(point)])

@@ -57,7 +57,7 @@ export interface Plot {
   steps?: boolean
 }
 
-export const escaped = (text: string): string => text.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`)
+export const escapeXml = (text: string): string => text.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`)
 
 interface Scale {
   (value: number): number
@@ -133,7 +133,7 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
   const bottom = HEIGHT - MARGIN.bottom
   const across = ticksOf(toY, 5, y).map((value) => {
     const at = toY(value).toFixed(1)
-    return `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escaped((y.format ?? plain)(value))}</text>`
+    return `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escapeXml((y.format ?? plain)(value))}</text>`
   })
   let free = 0
   const along = ticksOf(toX, 7, x).map((value) => {
@@ -142,15 +142,15 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
     const half = (text.length * LETTER) / 2
     const isFree = toX(value) - half >= free
     if (isFree) free = toX(value) + half + LETTER
-    const label = `<text x="${at}" y="${bottom + 16}" text-anchor="middle">${escaped(text)}</text>`
+    const label = `<text x="${at}" y="${bottom + 16}" text-anchor="middle">${escapeXml(text)}</text>`
     return `<line x1="${at}" x2="${at}" y1="${bottom}" y2="${bottom + 4}" stroke="#888"/>${isFree ? label : ''}`
   })
   return [
     ...across,
     ...along,
     `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${bottom}" y2="${bottom}" stroke="#888"/>`,
-    `<text x="${(MARGIN.left + WIDTH - MARGIN.right) / 2}" y="${HEIGHT - 6}" text-anchor="middle">${escaped(x.label)}</text>`,
-    `<text transform="translate(14 ${(top + bottom) / 2}) rotate(-90)" text-anchor="middle">${escaped(y.label)}</text>`
+    `<text x="${(MARGIN.left + WIDTH - MARGIN.right) / 2}" y="${HEIGHT - 6}" text-anchor="middle">${escapeXml(x.label)}</text>`,
+    `<text transform="translate(14 ${(top + bottom) / 2}) rotate(-90)" text-anchor="middle">${escapeXml(y.label)}</text>`
   ].join('')
 }
 
@@ -162,7 +162,7 @@ function legend(names: readonly string[]): { text: string; rows: number } {
     if (left + width > WIDTH - MARGIN.right && left > MARGIN.left) [left, row] = [MARGIN.left, row + 1]
     const [x, y] = [left, 28 + row * LEGEND_ROW]
     left += width
-    return `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/><text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escaped(name)}</text>`
+    return `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/><text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
   })
   return { text: items.join(''), rows: row + 1 }
 }
@@ -202,14 +202,14 @@ function shapes(plot: Plot, toX: Scale, toY: Scale): string {
 }
 
 /** Renders a plot as a standalone SVG element. */
-export function svgOf(plot: Plot): string {
+export function renderSvg(plot: Plot): string {
   const { text, rows } = legend(plot.lines.map(({ name }) => name))
   const top = MARGIN.top + rows * LEGEND_ROW
   const [toX, toY] = [xScale(plot), yScale(plot, top)]
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escaped(plot.title)}">`,
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
     `<rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>`,
-    `<text x="${MARGIN.left}" y="16" font-size="13" font-weight="600">${escaped(plot.title)}</text>`,
+    `<text x="${MARGIN.left}" y="16" font-size="13" font-weight="600">${escapeXml(plot.title)}</text>`,
     text,
     axes(plot, toX, toY, top),
     shapes(plot, toX, toY),

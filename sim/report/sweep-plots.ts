@@ -1,7 +1,7 @@
 /** Plots a measure against a swept field, with one line for each combination of the other fields (SPEC M31). */
 import { parseDuration } from '../../src/schedule/duration.ts'
-import { isTime, nameOf, type Summary } from '../runs/statistics.ts'
-import { spanOf } from '../span.ts'
+import { formatElapsed } from '../format.ts'
+import { formatVariant, isTime, type Summary } from '../runs/statistics.ts'
 import type { Plot, XY } from './svg-plot.ts'
 
 /** Returns the plot, or undefined if no field varies between the runs or no run has the measure. */
@@ -19,7 +19,7 @@ export function sweepPlot(summaries: readonly Summary[], measure: string): Plot 
     const { [key]: value, ...others } = variant
     const found = measures[measure]
     if (found === undefined) continue
-    const name = Object.keys(others).length === 0 ? 'median of the runs' : nameOf(others)
+    const name = Object.keys(others).length === 0 ? 'median of the runs' : formatVariant(others)
     lines.set(name, [...(lines.get(name) ?? []), [place(value!), found.p50]])
   }
   if (lines.size === 0) return undefined
@@ -32,10 +32,10 @@ export function sweepPlot(summaries: readonly Summary[], measure: string): Plot 
     x: {
       label: key,
       ticks: values.map(place).sort((a, b) => a - b),
-      ...(isDuration ? { format: spanOf, time: true } : {}),
+      ...(isDuration ? { format: formatElapsed, time: true } : {}),
       ...(isNumeric ? {} : { format: nameAt })
     },
-    y: { label: measure, isTight: true, ...(isTime(measure) ? { format: spanOf, time: true } : {}) },
+    y: { label: measure, isTight: true, ...(isTime(measure) ? { format: formatElapsed, time: true } : {}) },
     lines: [...lines].map(([name, points]) => ({ name, points: points.toSorted(([a], [b]) => a - b) }))
   }
 }

@@ -1,6 +1,6 @@
 /** Summarises a run in about ten lines for decision makers: what happens, when, and at what risk (SPEC M75). */
 import { formatCount, formatPercent } from '../../src/format.ts'
-import { bytesOf, rateOf, spanOf } from '../span.ts'
+import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
 
@@ -8,7 +8,7 @@ import type { Outcome } from './outcome.ts'
 const RARE = 0.01
 
 /** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
-export function briefingOf(outcome: Outcome): string[] {
+export function formatBriefing(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
   const { peers, sites, scenario, upgraded, availability, mostDown, seed } = outcome
   const version = `version ${outcome.versions.at(-1)?.version ?? 1}`
@@ -23,9 +23,9 @@ export function briefingOf(outcome: Outcome): string[] {
   const reached =
     upgraded.peers === 0
       ? 'no peer gets it'
-      : `half of the peers have it after ${spanOf(upgraded.p50)}, 95% after ${spanOf(upgraded.p95 ?? upgraded.max)}, the last after ${spanOf(upgraded.max)}${at(upgraded.max)}`
+      : `half of the peers have it after ${formatElapsed(upgraded.p50)}, 95% after ${formatElapsed(upgraded.p95 ?? upgraded.max)}, the last after ${formatElapsed(upgraded.max)}${at(upgraded.max)}`
   const { served, longestOutageMs } = availability
-  const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${spanOf(longestOutageMs)}`
+  const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
   return [
     `${scenario}: ${version} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
     `What happens: the upgrade is injected at ${source}. ${order}`,
@@ -48,11 +48,11 @@ function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcom
 }
 
 function networkIn({ sites, messages, peers, cost }: Outcome): string {
-  const all = `${bytesOf(messages.bytesPerPeer * peers)} in total${cost === undefined ? '' : `, at a cost of ${cost}`}`
+  const all = `${formatBytes(messages.bytesPerPeer * peers)} in total${cost === undefined ? '' : `, at a cost of ${cost}`}`
   const busiest = sites?.busiest[0]
   if (busiest === undefined) return `${all}.`
   const { site, peakSent, peakReceived } = busiest
-  const peak = `the busiest site, ${site}, sends up to ${rateOf(peakSent.bytesPerSecond)} and receives up to ${rateOf(peakReceived.bytesPerSecond)}`
+  const peak = `the busiest site, ${site}, sends up to ${formatBandwidth(peakSent.bytesPerSecond)} and receives up to ${formatBandwidth(peakReceived.bytesPerSecond)}`
   return `${all}; ${peak}.`
 }
 

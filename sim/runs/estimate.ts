@@ -97,7 +97,7 @@ function countPanels(when: Condition): number {
   return Math.min(MOST_PANELS, Math.max(1, [...conditionsOf(when)].flatMap(filtersOf).length))
 }
 
-export function estimateOf(scenario: Scenario): Estimate {
+export function estimateRun(scenario: Scenario): Estimate {
   const { peers, groupSize, actions, faults, calls, writesPerSecond, idleMs, limits, bandwidth } = scenario
   const made = actions.filter(isUpgrade).slice(1)
   const panels = made.reduce((sum, { schedule }) => sum + countPanels(combinedCondition(schedule)), 0)
@@ -136,7 +136,7 @@ export function estimateOf(scenario: Scenario): Estimate {
   }
 }
 
-export interface Means {
+export interface Resources {
   /** The number of concurrent runs. */
   jobs: number
   memoryBytes: number
@@ -150,7 +150,7 @@ const LEAST = 1 / 3
 const ENOUGH = 10_000
 
 /** Returns a warning if the runs will be long or large, and undefined otherwise. @throws Refusal Usage if there is not enough memory */
-export function warningOf(runs: readonly Estimate[], { jobs, memoryBytes }: Means): string | undefined {
+export function checkResources(runs: readonly Estimate[], { jobs, memoryBytes }: Resources): string | undefined {
   if (runs.length === 0) return undefined
   const largest = runs.reduce((most, one) => (one.bytes > most.bytes ? one : most))
   const together = Math.min(jobs, runs.length)
@@ -182,7 +182,7 @@ export function warningOf(runs: readonly Estimate[], { jobs, memoryBytes }: Mean
 }
 
 /** Returns the machine's memory, or the container's limit if that is lower, in bytes. */
-export function memoryHere(): number {
+export function availableMemory(): number {
   const constrained = process.constrainedMemory()
   return constrained > 0 ? Math.min(constrained, totalmem()) : totalmem()
 }

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 
 /** Returns the short commit hash, `none` outside a repository (as in an installed package), or `no git` if git cannot be run. */
-export function commitOf(): string {
+export function readCommit(): string {
   try {
     const git = ['rev-parse', '--short', 'HEAD']
     const text = execFileSync('git', git, {

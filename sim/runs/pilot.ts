@@ -6,7 +6,7 @@
 import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { FieldError } from '../scenario-file/issues.ts'
-import { type Estimate, estimateOf } from './estimate.ts'
+import { type Estimate, estimateRun } from './estimate.ts'
 import { optimizeFor } from './optimizing.ts'
 import type { Task } from './outcome.ts'
 
@@ -52,7 +52,7 @@ function measureSlowdown({ document, enclosed, seed }: Extract<Task, { document:
   if (last.events <= middle.events) return 1
   const seconds = ((last.ms - middle.ms) / (last.events - middle.events)) * (last.events / 1000)
   // Never lower the estimate. The pilot fits into the CPU cache, so a fast pilot says nothing about a large fleet.
-  return Math.max(1, seconds / estimateOf(scenario).seconds)
+  return Math.max(1, seconds / estimateRun(scenario).seconds)
 }
 
 function cpuMs(): number {

@@ -2,7 +2,7 @@
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
-import { spanOf } from '../span.ts'
+import { formatElapsed } from '../format.ts'
 import type { Outcome } from './outcome.ts'
 import { isTime, MEASURES } from './statistics.ts'
 
@@ -70,7 +70,7 @@ export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]):
     const isShare = ALIASES.has(measure) || measure.includes('served')
     const found = Number.isNaN(value)
       ? 'it was not measured'
-      : `the actual value is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? spanOf(value) : value}`
+      : `the actual value is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? formatElapsed(value) : value}`
     return [`${text}: ${found}`]
   })
 }

@@ -1,7 +1,7 @@
 /** Computes the distribution of each measure over the runs of a variant, and formats a table that compares variants (SPEC M30). */
 import type { Reached } from '../checks/measures.ts'
+import { formatElapsed } from '../format.ts'
 import { peakRate } from '../network/traffic-meter.ts'
-import { spanOf } from '../span.ts'
 import type { Outcome, Variant } from './outcome.ts'
 
 export interface Spread {
@@ -99,7 +99,7 @@ export function summarize(outcomes: readonly Outcome[]): Summary[] {
   }))
 }
 
-export const nameOf = (variant: Variant): string =>
+export const formatVariant = (variant: Variant): string =>
   Object.entries(variant)
     .map(([key, value]) => `${key}=${value}`)
     .join(' ') || 'all runs'
@@ -118,12 +118,14 @@ export function formatSpread(
 ): string | undefined {
   const spread = measures[measure]
   if (spread === undefined) return undefined
-  const [p50, p95] = [spread.p50, spread.p95].map((one) => (isTime(measure) && one > 0 ? spanOf(one) : format(one)))
+  const [p50, p95] = [spread.p50, spread.p95].map((one) =>
+    isTime(measure) && one > 0 ? formatElapsed(one) : format(one)
+  )
   return p50 === p95 ? p50 : `${p50} / ${p95}`
 }
 
 /** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
-export function tableOf(summaries: readonly Summary[]): string {
+export function formatComparison(summaries: readonly Summary[]): string {
   const many = summaries.length > 1
   const rows = Object.keys(MEASURES).flatMap((measure) => {
     const cells = summaries.map((one) => formatSpread(one, measure, short) ?? '-')
@@ -131,7 +133,7 @@ export function tableOf(summaries: readonly Summary[]): string {
     return shown ? [[measure, ...cells]] : []
   })
   const failed = summaries.some((one) => one.failed > 0)
-  const head = ['p50 / p95 of runs', ...summaries.map((one) => nameOf(shortened(one.variant)))]
+  const head = ['p50 / p95 of runs', ...summaries.map((one) => formatVariant(shortened(one.variant)))]
   const runs = ['runs', ...summaries.map((one) => String(one.runs))]
   const bad = ['with violations', ...summaries.map((one) => String(one.failed))]
   return aligned([head, runs, ...(failed ? [bad] : []), ...rows])

@@ -3,8 +3,8 @@
 import { createLogUpdate } from 'log-update'
 import { formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
-import { bytesOf, rateOf, spanOf } from '../span.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
 import type { Outcome, RunProgress } from './outcome.ts'
 
@@ -19,7 +19,7 @@ export interface ProgressDisplay {
 
 const silent: ProgressDisplay = { progress: () => {}, ended: () => {}, done: () => {} }
 
-export function progressOn(stream: NodeJS.WriteStream, runs: number): ProgressDisplay {
+export function createProgressDisplay(stream: NodeJS.WriteStream, runs: number): ProgressDisplay {
   if (!stream.isTTY) return silent
   // Hiding the cursor would install signal handlers, and a run that never yields would then ignore Ctrl-C until it finishes.
   const draw = createLogUpdate(stream, { showCursor: true })
@@ -30,7 +30,7 @@ export function progressOn(stream: NodeJS.WriteStream, runs: number): ProgressDi
     drawnMs = Date.now()
     const lines = [...running.values()].map(({ progress, first, firstMs }) => {
       const passedMs = drawnMs - firstMs
-      return lineOf(progress, passedMs > 0 ? ((progress.events - first.events) / passedMs) * 1000 : undefined)
+      return formatProgress(progress, passedMs > 0 ? ((progress.events - first.events) / passedMs) * 1000 : undefined)
     })
     draw([...lines, ...(runs > 1 ? [`${bar(ended / runs)} ${ended} of ${runs} runs`] : [])].join('\n'))
   }
@@ -57,7 +57,7 @@ function timeLeft({ atMs, endMs, tookMs }: RunProgress): string {
   return atMs < endMs * MIN_PASSED || leftMs < MIN_LEFT_MS ? '' : ` · about ${formatDuration(leftMs)} left`
 }
 
-export function lineOf(progress: RunProgress, eventsPerSecond: number | undefined): string {
+export function formatProgress(progress: RunProgress, eventsPerSecond: number | undefined): string {
   const { atMs, upgraded, peers, versions } = progress
   const speed = eventsPerSecond === undefined ? '' : ` · ${Math.round(eventsPerSecond).toLocaleString('en')} events/s`
   const held = Object.entries(versions).map(([version, count]) => `v${version}: ${count.toLocaleString('en')}`)
@@ -71,13 +71,13 @@ const bar = (share: number): string => {
 }
 
 /** Describes how a run ended, and how long the peers took to upgrade. */
-export function resultOf(outcome: Outcome): string {
+export function formatResult(outcome: Outcome): string {
   const { peers, upgraded } = outcome
-  const ended = spanOf(outcome.endedAtMs)
+  const ended = formatElapsed(outcome.endedAtMs)
   const end = outcome.converged
     ? outcome.halted === undefined
       ? `finished after ${ended}`
-      : `HALTED after ${spanOf(outcome.halted.atMs)}`
+      : `HALTED after ${formatElapsed(outcome.halted.atMs)}`
     : outcome.gaveUp === undefined
       ? `stopped by violations after ${ended}`
       : `ABANDONED after ${ended}`
@@ -88,12 +88,12 @@ export function resultOf(outcome: Outcome): string {
       ? ''
       : upgraded.max === 0
         ? ' before the run'
-        : `: half within ${spanOf(upgraded.p50)} and all within ${spanOf(upgraded.max)} of injecting ${injected}`
+        : `: half within ${formatElapsed(upgraded.p50)} and all within ${formatElapsed(upgraded.max)} of injecting ${injected}`
   return `${outcome.summary || `${peers} peers`}; ${end}; ${upgraded.peers} upgraded${went}`
 }
 
 /** Summarises a run: its result, the shape of the overlay, and anything that went wrong. */
-export function summaryOf(outcome: Outcome): string {
+export function formatSummary(outcome: Outcome): string {
   const { seed, commit, events, wallMs, violations, stuck, overlay } = outcome
   const variant = Object.entries(outcome.variant)
     .map(([key, value]) => `${key}=${value} `)
@@ -103,8 +103,8 @@ export function summaryOf(outcome: Outcome): string {
   const isTimeOver = outcome.gaveUp?.because === 'duration' && outcome.summary === ''
   const { components, oneSided, neighbours, known } = overlay
   return [
-    `${variant}seed ${seed}: ${resultOf(outcome)}`,
-    ...answersOf(outcome),
+    `${variant}seed ${seed}: ${formatResult(outcome)}`,
+    ...formatFindings(outcome),
     `  overlay: ${components} component${components === 1 ? '' : 's'}, ${oneSided} one-sided links; ${neighbours.least} to ${neighbours.most} neighbours per peer (mean ${neighbours.mean}); each peer is in ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
     ...describeVersions(outcome),
     ...describeStragglers(outcome),
@@ -116,13 +116,13 @@ export function summaryOf(outcome: Outcome): string {
         ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
       ]),
     ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'unfinished' : 'STUCK'} ${peer}: ${why}`),
-    `  run: ${outcome.messages.sent} messages; ${events} events in ${spanOf(wallMs)}; trace ${outcome.trace}`,
+    `  run: ${outcome.messages.sent} messages; ${events} events in ${formatElapsed(wallMs)}; trace ${outcome.trace}`,
     ''
   ].join('\n')
 }
 
 /** Returns the report lines that matter for planning a roll-out. A run from an earlier release lacks the measures and gets no lines. */
-export function answersOf(outcome: Outcome): string[] {
+export function formatFindings(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
   return [
     ...describeBundle(outcome),
@@ -140,7 +140,7 @@ const describeBundle = ({ fetched }: Outcome): string[] =>
   fetched.peers === 0
     ? []
     : [
-        `  bundle: downloaded by ${fetched.peers} peers, half within ${spanOf(fetched.p50)} and all within ${spanOf(fetched.max)}`
+        `  bundle: downloaded by ${fetched.peers} peers, half within ${formatElapsed(fetched.p50)} and all within ${formatElapsed(fetched.max)}`
       ]
 
 const TIMES = ['never', 'once', 'twice']
@@ -170,13 +170,13 @@ function describeTraffic({ lines, cost }: Outcome): string[] {
   if (lines.length < 2 && cost === undefined) return []
   const each = lines.map(
     (one) =>
-      `${one.line} ${bytesOf(one.sentBytes)} sent${peakIn(one.peakSent)}, ${bytesOf(one.receivedBytes)} received${peakIn(one.peakReceived)}${one.cost === undefined ? '' : ` (cost ${one.cost})`}`
+      `${one.line} ${formatBytes(one.sentBytes)} sent${peakIn(one.peakSent)}, ${formatBytes(one.receivedBytes)} received${peakIn(one.peakReceived)}${one.cost === undefined ? '' : ` (cost ${one.cost})`}`
   )
   return [`  traffic: ${each.join('; ')}${cost === undefined || lines.length < 2 ? '' : `; total cost ${cost}`}`]
 }
 
 const peakIn = (peak: Peak | undefined): string =>
-  peak === undefined || peak.bytesPerSecond === 0 ? '' : ` (at most ${rateOf(peak.bytesPerSecond)})`
+  peak === undefined || peak.bytesPerSecond === 0 ? '' : ` (at most ${formatBandwidth(peak.bytesPerSecond)})`
 
 /** Reports the site at which the upgrade was injected, and the site with the busiest link. */
 function describeSites({ sites }: Outcome): string[] {
@@ -186,22 +186,25 @@ function describeSites({ sites }: Outcome): string[] {
   const from =
     source === undefined
       ? ''
-      : `the upgrade was injected at ${source.site}, which sent ${bytesOf(source.sentBytes)} to others${peakIn(source.peakSent)}; `
+      : `the upgrade was injected at ${source.site}, which sent ${formatBytes(source.sentBytes)} to others${peakIn(source.peakSent)}; `
   const { site, peakSent, peakReceived } = busiest
   const [rate, what, { atMs }] =
     peakSent.bytesPerSecond > peakReceived.bytesPerSecond
       ? ([peakSent.bytesPerSecond, 'sent', peakSent] as const)
       : ([peakReceived.bytesPerSecond, 'received', peakReceived] as const)
   const when = atMs === 0 ? 'in the first minute' : after(atMs)
-  return [`  sites: ${from}the busiest of ${sites.sites} sites, ${site}, ${what} up to ${rateOf(rate)} (${when})`]
+  return [
+    `  sites: ${from}the busiest of ${sites.sites} sites, ${site}, ${what} up to ${formatBandwidth(rate)} (${when})`
+  ]
 }
 
 /** Reports what clients experienced: calls, outages and load. */
 function describeService({ availability, mostDown, load }: Outcome): string[] {
   const { calls, failed, refused, disallowed, served, longestMs, longestOutageMs, outageAtMs } = availability
   const isRefused = refused > 0 ? `, ${refused} of them because of overload` : ''
-  const answered = `${formatPercent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${spanOf(longestMs)})`
-  const outage = longestOutageMs === 0 ? '' : `; longest outage ${spanOf(longestOutageMs)} (${after(outageAtMs)})`
+  const answered = `${formatPercent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${formatElapsed(longestMs)})`
+  const outage =
+    longestOutageMs === 0 ? '' : `; longest outage ${formatElapsed(longestOutageMs)} (${after(outageAtMs)})`
   const { peers, lost, atMs, ofGroup } = mostDown
   const gone = lost > 0 ? `, ${lost} of them permanently` : ''
   const group =
@@ -212,7 +215,7 @@ function describeService({ availability, mostDown, load }: Outcome): string[] {
     aboveMs === undefined
       ? ''
       : [
-          `  load: at most ${highest} calls/s per peer (${Math.round((load.ofCapacity ?? 0) * 100)}% of its capacity, ${after(load.atMs)}); ${aboveMs === 0 ? 'never overloaded' : `overloaded for ${spanOf(aboveMs)}`}`
+          `  load: at most ${highest} calls/s per peer (${Math.round((load.ofCapacity ?? 0) * 100)}% of its capacity, ${after(load.atMs)}); ${aboveMs === 0 ? 'never overloaded' : `overloaded for ${formatElapsed(aboveMs)}`}`
         ]
   return [
     `  served: ${formatPercent(served.time)} of the time${calls === 0 ? '' : `, ${answered}`}${outage}`,
@@ -221,7 +224,7 @@ function describeService({ availability, mostDown, load }: Outcome): string[] {
   ]
 }
 
-const after = (ms: number): string => `after ${spanOf(ms)}`
+const after = (ms: number): string => `after ${formatElapsed(ms)}`
 
 function describeHalt({ halted, peers }: Outcome): string[] {
   if (halted === undefined) return []
@@ -234,8 +237,8 @@ function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): stri
   const quiet = endedAtMs - gaveUp.progressMs
   const why =
     gaveUp.because === 'duration'
-      ? `the time limit of ${spanOf(endedAtMs)} was reached ${spanOf(quiet)} after the last progress`
-      : `no peer made progress for ${spanOf(quiet)}`
+      ? `the time limit of ${formatElapsed(endedAtMs)} was reached ${formatElapsed(quiet)} after the last progress`
+      : `no peer made progress for ${formatElapsed(quiet)}`
   const longer = formatDuration(endedAtMs * 2).replace(' ', '')
   return [
     `  abandoned with ${stuck.peers} of ${peers} peers unfinished: ${why}; use --duration ${longer} to allow more time`

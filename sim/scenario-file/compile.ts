@@ -32,12 +32,12 @@ import {
   type UpgradeAction
 } from '../scenario.ts'
 import type { Enclosed, RealRehearsal, RealUpgrade } from './attachments.ts'
-import { strikes } from './faults.ts'
+import { expandFaults } from './faults.ts'
 import type { PeerList } from './inventory.ts'
-import { fleetOf } from './inventory-fleet.ts'
+import { buildInventory } from './inventory-fleet.ts'
 import { FieldError, type FieldPath } from './issues.ts'
 import { checkApprovals, operatorActions } from './operator.ts'
-import { functionOf } from './schedule-code.ts'
+import { evaluateModule } from './schedule-code.ts'
 import { bare, takesArguments, type WrittenSchedule } from './schedules.ts'
 import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
@@ -62,7 +62,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const lineages = lineagesOf(document, enclosed)
   const times = timesOf(document)
   const made = times.map((atMs, index) => upgradeAction(document, enclosed, index, lineages, atMs))
-  const inventory = enclosed.inventory === undefined ? undefined : fleetOf(enclosed.inventory, peers)
+  const inventory = enclosed.inventory === undefined ? undefined : buildInventory(enclosed.inventory, peers)
   const places = placesOf(document, enclosed.inventory)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
@@ -109,7 +109,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   checkApprovals(document, made)
   const stated = firstRosters(groupCount(bare))
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
-  const faults = strikes(document, bare)
+  const faults = expandFaults(document, bare)
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
 }
 
@@ -248,7 +248,7 @@ function upgradeAction(
       ? { schedules: mapValues(lineageSchedules(real, lineages), ended) }
       : {}),
     ...(simulate === undefined ? {} : { simulate }),
-    ...(enclosed.code === undefined ? {} : { code: mapValues(enclosed.code, functionOf) }),
+    ...(enclosed.code === undefined ? {} : { code: mapValues(enclosed.code, evaluateModule) }),
     pieces,
     pieceBytes,
     future: one.future ?? real?.classes.some((each) => each.future) ?? true,

@@ -15,7 +15,7 @@ const finite = (ms: number): number => (ms === Number.POSITIVE_INFINITY ? 0 : ms
 /** The number of peers whose online hours are sampled. */
 const SAMPLED = 500
 
-export interface Presence {
+export interface OnlineEstimate {
   /** The mean time that a peer is online, and the mean number of its sessions. A peer that is always online has 0 sessions. */
   onMs: number
   sessions: number
@@ -23,7 +23,7 @@ export interface Presence {
   allSeenMs: number
 }
 
-export function presenceUntil(scenario: Scenario, untilMs: number): Presence {
+export function presenceUntil(scenario: Scenario, untilMs: number): OnlineEstimate {
   const { peers } = scenario
   const times = new OnlineSessions(scenario)
   const count = Math.min(peers, SAMPLED)

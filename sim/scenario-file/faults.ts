@@ -9,7 +9,7 @@ import type { Document, DocumentFault } from './schema.ts'
 const FAULTS_STREAM = 9
 const CHURN_STREAM = 10
 
-export function strikes(document: Document, scenario: Scenario): Fault[] {
+export function expandFaults(document: Document, scenario: Scenario): Fault[] {
   const random = new Generator(scenario.seed, FAULTS_STREAM)
   const faults = document.faults.flatMap((fault, index) => strike(random, fault, scenario, ['faults', index]))
   return faults.concat(churn(document, scenario)).sort((a, b) => a.atMs - b.atMs)

@@ -19,7 +19,7 @@ import { FieldError, type FieldPath } from './issues.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
 import { type Document, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
-import { type Override, overrideOf, ScenarioText } from './yaml-parser.ts'
+import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
 
 const MAX_SCENARIO_BYTES = 4 * 1024 * 1024
 const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
@@ -27,10 +27,10 @@ const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
 const HEAD_BYTES = 512 + MAX_ENTRY_BYTES + 512
 
 /** The directory of the built-in scenarios, relative to the source tree and to a build. */
-const READY = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
+const BUILT_IN = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
 
-async function readyFolder(): Promise<{ folder: URL; names: string[] }> {
-  for (const folder of READY) {
+async function builtInFolder(): Promise<{ folder: URL; names: string[] }> {
+  for (const folder of BUILT_IN) {
     try {
       const files = await readdir(folder)
       return { folder, names: files.filter((name) => name.endsWith('.yaml')).map((name) => basename(name, '.yaml')) }
@@ -38,16 +38,16 @@ async function readyFolder(): Promise<{ folder: URL; names: string[] }> {
       if (!hasCode(error, 'ENOENT')) throw error
     }
   }
-  return { folder: READY[0]!, names: [] }
+  return { folder: BUILT_IN[0]!, names: [] }
 }
 
-export interface ReadyScenario {
+export interface BuiltInScenario {
   name: string
   text: string
 }
 
-export async function readyScenarios(): Promise<ReadyScenario[]> {
-  const { folder, names } = await readyFolder()
+export async function builtInScenarios(): Promise<BuiltInScenario[]> {
+  const { folder, names } = await builtInFolder()
   return Promise.all(
     names.sort().map(async (name) => ({ name, text: await readFile(new URL(`${name}.yaml`, folder), 'utf8') }))
   )
@@ -134,7 +134,7 @@ async function attributeToField<T>(text: ScenarioText, path: FieldPath, read: Pr
 }
 
 /** Runs `compiled`, and converts a `FieldError` into a `Refusal` that gives the field's position in the file. */
-export function fitting<T>({ text }: Loaded, compiled: () => T): T {
+export function withFieldPositions<T>({ text }: Loaded, compiled: () => T): T {
   try {
     return compiled()
   } catch (error) {
@@ -146,7 +146,7 @@ export function fitting<T>({ text }: Loaded, compiled: () => T): T {
 async function readScenario(named: string): Promise<Written> {
   const isPath = extname(named) !== '' || named.includes('/')
   if (!isPath) {
-    const { folder, names } = await readyFolder()
+    const { folder, names } = await builtInFolder()
     if (!names.includes(named))
       throw new Refusal(
         'Usage',
@@ -183,12 +183,12 @@ async function readUpgrade(path: string): Promise<RealUpgrade> {
 }
 
 /** Loads a schedule for --compare from an upgrade file, from a YAML file, or from an inline name or condition. */
-export async function scheduleIn(written: string): Promise<unknown> {
+export async function loadSchedule(written: string): Promise<unknown> {
   if (written.endsWith('.upgrade')) {
     const { classes } = await readUpgrade(resolve(written))
     return classes[0]!.schedule
   }
-  if (!/\.ya?ml$/.test(written)) return overrideOf('--compare', 'schedule', written).value
+  if (!/\.ya?ml$/.test(written)) return parseOverride('--compare', 'schedule', written).value
   const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')
   return new ScenarioText(written, normalText(written, bytes)).plain
 }

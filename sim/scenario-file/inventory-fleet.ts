@@ -37,7 +37,7 @@ function copiesOf(units: readonly Unit[], size: number, wanted: number): number[
 }
 
 /** @param wanted the number of peers in the fleet; the last group is truncated if necessary */
-export function fleetOf({ peers }: Pick<PeerList, 'peers'>, wanted: number): Inventory {
+export function buildInventory({ peers }: Pick<PeerList, 'peers'>, wanted: number): Inventory {
   const units = unitsOf(peers)
   const copies = wanted === peers.length ? units.map(() => 1) : copiesOf(units, peers.length, wanted)
   // Rounding may leave the fleet up to half a group short, so fill it up.

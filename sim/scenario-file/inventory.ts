@@ -16,8 +16,8 @@ import { show } from './quantities.ts'
 import { normalText, parseTable, type TableRow } from './table.ts'
 import {
   DAYS_FORM,
+  dailyOnlineMs,
   isTimeZone,
-  lengthOf,
   noTimeZone,
   onlineTimes,
   parseDays,
@@ -295,7 +295,7 @@ class RowReader {
     }
     if (from === null && days === null && session === null) return null
     const times = onlineTimes(from ?? undefined, to ?? undefined, days ?? undefined, session ?? undefined)
-    if (session !== null && session > lengthOf(times))
+    if (session !== null && session > dailyOnlineMs(times))
       throw this.#refusal(
         'session',
         "the session is longer than the peer's online hours; leave the cell empty if the peer is online for all of them"

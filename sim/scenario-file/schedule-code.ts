@@ -29,7 +29,7 @@ export async function readCode(path: string): Promise<string> {
 const compiled = new Map<string, Decide>()
 
 /** Evaluates a bundled module and returns its default export. @throws Error if the default export is not a function */
-export function functionOf(text: string): Decide {
+export function evaluateModule(text: string): Decide {
   let found = compiled.get(text)
   if (found === undefined) {
     const made: { exports: { default?: unknown } } = { exports: {} }

@@ -8,8 +8,8 @@ import type { FieldPath } from './issues.ts'
 import { duration, range, rate, share, sharesOf, show, size } from './quantities.ts'
 import { scheduleOrName } from './schedules.ts'
 import {
+  dailyOnlineMs,
   daysOfWeek,
-  lengthOf,
   onceADay,
   onlineTimes,
   parseLocalTime,
@@ -327,7 +327,7 @@ const onlineSchema = z.union(
         where,
         times: onlineTimes(from, to, days, session, spread)
       }))
-      .refine(({ times }) => (times.sessionMs ?? 0) <= lengthOf(times), {
+      .refine(({ times }) => (times.sessionMs ?? 0) <= dailyOnlineMs(times), {
         path: ['for'],
         error:
           'the session is longer than the time between "from" and "to"; omit "for" if peers are online for the whole period'

@@ -109,7 +109,7 @@ export function onlineTimes(
 }
 
 /** Returns the length of the daily online period in milliseconds. */
-export const lengthOf = ({ fromMinute, toMinute }: OnlineTimes): number =>
+export const dailyOnlineMs = ({ fromMinute, toMinute }: OnlineTimes): number =>
   (toMinute > fromMinute ? toMinute - fromMinute : toMinute - fromMinute + DAY_MINUTES) * 60_000
 
 const SESSION = /^(.+?)\s+(?:a|per)\s+day$/

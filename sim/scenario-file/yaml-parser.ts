@@ -151,7 +151,7 @@ function set(plain: unknown, { option, path, value }: Override): string {
 }
 
 /** Creates an override from the `key=value` of --set or --sweep. The value is parsed as YAML. @throws Refusal Usage */
-export function overrideOf(flag: string, path: string, text: string): Override {
+export function parseOverride(flag: string, path: string, text: string): Override {
   const option = `${flag} ${path}=${text}`
   try {
     return { option, path, value: parseYaml(text) as unknown }

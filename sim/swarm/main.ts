@@ -11,10 +11,10 @@ import { whole } from '../cli/command-line.ts'
 import { type Result, run } from '../fleet/simulator.ts'
 import { drawScenario, freshSeed } from '../random/scenario.ts'
 import { drawServerScenario } from '../random/servers.ts'
-import { commitOf } from '../runs/git-commit.ts'
+import { readCommit } from '../runs/git-commit.ts'
 import type { Outcome } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
-import { progressOn } from '../runs/terminal.ts'
+import { createProgressDisplay } from '../runs/terminal.ts'
 import type { Scenario } from '../scenario.ts'
 import { readReplay, writeReplay } from './replay-file.ts'
 import { shrink } from './shrink.ts'
@@ -82,7 +82,7 @@ async function reduce(outcome: Outcome, options: Options): Promise<void> {
 
 async function replay(file: string): Promise<boolean> {
   const { rule, commit, scenario } = await readReplay(file)
-  const result = run(scenario, { commit: commitOf(), rechecks: RECHECKS })
+  const result = run(scenario, { commit: readCommit(), rechecks: RECHECKS })
   if (result.violations.length === 0)
     console.log(`seed ${scenario.seed}: no violation at commit ${result.commit}; at ${commit} it was ${rule}`)
   else report(`${file} (seed ${scenario.seed})`, result.commit, result)
@@ -91,11 +91,11 @@ async function replay(file: string): Promise<boolean> {
 
 async function sweep(options: Options): Promise<boolean> {
   const { seed = freshSeed(Date.now()), seeds, jobs, peers, servers } = options
-  const commit = commitOf()
+  const commit = readCommit()
   const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, servers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${commit}`)
-  const display = progressOn(process.stderr, tasks.length)
+  const display = createProgressDisplay(process.stderr, tasks.length)
   const failed: Outcome[] = []
   let events = 0
   const before = process.cpuUsage()

@@ -5,7 +5,7 @@ import { SigningWorld } from '../../sim/machine/simulated-signatures.ts'
 import { peerName } from '../../sim/names.ts'
 import { type Outcome, perform } from '../../sim/runs/outcome.ts'
 import { summarize } from '../../sim/runs/statistics.ts'
-import { summaryOf } from '../../sim/runs/terminal.ts'
+import { formatSummary } from '../../sim/runs/terminal.ts'
 import { immediateSchedule, scenario } from '../../sim/scenario.ts'
 import { loadScenario } from '../../sim/scenario-file/files.ts'
 
@@ -50,7 +50,7 @@ describe('answers of the simulator', () => {
     for (const schedule of schedules) {
       const outcome = await play({ peers: 8, labels, 'upgrades.0.schedule': schedule })
       assert.deepEqual([outcome.converged, outcome.upgraded.peers, outcome.violations], [true, 0, []])
-      assert.match(summaryOf(outcome), /HALTED after .*; 0 upgraded[\s\S]*(?:ring=erly|rng=early|any of these)/)
+      assert.match(formatSummary(outcome), /HALTED after .*; 0 upgraded[\s\S]*(?:ring=erly|rng=early|any of these)/)
       assert.ok(outcome.endedAtMs < 15 * 60_000, `${outcome.endedAtMs}`)
     }
   })
@@ -60,7 +60,7 @@ describe('answers of the simulator', () => {
     const outcome = await play({ peers: 40, ...slow })
     const { converged, endedAtMs, upgraded } = outcome
     const lateMs = endedAtMs - 60_000 - upgraded.max
-    const minutes = /half within (\d+)m [\d.]+s and all within (\d+)m/.exec(summaryOf(outcome))
+    const minutes = /half within (\d+)m [\d.]+s and all within (\d+)m/.exec(formatSummary(outcome))
     assert.deepEqual(
       minutes?.slice(1).map(Number),
       [upgraded.p50, upgraded.max].map((ms) => Math.floor(ms / 60_000))
@@ -87,7 +87,7 @@ describe('answers of the simulator', () => {
     const careful = await play({ ...bad, 'upgrades.0.schedule': { canary: { count: 3, soak: '1m' } } })
     const { tried, canaries, failed, ran } = careful.versions[1]!
     assert.deepEqual([tried, canaries, failed, ran], [3, 3, 3, 0])
-    assert.match(summaryOf(careful), /bad version 2: 3 of 20 peers tried it: caught by canaries; it failed on 3\n/)
+    assert.match(formatSummary(careful), /bad version 2: 3 of 20 peers tried it: caught by canaries; it failed on 3\n/)
     const hasty = await play({ ...bad, 'upgrades.0.schedule': 'immediately' })
     assert.deepEqual([hasty.versions[1]!.tried, hasty.versions[1]!.failed], [20, 20])
     const measures = [careful, hasty].map((one) => summarize([one])[0]!.measures)

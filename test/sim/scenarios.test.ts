@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { type Outcome, perform } from '../../sim/runs/outcome.ts'
 import { summarize } from '../../sim/runs/statistics.ts'
-import { summaryOf } from '../../sim/runs/terminal.ts'
+import { formatSummary } from '../../sim/runs/terminal.ts'
 import { compile } from '../../sim/scenario-file/compile.ts'
-import { loadScenario, readyScenarios } from '../../sim/scenario-file/files.ts'
+import { builtInScenarios, loadScenario } from '../../sim/scenario-file/files.ts'
 
 async function play(name: string, fields: Record<string, unknown>): Promise<Outcome> {
   const overrides = Object.entries(fields).map(([path, value]) => ({ option: path, path, value }))
@@ -20,7 +20,7 @@ async function play(name: string, fields: Record<string, unknown>): Promise<Outc
 
 describe('sim/scenarios', () => {
   it('M28: each of them fits together at its own size', async () => {
-    const ready = await readyScenarios()
+    const ready = await builtInScenarios()
     assert.deepEqual(
       ready.map((one) => one.name),
       [
@@ -82,9 +82,9 @@ describe('sim/scenarios', () => {
     const fields = { peers: 20, 'groups.size': 0, 'upgrades.0.fails': '100%' }
     const outcome = await play('lan-30', { ...fields, 'upgrades.0.schedule': { canary: { count: 2, soak: '1m' } } })
     assert.equal(outcome.upgraded.peers, 0)
-    assert.match(summaryOf(outcome), /; 0 upgraded\n/)
+    assert.match(formatSummary(outcome), /; 0 upgraded\n/)
     assert.match(
-      summaryOf(outcome),
+      formatSummary(outcome),
       /\n {2}20 of 20 peers never served the newest version; reasons: waits for canaries \(18\); /
     )
     const [summary] = summarize([outcome])

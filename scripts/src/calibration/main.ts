@@ -7,7 +7,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { svgOf } from '../../../sim/report/svg-plot.ts'
+import { renderSvg } from '../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { compare, median, plotOf, tableOf } from './comparison.ts'
@@ -125,7 +125,7 @@ if (values.out !== undefined) {
   await writeFile(join(values.out, 'reality.json'), JSON.stringify({ ...report, moments: scenarios }))
   for (const { name, real: here, simulated } of scenarios) {
     const title = `${fleetOf.peers} real peers and simulated ones, ${name}`
-    await writeFile(join(values.out, `reality-${name}.svg`), svgOf(plotOf(name, title, here, simulated)))
+    await writeFile(join(values.out, `reality-${name}.svg`), renderSvg(plotOf(name, title, here, simulated)))
   }
 }
 if (values.json) console.log(JSON.stringify(report))

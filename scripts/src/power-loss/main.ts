@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Cuts } from '../../../sim/machine/power-loss.ts'
-import { commitOf } from '../../../sim/runs/git-commit.ts'
+import { readCommit } from '../../../sim/runs/git-commit.ts'
 import { addCuts, cutRun } from './cut.ts'
 import { cutDaemon } from './daemon.ts'
 import { fillDisks } from './full-disk.ts'
@@ -24,7 +24,7 @@ if (![wanted, first].every((one) => Number.isInteger(one) && one > 0)) {
   process.exit(2)
 }
 
-const commit = commitOf()
+const commit = readCommit()
 const begunMs = performance.now()
 const took = (): string => `${((performance.now() - begunMs) / 1000).toFixed(1)} s, commit ${commit}`
 

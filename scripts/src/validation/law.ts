@@ -1,6 +1,6 @@
 /** The formulas of the theoretical laws, the types for their measurements, and the report that compares the two (SPEC M34). */
 import { framed, gallery } from '../../../sim/report/page.ts'
-import { escaped, type Plot, svgOf } from '../../../sim/report/svg-plot.ts'
+import { escapeXml, type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 
 export interface Row {
   /** A description of the measurement and its fleet. */
@@ -103,18 +103,18 @@ export function tableOf(laws: readonly Law[]): string {
 
 function section(law: Law): string {
   const row = (cells: readonly string[], tag: string) =>
-    `<tr>${cells.map((one) => `<${tag}>${escaped(one)}</${tag}>`).join('')}</tr>`
+    `<tr>${cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')}</tr>`
   const rows = [row([law.unit, ...HEAD], 'th'), ...law.rows.map((one) => row(cellsOf(one), 'td'))]
   const table = `<div class="wide"><table>${rows.join('\n')}</table></div>`
-  return `<h2>${escaped(law.title)}</h2><p>${escaped(law.said)}</p>${table}${gallery([law.plot])}`
+  return `<h2>${escapeXml(law.title)}</h2><p>${escapeXml(law.said)}</p>${table}${gallery([law.plot])}`
 }
 
 /** Returns the contents of `validation.html` and of each plot's SVG file, by file name. */
 export function filesOf(laws: readonly Law[], command: string): Record<string, string> {
   const title = 'The simulated protocol against theory'
-  const body = `<h1>${title}</h1><p class="dim"><code>${escaped(command)}</code></p>${laws.map(section).join('\n')}`
+  const body = `<h1>${title}</h1><p class="dim"><code>${escapeXml(command)}</code></p>${laws.map(section).join('\n')}`
   return {
     'validation.html': framed(title, body),
-    ...Object.fromEntries(laws.map(({ plot }) => [`${plot.name}.svg`, `${svgOf(plot)}\n`]))
+    ...Object.fromEntries(laws.map(({ plot }) => [`${plot.name}.svg`, `${renderSvg(plot)}\n`]))
   }
 }

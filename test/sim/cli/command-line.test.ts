@@ -11,7 +11,7 @@ import { commaSeparated, simulate } from '../../../sim/cli/command-line.ts'
 import type { Outcome } from '../../../sim/runs/outcome.ts'
 import { assignedShard, parseShard, runsOfShard } from '../../../sim/runs/shards.ts'
 import type { Summary } from '../../../sim/runs/statistics.ts'
-import { lineOf, progressOn } from '../../../sim/runs/terminal.ts'
+import { createProgressDisplay, formatProgress } from '../../../sim/runs/terminal.ts'
 import { immediately } from '../../../src/schedule/dsl.ts'
 import { signEntry } from '../../../src/trust/signed-metadata.ts'
 import { FAR, testManifest } from '../../src/upgrade/fleet.ts'
@@ -363,7 +363,7 @@ describe('sim/cli/command-line', () => {
     Object.assign(stderr, { isTTY: true, write: (text: string) => written.push(text) > 0 })
     try {
       const screen = { isTTY: true, columns: 100, rows: 30, write: () => true } as unknown as NodeJS.WriteStream
-      const display = progressOn(screen, 1)
+      const display = createProgressDisplay(screen, 1)
       display.progress(0, { atMs: 1, endMs: 2, tookMs: 1, events: 1, upgraded: 0, peers: 1, versions: {} })
       display.done()
     } finally {
@@ -389,8 +389,8 @@ describe('sim/cli/command-line', () => {
     const standing = { atMs: 12_340, endMs: 24_680, tookMs: 5_000, events: 50_000, upgraded: 50, peers: 100 }
     const versions = { 1: 50, 2: 50 }
     const begin = `${'█'.repeat(12)}${'░'.repeat(12)} 12.3 s simulated · 50,000 events/s`
-    assert.equal(lineOf({ ...standing, versions }, 50_000), `${begin} · v1: 50  v2: 50`)
-    const long = lineOf({ ...standing, versions, tookMs: 1_500_000 }, 50_000)
+    assert.equal(formatProgress({ ...standing, versions }, 50_000), `${begin} · v1: 50  v2: 50`)
+    const long = formatProgress({ ...standing, versions, tookMs: 1_500_000 }, 50_000)
     assert.equal(long, `${begin} · about 25m left · v1: 50  v2: 50`)
   })
 })

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { Downtime } from '../../../sim/fleet/downtime.ts'
 import { perform } from '../../../sim/runs/outcome.ts'
-import { summaryOf } from '../../../sim/runs/terminal.ts'
+import { formatSummary } from '../../../sim/runs/terminal.ts'
 import { loadScenario } from '../../../sim/scenario-file/files.ts'
 
 const MINUTE = 60_000
@@ -88,7 +88,7 @@ describe('sim/fleet/downtime', () => {
     assert.ok(longestMs >= 4800 && longestMs <= 5000, `${longestMs}`)
     assert.ok(longestOutageMs >= 5 * MINUTE && longestOutageMs < 5 * MINUTE + 500, `${longestOutageMs}`)
     assert.match(
-      summaryOf(outcome),
+      formatSummary(outcome),
       /served: 91\.7% of the time, 91\.\d% of 3600 calls .*longest outage 5m \(after 20m\)\n {2}peers: at most 6 down at once \(after 20m\); at most 3 in one group/
     )
     const inside = await play({ ...fields, faults, 'calls.from': 'fleet' })

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { patienceMs } from '../../../sim/fleet/patience.ts'
 import { type Outcome, perform } from '../../../sim/runs/outcome.ts'
-import { summaryOf } from '../../../sim/runs/terminal.ts'
+import { formatSummary } from '../../../sim/runs/terminal.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
 import { loadScenario } from '../../../sim/scenario-file/files.ts'
 
@@ -40,7 +40,7 @@ describe('sim/fleet/patience', () => {
   it('M72: a run whose duration is over says so, how long it has not gone on, and which flag gives it longer', async () => {
     const outcome = await play({ 'upgrades.0.transform': '30m', duration: '40m' })
     assert.deepEqual([outcome.converged, outcome.gaveUp?.because, outcome.stuck.peers], [false, 'duration', 2])
-    const [line, ...more] = summaryOf(outcome).split('\n')
+    const [line, ...more] = formatSummary(outcome).split('\n')
     assert.match(line!, /ABANDONED after 40m; 1 upgraded/)
     assert.match(
       more.join('\n'),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { bytesOf } from '../../../sim/machine/bytes.ts'
+import { makeBytes } from '../../../sim/machine/bytes.ts'
 import { SigningWorld } from '../../../sim/machine/simulated-signatures.ts'
 import { hash53, hash64 } from '../../../sim/names.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'
@@ -63,7 +63,7 @@ describe('sim/machine/simulated-signatures', () => {
     assert.throws(() => authority.trust.openStatement(entry.bytes), refused)
     assert.throws(() => authority.trust.openEntry(entry.bytes.slice()), refused)
     assert.throws(() => authority.trust.openEntry(world.forgeEntry(REQUEST).bytes), refused)
-    assert.throws(() => authority.openRecord(bytesOf(600)), refused)
+    assert.throws(() => authority.openRecord(makeBytes(600)), refused)
     const other = new SigningWorld(2, true).makeEntry(REQUEST)
     assert.throws(() => authority.trust.openEntry(other.bytes), refused)
   })

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { withoutNames } from '../../../sim/checks/measures.ts'
+import { summarizeReason } from '../../../sim/checks/measures.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
-import { csvOf } from '../../../sim/report/report-files.ts'
-import { type Plot, svgOf } from '../../../sim/report/svg-plot.ts'
+import { formatCsv } from '../../../sim/report/report-files.ts'
+import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 
 const quiet = { out: () => undefined, error: () => undefined, screen: process.stderr, environment: {} }
 
@@ -110,14 +110,14 @@ describe('sim/report', () => {
         }
       ]
     }
-    const svg = svgOf(plot)
+    const svg = renderSvg(plot)
     for (const tick of [0, 5, 10, 15, 20, 25]) assert.ok(svg.includes(`>${tick} min<`), `${tick}`)
     assert.match(svg, /<path d="M64,260L[\d.]+,[\d.]+L624,[\d.]+"/)
     assert.match(svg, /aria-label="a &#60; b"/)
   })
 
   it('M31: labels of a logarithmic axis do not lie on each other', () => {
-    const hours = svgOf({
+    const hours = renderSvg({
       name: 'a',
       title: 'a',
       caption: '',
@@ -138,22 +138,25 @@ describe('sim/report', () => {
   })
 
   it('M26: reasons are told apart by what they say, not by whom they name', () => {
-    assert.equal(withoutNames('step 1 of 2: waits for canaries: 1 of 3 run version 2'), 'waits for canaries')
+    assert.equal(summarizeReason('step 1 of 2: waits for canaries: 1 of 3 run version 2'), 'waits for canaries')
     assert.equal(
-      withoutNames('P0000012 of group G4 may not be down beside it'),
+      summarizeReason('P0000012 of group G4 may not be down beside it'),
       '… of group … may not be down beside it'
     )
     assert.equal(
-      withoutNames('canaries: 2 of 2 run version 2; soaks until 2027-01-15T08:05:00Z, 5m in all'),
+      summarizeReason('canaries: 2 of 2 run version 2; soaks until 2027-01-15T08:05:00Z, 5m in all'),
       'soak of canaries'
     )
     const other = 'is for peers with region=eu; this peer has region=us'
-    assert.equal(withoutNames(`any of these: ${other}; waits for its window (0 1 * * * UTC)`), 'waits for its window')
+    assert.equal(
+      summarizeReason(`any of these: ${other}; waits for its window (0 1 * * * UTC)`),
+      'waits for its window'
+    )
     const none = 'this node never upgrades by this schedule'
-    assert.equal(withoutNames(`any of these: ${other}; ${none}`), 'is for peers with region=eu')
+    assert.equal(summarizeReason(`any of these: ${other}; ${none}`), 'is for peers with region=eu')
   })
 
   it('M31: CSV quotes what needs quotes', () => {
-    assert.equal(csvOf([['a,b', 'say "x"', 3]]), '"a,b","say ""x""",3\n')
+    assert.equal(formatCsv([['a,b', 'say "x"', 3]]), '"a,b","say ""x""",3\n')
   })
 })

@@ -1,19 +1,19 @@
 /** What is told of long runs before they begin (SPEC M35). */
 import assert from 'node:assert/strict'
-import { type Estimate, estimateOf, warningOf } from '../../../sim/runs/estimate.ts'
+import { checkResources, type Estimate, estimateRun } from '../../../sim/runs/estimate.ts'
 import type { Task } from '../../../sim/runs/outcome.ts'
 import { correctedByPilot } from '../../../sim/runs/pilot.ts'
 import type { Scenario } from '../../../sim/scenario.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
 import { expectedEndMs, presenceUntil } from '../../../sim/scenario-file/expected-duration.ts'
 import { loadScenario } from '../../../sim/scenario-file/files.ts'
-import { overrideOf, ScenarioText } from '../../../sim/scenario-file/yaml-parser.ts'
+import { parseOverride, ScenarioText } from '../../../sim/scenario-file/yaml-parser.ts'
 
 const GB = 1e9
 const HOUR_MS = 3_600_000
 const compiled = (yaml: string): Scenario =>
   compile(new ScenarioText('x.yaml', yaml).document(), { upgrades: {}, rehearsals: {} }, 1)
-const estimated = (yaml: string): Estimate => estimateOf(compiled(yaml))
+const estimated = (yaml: string): Estimate => estimateRun(compiled(yaml))
 
 describe('sim/runs/estimate', () => {
   const hour =
@@ -42,8 +42,8 @@ describe('sim/runs/estimate', () => {
       ['partition', 1000, 0.31 * GB],
       ['waves', 10_000, 3 * GB]
     ] as const) {
-      const { document, enclosed } = await loadScenario(name, [overrideOf('--peers', 'peers', `${peers}`)])
-      const estimate = estimateOf(compile(document, enclosed, 1)).bytes
+      const { document, enclosed } = await loadScenario(name, [parseOverride('--peers', 'peers', `${peers}`)])
+      const estimate = estimateRun(compile(document, enclosed, 1)).bytes
       assert.ok(Math.abs(estimate / bytes - 1) < 1 / 2, `${name}, ${peers} peers: ${estimate} bytes`)
     }
   })
@@ -61,8 +61,8 @@ describe('sim/runs/estimate', () => {
       ['part-time', 50_000, 549],
       ['waves', 10_000, 583]
     ] as const) {
-      const { document, enclosed } = await loadScenario(name, [overrideOf('--peers', 'peers', `${peers}`)])
-      const estimate = estimateOf(compile(document, enclosed, 1)).seconds
+      const { document, enclosed } = await loadScenario(name, [parseOverride('--peers', 'peers', `${peers}`)])
+      const estimate = estimateRun(compile(document, enclosed, 1)).seconds
       assert.ok(estimate > seconds / 1.5 && estimate < seconds * 1.5, `${name}, ${peers} peers: ${estimate} s`)
     }
   })
@@ -72,7 +72,7 @@ describe('sim/runs/estimate', () => {
       `peers: 12\nstart: formed\nupgrades: [{ schedule: { window: { cron: "${cron}", duration: 1h } } }]`
     const [night, month] = [estimated(at('0 22 * * *')), estimated(at('0 2 1 * *'))]
     assert.ok(month.seconds > 20 * night.seconds, `${night.seconds} s, ${month.seconds} s`)
-    assert.equal(warningOf([night], { jobs: 1, memoryBytes: 16 * GB }), undefined)
+    assert.equal(checkResources([night], { jobs: 1, memoryBytes: 16 * GB }), undefined)
   })
 
   it('M35: peers that are seldom on take until the last one has come back', () => {
@@ -101,26 +101,26 @@ describe('sim/runs/estimate', () => {
 
   it('M35: short runs say nothing; long ones say how long, how much, and what would do', () => {
     const means = { jobs: 1, memoryBytes: 16 * GB }
-    assert.equal(warningOf([estimated('')], means), undefined)
-    assert.equal(warningOf([], means), undefined)
+    assert.equal(checkResources([estimated('')], means), undefined)
+    assert.equal(checkResources([], means), undefined)
     const long = estimated(`peers: 100000\n${hour}`)
     assert.match(
-      warningOf([long], means)!,
+      checkResources([long], means)!,
       /^100,000 peers take about \d\d\ds and 2\.9 GB of memory\n {2}--peers 10000 is enough/
     )
     // A tenth fewer peers are no help.
-    assert.doesNotMatch(warningOf([estimated(`peers: 11000\n${hour.replace('1h', '30d')}`)], means)!, /10000/)
+    assert.doesNotMatch(checkResources([estimated(`peers: 11000\n${hour.replace('1h', '30d')}`)], means)!, /10000/)
     assert.match(
-      warningOf([long, long], { ...means, jobs: 2 })!,
+      checkResources([long, long], { ...means, jobs: 2 })!,
       /^2 runs of 100,000 peers take about \d\d\ds and 5\.7 GB/
     )
-    assert.match(warningOf([estimated('peers: 2000\nstart: 1s')], means)!, /--set start=formed/)
+    assert.match(checkResources([estimated('peers: 2000\nstart: 1s')], means)!, /--set start=formed/)
   })
 
   it('M35: where memory may not do the mend is told, and where it cannot do nothing begins', () => {
     const long = estimated(`peers: 100000\n${hour}`)
-    assert.match(warningOf([long], { jobs: 1, memoryBytes: 2 * GB })!, /2\.0 GB.*lower --peers/)
-    assert.throws(() => warningOf([long, long], { jobs: 2, memoryBytes: GB }), {
+    assert.match(checkResources([long], { jobs: 1, memoryBytes: 2 * GB })!, /2\.0 GB.*lower --peers/)
+    assert.throws(() => checkResources([long, long], { jobs: 2, memoryBytes: GB }), {
       name: 'Usage',
       message: /5\.7 GB.*1\.0 GB.*lower --jobs \(2\) or --peers$/
     })

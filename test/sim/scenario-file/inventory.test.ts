@@ -8,10 +8,10 @@ import { onlineTimesOf, timezoneOf } from '../../../sim/network/online-times.ts'
 import { labelsOf, placeOf } from '../../../sim/network/topology.ts'
 import type { Scenario } from '../../../sim/scenario.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
-import { fitting, loadScenario } from '../../../sim/scenario-file/files.ts'
+import { loadScenario, withFieldPositions } from '../../../sim/scenario-file/files.ts'
 import { type PeerList, parseInventory } from '../../../sim/scenario-file/inventory.ts'
-import { fleetOf } from '../../../sim/scenario-file/inventory-fleet.ts'
-import { overrideOf } from '../../../sim/scenario-file/yaml-parser.ts'
+import { buildInventory } from '../../../sim/scenario-file/inventory-fleet.ts'
+import { parseOverride } from '../../../sim/scenario-file/yaml-parser.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
 const MBIT = 125
@@ -218,7 +218,7 @@ describe('sim/scenario-file/inventory', function () {
     })
     const list = parse(`line,group\n${rows.join('\n')}`)
     for (const wanted of [30, 91, 900, 2700]) {
-      const { rows, rowOf, groups } = fleetOf(list, wanted)
+      const { rows, rowOf, groups } = buildInventory(list, wanted)
       const share = (line: string) => rowOf.filter((row) => rows[row]!.labels['line'] === line).length / wanted
       assert.equal(rowOf.length, wanted)
       assert.ok(Math.abs(share('dsl') - 0.6) <= 3 / wanted + 1e-9, `${wanted}: ${share('dsl')}`)
@@ -238,9 +238,9 @@ describe('sim/scenario-file/inventory', function () {
     async function scenarioOf(yaml: string, peers?: number): Promise<Scenario> {
       const file = join(folder, 'x.yaml')
       await writeFile(file, yaml)
-      const overrides = peers === undefined ? [] : [overrideOf('--peers', 'peers', String(peers))]
+      const overrides = peers === undefined ? [] : [parseOverride('--peers', 'peers', String(peers))]
       const loaded = await loadScenario(file, overrides)
-      return fitting(loaded, () => compile(loaded.document, loaded.enclosed, 1))
+      return withFieldPositions(loaded, () => compile(loaded.document, loaded.enclosed, 1))
     }
 
     it('M64: it says how many peers there are, their groups, labels, places, zones and times', async () => {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Result, run } from '../../../sim/fleet/simulator.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
-import { fitting, loadScenario } from '../../../sim/scenario-file/files.ts'
+import { loadScenario, withFieldPositions } from '../../../sim/scenario-file/files.ts'
 
 describe('a planned roll-out', () => {
   let folder: string
@@ -18,7 +18,7 @@ describe('a planned roll-out', () => {
     const file = join(folder, 'plan.yaml')
     await writeFile(file, `start: formed\ngroups: { size: 0 }\nwrites: 0\ncalls: { perSecond: 0 }\n${yaml}`)
     const loaded = await loadScenario(file, [])
-    const result = run(fitting(loaded, () => compile(loaded.document, loaded.enclosed, 1)))
+    const result = run(withFieldPositions(loaded, () => compile(loaded.document, loaded.enclosed, 1)))
     assert.deepEqual(result.violations, [])
     return result
   }

@@ -4,8 +4,8 @@ import { labelsOf, placeOf } from '../../../sim/network/topology.ts'
 import type { Action, Scenario } from '../../../sim/scenario.ts'
 import type { Enclosed } from '../../../sim/scenario-file/attachments.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
-import { fitting } from '../../../sim/scenario-file/files.ts'
-import { overrideOf, ScenarioText } from '../../../sim/scenario-file/yaml-parser.ts'
+import { withFieldPositions } from '../../../sim/scenario-file/files.ts'
+import { parseOverride, ScenarioText } from '../../../sim/scenario-file/yaml-parser.ts'
 import * as dsl from '../../../src/schedule/dsl.ts'
 import { canary, gradual, guard, rolling, sequence, waves } from '../../../src/schedule/dsl.ts'
 
@@ -14,7 +14,7 @@ const NOTHING: Enclosed = { upgrades: {}, rehearsals: {} }
 function scenarioOf(yaml: string, enclosed = NOTHING, seed = 1): Scenario {
   const text = new ScenarioText('x.yaml', yaml)
   const document = text.document()
-  return fitting({ name: 'x', text, document, enclosed }, () => compile(document, enclosed, seed))
+  return withFieldPositions({ name: 'x', text, document, enclosed }, () => compile(document, enclosed, seed))
 }
 
 const upgradesOf = ({ actions }: Scenario) =>
@@ -224,7 +224,7 @@ describe('sim/document', () => {
   }
 
   it('M28: a field that two options set is refused', () => {
-    const options = [overrideOf('--peers', 'peers', '4'), overrideOf('--set', 'peers', '5')]
+    const options = [parseOverride('--peers', 'peers', '4'), parseOverride('--set', 'peers', '5')]
     assert.throws(() => new ScenarioText('x.yaml', '', options), /--set peers=5 both set peers/)
   })
 
@@ -244,7 +244,7 @@ describe('sim/document', () => {
   })
 
   it('M28: what a flag says is refused in its own words', () => {
-    const text = new ScenarioText('x.yaml', 'peers: 4', [overrideOf('--set', 'network.loss', '3')])
+    const text = new ScenarioText('x.yaml', 'peers: 4', [parseOverride('--set', 'network.loss', '3')])
     assert.throws(() => text.document(), /^Malformed: --set network\.loss=3: network\.loss: .*100%/)
   })
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { compare, plotOf, quantileOf, tableOf } from '../../../../scripts/src/calibration/comparison.ts'
 import { scenarioOf, simulate, type Work } from '../../../../scripts/src/calibration/simulated.ts'
 import type { Run } from '../../../../scripts/src/calibration/timed-rollouts.ts'
-import { svgOf } from '../../../../sim/report/svg-plot.ts'
+import { renderSvg } from '../../../../sim/report/svg-plot.ts'
 import { immediateSchedule } from '../../../../sim/scenario.ts'
 
 const times = (count: number, stepMs: number) => Array.from({ length: count }, (_, index) => (index + 1) * stepMs)
@@ -63,7 +63,7 @@ describe('scripts/validate --real', () => {
   })
 
   it('M61: both are drawn into one plot', () => {
-    const svg = svgOf(plotOf('reality', 'real and simulated', [runOf(100)], [runOf(120)]))
+    const svg = renderSvg(plotOf('reality', 'real and simulated', [runOf(100)], [runOf(120)]))
     for (const name of ['informed, real', 'upgraded, simulated']) assert.ok(svg.includes(name), name)
   })
 

@@ -4,7 +4,7 @@
  * Formats an elapsed time in at most two units: 320ms, 4.8s, 5m, 1h 20m, 3d 4h. It rounds to the nearest value, unlike
  * `formatDuration`, which is meant for remaining times and rounds up.
  */
-export function spanOf(ms: number): string {
+export function formatElapsed(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`
   if (ms < 59_950) return `${Number((ms / 1000).toFixed(1))}s`
   const [unit, partSeconds, names] =
@@ -26,7 +26,8 @@ export function formatScaled(value: number, units: Readonly<Record<string, numbe
 }
 
 /** Formats a byte count, such as 1.25 GB. */
-export const bytesOf = (count: number): string => formatScaled(count, { GB: 1e9, MB: 1e6, kB: 1e3, B: 1 })
+export const formatBytes = (count: number): string => formatScaled(count, { GB: 1e9, MB: 1e6, kB: 1e3, B: 1 })
 
 /** Formats a bandwidth in bits per second, as providers quote it, such as 2.5 Mbit/s. */
-export const rateOf = (bytesPerSecond: number): string => bytesOf(bytesPerSecond * 8).replace(/B$/, 'bit/s')
+export const formatBandwidth = (bytesPerSecond: number): string =>
+  formatBytes(bytesPerSecond * 8).replace(/B$/, 'bit/s')
