@@ -5,6 +5,7 @@
 
 import { type ObjectRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
 import { roundTo, sum } from '../numbers.ts'
+import { summarizeReason } from './reason-summary.ts'
 
 /** The maximum length of the time series. When the series is full, its interval is doubled and the points in between are dropped. */
 const MAX_POINTS = 512
@@ -226,22 +227,6 @@ function named(counts: readonly number[], name: (index: number) => string): Reco
     if (count > 0) all[name(index)] = count
   }
   return all
-}
-
-const ALTERNATIVES = 'any of these: '
-
-/** Reduces a waiting reason to its first clause, and replaces peer names and numbers with an ellipsis. */
-export function summarizeReason(sentence: string): string {
-  let text = sentence.replace(/^(step \d+ of \d+: )+/, '').replace(/\d{4}-\d\d-\d\dT[\d:]+Z/g, '…')
-  if (text.startsWith(ALTERNATIVES)) {
-    text = text.slice(ALTERNATIVES.length)
-    // Skip the alternatives for other labels, which can never apply to this peer.
-    const own = text.replace(/^(is for peers with [^;]*; this peer has [^;]*; )+/, '')
-    if (!/^(this node never|waits until this condition)/.test(own)) text = own
-  }
-  const [first = ''] = text.split(/[:;(]/, 1)
-  if (text.includes('; soaks until ') && !first.startsWith('waits')) return `soak of ${first}`
-  return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }
 
 const sortedElapsed = (times: Float64Array, since: number): Float64Array =>

@@ -124,7 +124,7 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   const others = columns.filter((column) => !named.some((one) => column in one)).map((column) => ({ [column]: '' }))
   const known = [...named, ...others]
   const found = schedulesIn(actions).flatMap((schedule) => unknownPeers(schedule, known))
-  return found.map((one) => (one.includes('did you mean') ? one : `${one}; check "labels" in the scenario`))
+  return found.map((one) => `${one}; check "labels" in the scenario`)
 }
 
 /** Warns if the last group is too small to serve during an upgrade, because its outage would be blamed on the roll-out. */

@@ -1,13 +1,25 @@
+/**
+ * Decides when a run has converged, and explains why a peer is stuck (SPEC M18). A run has converged when the scenario has no
+ * remaining actions or faults, and every peer either serves the newest version or has a legitimate reason not to:
+ * - The version failed on the peer, or the peer waits for other peers on which a version failed.
+ * - The schedule does not apply to the peer, or it waits for a domain that has no peers.
+ * - The peer belongs to a cluster that needs an operator.
+ *
+ * A waiting peer is not accepted as blocked while its wait has an end time, or while news may still be on its way to the peer.
+ */
 import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
-import { PHASES } from '../../src/overlay/protocol/record.ts'
+import { type ObjectRecord, PHASES } from '../../src/overlay/protocol/record.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
+import { sayUnsettled } from '../../src/schedule/cohort-wait.ts'
+import { type NamedPeers, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { type Condition, combinedCondition, dependsOnPeers, type Schedule } from '../../src/schedule/schedule.ts'
-import { summarizeReason } from '../checks/measures.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
+import { summarizeReason } from '../checks/reason-summary.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
 import { storedObject } from '../machine/observer.ts'
+import { indexOfPeer } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
@@ -18,8 +30,10 @@ export const CHECK_MS = 1000
 const MINUTE_MS = 60_000
 /** How long it takes for a change to reach every peer. The second value applies to fleets that are larger than a view (O21). */
 const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
-/** Matches the reason of a wait that ends on its own, in the cases where the reason does not state an end time. */
-const ENDS_BY_ITSELF = /^paused by |must stay the same for/
+/** The text that the core adds to a reason until its knowledge of other peers has settled. This short wait has no timestamp. */
+const SETTLING = sayUnsettled(false)
+/** The kinds of waits in which a peer waits for other peers to upgrade first. */
+const AWAITS_COHORT: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass'])
 /** Matches the end time in the reason of a soak, turn, window, lock or deadline. A reason may also quote another peer's end time. */
 const MOMENT = /\d{4}-\d\d-\d\dT[\d:.]+Z/g
 
@@ -48,11 +62,7 @@ export interface Halt {
   why: string
 }
 
-/**
- * Decides when a run is over. The fleet has converged when the scenario has no remaining actions or faults, and every peer
- * either serves the newest version or has a legitimate reason not to. Once the fleet has converged, it counts as converged for
- * the rest of the run.
- */
+/** Tracks the progress of the fleet. Once the fleet has converged, it counts as converged for the rest of the run. */
 export class Convergence {
   /** The virtual time at which the fleet converged, or Infinity if it has not converged yet. */
   atMs = Number.POSITIVE_INFINITY
@@ -146,14 +156,19 @@ export class Convergence {
   #mayContinue(machine: Machine): boolean {
     if (!this.#isStaying(machine)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
-    for (const [name, { phase, reason }] of Object.entries(machine.objects)) {
-      if (phase !== 'waiting' || this.#isUpgraded(machine, name)) continue
-      if (mayLearn || ENDS_BY_ITSELF.test(reason) || this.#namesMomentAhead(reason)) return true
+    for (const [name, object] of Object.entries(machine.objects)) {
+      if (object.phase !== 'waiting' || this.#isUpgraded(machine, name)) continue
+      if (mayLearn || this.#endsByItself(object)) return true
     }
     return false
   }
 
-  #namesMomentAhead(reason: string): boolean {
+  /**
+   * Returns whether a wait ends as time passes. A record has no field for the end of a wait, because earlier releases reject
+   * unknown fields, so this method looks for a future timestamp in the reason.
+   */
+  #endsByItself({ why, reason }: ObjectRecord): boolean {
+    if (why?.kind === 'pause' || reason.includes(SETTLING)) return true
     const { kernel, scenario } = this.#fleet
     const now = scenario.startsAtMs + kernel.now
     return reason.match(MOMENT)?.some((moment) => Date.parse(moment) > now) === true
@@ -240,25 +255,43 @@ export class Convergence {
     return undefined
   }
 
-  #isHeldBySchedule(machine: Machine, name: string, { target, reason }: { target: number; reason: string }): boolean {
-    return this.#isHeldByName(reason) || this.#isForOthers(machine, name, target)
+  #isHeldBySchedule(machine: Machine, name: string, { target }: ObjectRecord): boolean {
+    return this.#awaitsEmptyDomain(machine, name) || this.#isForOthers(machine, name, target)
+  }
+
+  #findSchedule(object: string, version: number): Schedule | undefined {
+    const { scenario, world } = this.#fleet
+    const lineage = scenario.lineages.indexOf(object.replace(/v1$/, ''))
+    return world.entries[version - 1]?.manifest.classes[lineage]?.schedule
   }
 
   #isForOthers({ index }: Machine, object: string, target: number): boolean {
-    const { scenario, world } = this.#fleet
-    const lineage = scenario.lineages.indexOf(object.replace(/v1$/, ''))
-    const schedule = world.entries[target - 1]?.manifest.classes[lineage]?.schedule
-    return schedule !== undefined && isForOthers(combinedCondition(schedule), labelsOf(scenario, index))
+    const schedule = this.#findSchedule(object, target)
+    return schedule !== undefined && isForOthers(combinedCondition(schedule), labelsOf(this.#fleet.scenario, index))
   }
 
-  /** Returns whether the peer waits for a domain that has had no peers since the upgrade arrived (S47). */
-  #isHeldByName(reason: string): boolean {
-    const [, label, values] = /domain (\w+)=(\S+): no peer with this label has been known/.exec(reason) ?? []
-    if (label === undefined || values === undefined) return false
-    return !this.#fleet.machines.some(({ index, departed }) => {
-      const value = labelsOf(this.#fleet.scenario, index)[label]
-      return !departed && !this.#leavers.has(index) && value !== undefined && values.split('|').includes(value)
-    })
+  /**
+   * Returns whether an object waits for a domain that has no peers (S47), either directly or through the first peer that it
+   * waits for.
+   * @param visited the machines that have been followed so far, because peers can wait for each other in a cycle
+   */
+  #awaitsEmptyDomain(machine: Machine, object: string, visited: readonly Machine[] = []): boolean {
+    const { why, target } = machine.objects[object]!
+    if (why === undefined) return false
+    // The kinds `any` and `notWhile` hide the kind of the condition inside them.
+    if (why.kind === 'label' || why.kind === 'any' || why.kind === 'notWhile')
+      return this.#hasEmptyDomain(object, target)
+    const awaited = AWAITS_COHORT.has(why.kind) ? this.#fleet.machines[indexOfPeer(why.peers[0] ?? '')] : undefined
+    if (awaited === undefined || visited.includes(awaited)) return false
+    return Object.keys(awaited.objects).some((name) => this.#awaitsEmptyDomain(awaited, name, [...visited, awaited]))
+  }
+
+  #hasEmptyDomain(object: string, version: number): boolean {
+    const { machines, scenario } = this.#fleet
+    const schedule = this.#findSchedule(object, version)
+    const hasPeers = ({ label, values }: NamedPeers) =>
+      machines.some((one) => this.#isStaying(one) && matches(labelsOf(scenario, one.index), { [label]: [...values] }))
+    return schedule !== undefined && namedPeers(schedule).some((named) => named.goFirst && !hasPeers(named))
   }
 
   #isHeldByGroup(machine: Machine): boolean {
@@ -272,10 +305,10 @@ export class Convergence {
    * Returns whether the schedule depends on other peers and is blocked by a failure of this or an earlier version (S8, S22, S40
    * to S43).
    */
-  #isHeldByOthers({ target, reason }: { target: number; reason: string }): boolean {
+  #isHeldByOthers({ target, why }: ObjectRecord): boolean {
     const { machines, scenario, world } = this.#fleet
     const { entries, errors, slowdowns } = world
-    const isHalted = reason.startsWith('halted: ')
+    const isHalted = why?.kind === 'guard'
     const judges = ({ schedule }: { schedule: Schedule }) => dependsOnPeers(combinedCondition(schedule)) || isHalted
     if (!(entries[target - 1]?.manifest.classes ?? []).some(judges)) return false
     // A version that fails or slows down calls still passes the host's health check, so it does not appear in `failed`.

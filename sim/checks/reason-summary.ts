@@ -1,0 +1,20 @@
+/**
+ * Shortens the reasons of waiting peers, so that reports can count similar reasons together (SPEC M26). A summary is only ever
+ * displayed. Neither the checkers nor the end of a run depend on it.
+ */
+
+const ALTERNATIVES = 'any of these: '
+
+/** Reduces a waiting reason to its first clause, and replaces peer names and numbers with an ellipsis. */
+export function summarizeReason(sentence: string): string {
+  let text = sentence.replace(/^(step \d+ of \d+: )+/, '').replace(/\d{4}-\d\d-\d\dT[\d:]+Z/g, '…')
+  if (text.startsWith(ALTERNATIVES)) {
+    text = text.slice(ALTERNATIVES.length)
+    // Skip the alternatives for other labels, which can never apply to this peer.
+    const own = text.replace(/^(is for peers with [^;]*; this peer has [^;]*; )+/, '')
+    if (!/^(this node never|waits until this condition)/.test(own)) text = own
+  }
+  const [first = ''] = text.split(/[:;(]/, 1)
+  if (text.includes('; soaks until ') && !first.startsWith('waits')) return `soak of ${first}`
+  return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
+}
