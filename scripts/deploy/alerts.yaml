@@ -10,15 +10,15 @@ groups:
         annotations:
           summary: 'The peer at {{ $labels.instance }} does not respond'
           description: >-
-            Start it, or find the cause with upstart doctor --data DIR on its host. If it will not come back, run
-            upstart exclude PEER --group GROUP, or upstart leave PEER if it has no group.
+            Start the peer, or run upstart doctor --data DIR on its host to find the cause. If the peer is permanently gone, run
+            upstart exclude PEER --group GROUP. For a peer without a group, run upstart leave PEER instead.
 
       - alert: UpstartPeerRestarts
         expr: changes(process_start_time_seconds{job="upstart-peer"}[1h]) >= 3
         labels: { severity: warning }
         annotations:
           summary: 'The peer at {{ $labels.instance }} started {{ $value }} times within an hour'
-          description: 'Look for the reason in its log. Run upstart doctor --data DIR on its host to check the disk, the clock and the settings.'
+          description: 'Look for the reason in the log of the peer. Run upstart doctor --data DIR on its host to check the disk, the clock and the settings.'
 
       - alert: UpstartVersionUnwell
         expr: max by (job, object, version) (sum without (symptom) (upstart_fleet_unwell{symptom!="slow"})) > 0
@@ -27,7 +27,7 @@ groups:
         annotations:
           summary: 'Version {{ $labels.version }} of {{ $labels.object }} has a fault on {{ $value }} peers'
           description: >-
-            It is down, crashes, or fails requests. upstart status names the peers, says whether a host or the version is the likely
+            The version is down, is crashing, or is failing requests. upstart status lists the peers, says whether a host or the version is the likely
             cause, and shows the fix.
 
       - alert: UpstartVersionSlow
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: 'Version {{ $labels.version }} of {{ $labels.object }} is slow on {{ $value }} peers'
           description: >-
-            The median or p99 latency is at least three times what it usually is, or what it was before the upgrade. upstart status names the
+            The median or p99 latency is at least three times its usual value, or its value before the upgrade. upstart status lists the
             peers and shows the fix.
 
       - alert: UpstartRolloutHalted
@@ -45,7 +45,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: 'A guard has halted a roll-out, because calls fail or are slow'
+          summary: 'A guard has halted a roll-out, because calls are failing or slow'
           description: 'upstart status says whether the old version is affected too, and shows the fix.'
 
       - alert: UpstartUpgradeFailed
@@ -54,8 +54,8 @@ groups:
         annotations:
           summary: 'Peers rolled back from a new version'
           description: >-
-            They serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or stop the version on
-            all peers: upstart abort VERSION.
+            These peers serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or run
+            upstart abort VERSION to stop the upgrade on all peers.
 
       - alert: UpstartUpgradeStuck
         expr: upstart_object_phase{phase!~"idle|fetching|waiting"} == 1
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: '{{ $labels.object }} at {{ $labels.instance }} has been {{ $labels.phase }} for an hour'
           description: >-
-            Migrating a large state can take this long. The dashboard of the peer shows the progress. If it does not finish,
+            Migrating a large state can take this long. The dashboard of the peer shows the progress. If the upgrade does not finish,
             upstart abort {{ $labels.target }} returns the peer to its old version.
 
       - alert: UpstartPeerUnreachable
@@ -73,7 +73,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Some peers are unreachable'
-          description: 'upstart status names them. upstart explain PEER shows whether the peer is down, has a wrong address, or is behind a firewall.'
+          description: 'upstart status lists the peers. upstart explain PEER shows whether the peer is down, has a wrong address, or is behind a firewall.'
 
       - alert: UpstartDisk
         expr: max by (job, grade) (upstart_concerns{kind="disk"}) > 0
@@ -81,7 +81,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'A disk is full or almost full'
-          description: 'upstart status names the host. Free up disk space there; the peer then continues within a minute.'
+          description: 'upstart status shows the host. Free up disk space on that host. The peer then continues within a minute.'
 
       # All other failures: two upgrades of one version, the root, a ticket, a clock, a listener, or another setting.
       - alert: UpstartFault
@@ -106,7 +106,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: 'An upgrade has waited 12 hours for an operator: {{ $labels.kind }}'
-          description: 'upstart status shows the command: approve the upgrade, lift the pause, or inject a version that replaces an aborted one.'
+          description: 'Approve the upgrade, lift the pause, or inject a version that replaces the aborted version. upstart status shows the command.'
 
       - alert: UpstartCallsFail
         expr: >-
@@ -115,5 +115,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the calls at version {{ $labels.version }} of {{ $labels.class }} fail'
+          summary: '{{ $value | humanizePercentage }} of the calls at version {{ $labels.version }} of {{ $labels.class }} are failing'
           description: 'docs/signals.md explains each outcome, and whether callers may retry. upstart logs {{ $labels.class }} shows stack traces.'

@@ -143,10 +143,10 @@ export class Faults {
   async #stop(daemon: Daemon, heldMs: number, random: Generator): Promise<string> {
     const all = [{ pid: daemon.process.pid!, role: 'daemon' }, ...this.#processesOf(daemon)]
     const { pid, role } = random.pick(all)
-    if (!signal(pid, 'SIGSTOP')) return `its ${role} process had ended by itself`
+    if (!signal(pid, 'SIGSTOP')) return `its ${role} process had already exited`
     await delay(heldMs)
     signal(pid, 'SIGCONT')
-    return `its ${role} process stopped for ${heldMs} ms`
+    return `its ${role} process was suspended for ${heldMs} ms`
   }
 
   /** Needs `smallDisks`. */
@@ -164,7 +164,7 @@ export class Faults {
     }
     await delay(heldMs)
     await rm(path)
-    return `its disk full for ${heldMs} ms`
+    return `its disk was full for ${heldMs} ms`
   }
 
   async #misdate(daemon: Daemon, heldMs: number, wrongByMs: number): Promise<string> {

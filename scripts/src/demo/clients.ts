@@ -62,7 +62,7 @@ const store: Subject<string | null> = {
     const outcome = await call('compareAndSet', namespaceOf(key), key, found?.version ?? null, value)
     // One operation at a time uses a key.
     if (!(outcome as { ok: boolean }).ok)
-      throw new Error(`${key} changed between a read and a write of its only client`)
+      throw new Error(`${key} changed between a read and a write, although only one client uses it`)
   }
 }
 

@@ -211,7 +211,10 @@ export class Demonstration {
 
   #stuck(boundMs: number): string {
     const peers = (this.#audit?.seen ?? []).map((seen) => `  ${sentence(seen)}`)
-    return [`not done within ${boundMs / 1000} s; current step: ${this.#step} ${this.#detail()}`, ...peers].join('\n')
+    return [
+      `the demo did not finish within ${boundMs / 1000} s; current step: ${this.#step} ${this.#detail()}`,
+      ...peers
+    ].join('\n')
   }
 }
 

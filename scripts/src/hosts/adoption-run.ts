@@ -12,6 +12,7 @@ import { type AdoptedService, installService, SERVICES, sourceOf } from './adopt
 import { INSTALLED } from './hosts.ts'
 import { Machine, shell } from './machine.ts'
 import { BRIDGE, commandsUnder, idIn, type Order, PORT } from './site.ts'
+import { formatVerdict } from './verdict.ts'
 
 const API = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
 const PROGRAM = fileURLToPath(new URL('../../../test/fixtures/adoption/v1/notes.py', import.meta.url))
@@ -43,12 +44,12 @@ export class AdoptionRun {
     await this.#startPeer()
     await this.#release(1)
     await this.#all('is adopted', (service) => this.#adopt(service))
-    await this.#all('answers from the peer', (service) => this.#answers(service, true))
-    this.#say('the host restarts')
+    await this.#all('responds through the peer', (service) => this.#answers(service, true))
+    this.#say('rebooting the host')
     await this.#host.reboot()
-    await this.#all('answers after a restart of the host, from the peer', (service) => this.#answers(service, true))
-    await this.#all('has its data again', (service) => this.#adopt(service, '--undo'))
-    await this.#all('answers after another restart, by itself', async (service) => {
+    await this.#all('responds through the peer after the reboot', (service) => this.#answers(service, true))
+    await this.#all('has its data back', (service) => this.#adopt(service, '--undo'))
+    await this.#all('responds without the peer after another reboot', async (service) => {
       if (service === SERVICES[0]) await this.#host.reboot()
       await this.#answers(service, false)
     })
@@ -147,7 +148,7 @@ export class AdoptionRun {
     await this.#host.run('systemctl enable --now /srv/out/*-exported.service')
     await this.#refuses('sh install --remove', 'has the node of /opt/upstart-peer in its PATH')
     await this.#refuses('sh install root.json', 'cannot be unpacked, and nothing was installed')
-    this.#say('the host restarts')
+    this.#say('rebooting the host')
     await this.#host.reboot()
   }
 
@@ -169,13 +170,13 @@ export class AdoptionRun {
         const all = new Set(await this.#notesOf(service))
         const lost = writer.acknowledged.filter((note) => !all.has(note))
         this.#say(
-          `${service.name}: ${lost.length} of ${writer.acknowledged.length} acknowledged notes lost ${lost.slice(0, 5).join(', ')}`
+          `${service.name}: ${lost.length} of ${writer.acknowledged.length} acknowledged notes were lost ${lost.slice(0, 5).join(', ')}`
         )
         return { class: service.name, acknowledged: writer.acknowledged.length, lost: lost.length }
       })
     )
     const held = results.every(({ lost }) => lost === 0)
-    this.#say(held ? 'everything held' : 'NOT everything held')
+    this.#say(formatVerdict(held))
     if (this.#order.json) this.#say(JSON.stringify({ held, on: this.#order.on, services: results }))
     return held
   }

@@ -25,7 +25,7 @@ export class Hosts implements Site {
   }
 
   async start(): Promise<Member[]> {
-    this.#init.say(`${this.machines.length} hosts boot`)
+    this.#init.say(`booting ${this.machines.length} hosts`)
     await Promise.all(this.machines.map((one) => one.boot()))
     const [first, ...others] = this.machines
     const member = await this.#install(first!, null)
@@ -58,8 +58,9 @@ export class Hosts implements Site {
     const systemd = await machine.run('systemctl --version | head -n 1')
     const status = await machine.run(`upstart status --json --root /etc/upstart-peer/root.json --peer ${address}`)
     const { sandbox, unconfined } = JSON.parse(status) as Pick<Status, 'sandbox' | 'unconfined'>
-    if (sandbox !== 'bwrap') throw new Error(`${machine.name}, ${systemd}: unconfined: ${unconfined?.reason}`)
-    this.#init.say(`${machine.name}, ${systemd}: the code of upgrades is confined`)
+    if (sandbox !== 'bwrap')
+      throw new Error(`${machine.name}, ${systemd}: upgrade code runs without a sandbox: ${unconfined?.reason}`)
+    this.#init.say(`${machine.name}, ${systemd}: upgrade code runs in a sandbox`)
   }
 
   async logs(): Promise<string> {

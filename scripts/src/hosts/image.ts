@@ -44,7 +44,7 @@ export interface Image {
 /** @param say called with each step that takes minutes @param directory where the package is written */
 export async function makeImage(directory: string, say: (line: string) => void): Promise<Image> {
   await mkdir(CACHE, { recursive: true })
-  say('packing the package')
+  say('building the npm package')
   const { stdout } = await run('npm', ['pack', '--json', '--pack-destination', directory], {
     cwd: ROOT,
     maxBuffer: 2 ** 26
@@ -55,7 +55,7 @@ export async function makeImage(directory: string, say: (line: string) => void):
   const { dependencies, optionalDependencies } = JSON.parse(await readFile(join(ROOT, 'package.json'), 'utf8'))
   const downloaded = JSON.stringify({ ...dependencies, ...optionalDependencies })
   const node = await layer('node', [process.version, downloaded], async (target) => {
-    say('downloading what npm installs, once')
+    say('downloading the npm dependencies (first run only)')
     await installNode(target, file)
   })
   return { layers: [node, debian], newer: [node, newer], bare: [debian], package: file }
@@ -70,7 +70,7 @@ export async function makeBareImage(say: (line: string) => void): Promise<Image>
 
 const debianLayer = (name: keyof typeof SUITES, say: (line: string) => void): Promise<string> =>
   layer(name, [SUITES[name], ...PACKAGES, ...TIMERS], async (target) => {
-    say(`downloading Debian ${SUITES[name]}, once`)
+    say(`downloading Debian ${SUITES[name]} (first run only)`)
     await run('mmdebstrap', ['--variant=minbase', `--include=${PACKAGES.join()}`, SUITES[name], target], {
       maxBuffer: 2 ** 26
     })

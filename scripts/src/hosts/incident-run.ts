@@ -58,13 +58,13 @@ export class IncidentRun {
     await this.#operator.release(1, this.#address(0))
     await this.#serve(1)
     await this.#startClients()
-    await this.#incident('an address comes late', () => this.#lateAddress(this.#hosts.machines[1]!))
-    await this.#incident('the disk for logs is full', () => this.#fullLogDisk(this.#hosts.machines[2]!))
-    await this.#incident('the key of the operator is stolen', () => this.#stolenKey())
+    await this.#incident('a host gets its IP address late', () => this.#lateAddress(this.#hosts.machines[1]!))
+    await this.#incident('the log disk is full', () => this.#fullLogDisk(this.#hosts.machines[2]!))
+    await this.#incident("the operator's key is stolen", () => this.#stolenKey())
     await this.#incident('a disk is replaced, and root restores the data', () =>
       this.#restore(this.#hosts.machines[0]!)
     )
-    await this.#incident('a release comes and goes during an upgrade', () => this.#otherRelease(), 2)
+    await this.#incident('a host switches to another release and back during an upgrade', () => this.#otherRelease(), 2)
     return await this.#report()
   }
 
@@ -111,19 +111,22 @@ export class IncidentRun {
   async #serve(version: number): Promise<void> {
     const since = now()
     const isDone = (seen: Audit['seen'][number]): boolean => seen.askedMs > since && runs(version)(seen)
-    await this.#until(`all serve version ${version}`, async () => this.#audit.seen.every(isDone))
+    await this.#until(`all hosts serve version ${version}`, async () => this.#audit.seen.every(isDone))
   }
 
   async #until(what: string, holds: () => Promise<boolean>): Promise<void> {
     for (const end = performance.now() + BOUND_MS; !(await holds()); await delay(LOOK_MS))
-      if (performance.now() > end) throw new Error(`not within ${BOUND_MS / 1000} s: ${what}`)
+      if (performance.now() > end) throw new Error(`timed out after ${BOUND_MS / 1000} s waiting until ${what}`)
   }
 
   /** Its peer cannot listen, and tries again until it can. */
   async #lateAddress(host: Machine): Promise<void> {
     await host.withoutAddress(async () => {
       await host.reboot()
-      await this.#until(`${host.name} has tried twice`, async () => Number(await property(host, 'NRestarts')) >= 2)
+      await this.#until(
+        `${host.name} has tried to start twice`,
+        async () => Number(await property(host, 'NRestarts')) >= 2
+      )
       this.#say(
         `${host.name}: ${await host.run('journalctl --boot --unit upstart-peer --output cat | grep -m 1 listen')}`
       )
@@ -153,7 +156,7 @@ export class IncidentRun {
     if (!(await this.#admits(stolen)).every(Boolean))
       throw new Error('the stolen ticket was refused before it was revoked')
     await this.#operator.replaceKey(this.#address(0))
-    await this.#until('the thief is refused everywhere', async () => !(await this.#admits(stolen)).some(Boolean))
+    await this.#until('all peers refuse the stolen ticket', async () => !(await this.#admits(stolen)).some(Boolean))
   }
 
   /** @returns of each host, whether it answers those who show this ticket */
@@ -195,7 +198,7 @@ export class IncidentRun {
     await this.#hosts.release(host, join(this.#directory, 'earlier/fleet/upstart-peer.tar.gz'))
     this.#say(`${host.name} runs ${await host.run(CURRENT)}`)
     await this.#operator.state(peer, 'resume')
-    await this.#until('one has upgraded', async () => this.#audit.seen.some(runs(2)))
+    await this.#until('one host has upgraded', async () => this.#audit.seen.some(runs(2)))
     await host.run(...commandsUnder('Downgrade to the previous release'))
     this.#say(`${host.name} runs ${await host.run(CURRENT)}`)
   }

@@ -92,7 +92,7 @@ export class Machine {
     // The connection may end before the command does.
     await this.run('systemctl reboot --no-block')
     const [code] = await ended
-    if (code !== REBOOTS) throw new Error(`${this.name} did not reboot: systemd-nspawn ended with ${code}`)
+    if (code !== REBOOTS) throw new Error(`${this.name} did not reboot: systemd-nspawn exited with code ${code}`)
     await this.#start()
   }
 
@@ -117,7 +117,7 @@ export class Machine {
 
   /** Whether systemd has started everything. */
   async #isUp(): Promise<boolean> {
-    if (this.#container!.exitCode !== null) throw new Error(`${this.name}: systemd-nspawn ended`)
+    if (this.#container!.exitCode !== null) throw new Error(`${this.name}: systemd-nspawn exited`)
     try {
       return /^(running|degraded)$/.test(await this.run('systemctl is-system-running || true'))
     } catch {

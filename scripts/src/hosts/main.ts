@@ -21,21 +21,23 @@ import { type Order, PLACES, type Place } from './site.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
-  --on PLACE   production (default): six commands lead from nothing to version 2 on three hosts; tickets are renewed, a
-               host is replaced and the release is updated under load; then the rest of docs/production.md runs;
-               hosts: they are installed by hand as docs/deploying.md says, and one reboots during an upgrade;
-               incidents: three hosts, of which one gets its address late, one has no room for logs, one loses its
-               disk, and one changes to an earlier release and back, while a stolen key is replaced;
-               simulator: three hosts upgrade with faults, and so does a simulated fleet: order and times are compared;
-               containers: of one machine, each with a published port;
-               pods: those of scripts/deploy/kubernetes.yaml, without a cluster;
-               packages: two services from Debian's packages are adopted, upgraded, rolled back, exported and returned; or
-               services: of one host, whose peer adopts them, gives them back, upgrades them, and exports them
-  --peers N    from 3 to 6 (default 3)
-  --keys N     keys written before the upgrade (default 500)
-  --json       the last line is one JSON object
+  --on PLACE   the scenario to run (default: production)
+      production   Set up three hosts and upgrade them to version 2 with six commands. Under load, renew the tickets,
+                   replace a host and update the release. Then run the rest of docs/production.md.
+      hosts        Install the hosts manually, as docs/deploying.md describes. One host reboots during an upgrade.
+      incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
+                   and a switch to an earlier release and back.
+      simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
+      containers   Run the peers in containers on one machine, each with a published port.
+      pods         Run the pods of scripts/deploy/kubernetes.yaml, without a cluster.
+      packages     Adopt, upgrade, roll back, export and return two services from Debian packages.
+      services     Adopt the services of one host, undo the adoption, adopt them again, then upgrade and export them.
+  --peers N    number of peers, from 3 to 6 (default 3)
+  --keys N     number of keys written before the upgrade (default 500)
+  --json       print the result as JSON on the last line
 
-Needs root and some of Debian's packages, which it names. The first run downloads Debian and what npm installs.
+The script must run as root, and lists any Debian packages that are missing. The first run downloads Debian and the npm
+dependencies.
 `
 const [LEAST, MOST] = [3, 6]
 const TOOLS = { mmdebstrap: 'mmdebstrap', nsenter: 'util-linux', ip: 'iproute2' }
@@ -69,23 +71,23 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
   })
   if (values.help) return null
   const on = PLACES.find((one) => one === values.on)
-  if (on === undefined) throw new Error(`--on ${values.on}: one of ${PLACES.join(', ')}`)
+  if (on === undefined) throw new Error(`--on ${values.on}: expected one of ${PLACES.join(', ')}`)
   const [peers, keys] = [Number(values.peers), Number(values.keys)]
   if (!Number.isInteger(peers) || peers < LEAST || peers > MOST)
-    throw new Error(`--peers ${values.peers}: a number from ${LEAST} to ${MOST}`)
+    throw new Error(`--peers ${values.peers}: expected a number from ${LEAST} to ${MOST}`)
   if (!Number.isInteger(keys) || keys < 1 || keys > 100_000)
-    throw new Error(`--keys ${values.keys}: a number from 1 to 100000`)
+    throw new Error(`--keys ${values.keys}: expected a number from 1 to 100000`)
   return { on, peers, keys, json: values.json }
 }
 
 function checkMachine(on: Place): void {
-  if (process.getuid?.() !== 0) throw new Error('hosts are made by root; run it with sudo')
+  if (process.getuid?.() !== 0) throw new Error('only root can create hosts; run this script with sudo')
   const lacking = Object.entries({ ...TOOLS, ...TOOLS_FOR[on] }).filter(
     ([tool]) => spawnSync(tool, ['--version']).error !== undefined
   )
   if (lacking.length === 0) return
   const packages = lacking.map(([, one]) => one).join(' ')
-  throw new Error(`install what is lacking: apt-get install --no-install-recommends ${packages}`)
+  throw new Error(`some packages are missing; install them with apt-get install --no-install-recommends ${packages}`)
 }
 
 /** Ends with the exit code of the run, or with 1 when it is interrupted or takes too long. */
@@ -94,10 +96,10 @@ async function inNamespaces(directory: string): Promise<number> {
   const shell = ['sh', '-c', '"$0" "$@"; exit $?', process.execPath, program, directory]
   const child = spawn('unshare', [...NAMESPACES, ...shell], { stdio: 'inherit' })
   const end = (reason: string): void => {
-    process.stderr.write(`scripts/hosts: ended by ${reason}\n`)
+    process.stderr.write(`scripts/hosts: stopped by ${reason}\n`)
     child.kill('SIGKILL')
   }
-  const timer = setTimeout(() => end(`its bound of ${BOUND_MS / 60_000} minutes`), BOUND_MS)
+  const timer = setTimeout(() => end(`its time limit of ${BOUND_MS / 60_000} minutes`), BOUND_MS)
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, end)
   const [code] = (await once(child, 'exit')) as [number | null]
   clearTimeout(timer)
@@ -131,12 +133,12 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
       await downloadPackages(join(directory, 'packages'), image.bare[0]!)
     }
     if (options.on === 'incidents' || options.on === 'production') {
-      say('making the archive of an earlier release')
+      say('building the archive of an earlier release')
       await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
     }
     // In production, building the archive is part of what is tested.
     if (!['production', 'containers', 'pods'].includes(options.on)) {
-      say('making the archive')
+      say('building the archive')
       await makeFleetDirectory(directory, isBare ? undefined : image.package)
     }
     if (options.on === 'containers' || options.on === 'pods') await makeContainerImage(directory, image, say)

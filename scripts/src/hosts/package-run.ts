@@ -48,7 +48,7 @@ export class PackageRun {
     await this.#host.boot()
     await this.#installPackages()
     const writers = PACKAGED.map((service) => this.#keepWriting(service))
-    await this.#check('as Debian installed it', 'package')
+    await this.#check('after installation from Debian', 'package')
     await this.#startFleet()
     for (const service of PACKAGED) await this.#adopt(service)
     await this.#check('adopted', 'peer')
@@ -131,7 +131,7 @@ export class PackageRun {
       next: string[]
     }
     for (const note of notes) this.#say(`  note: ${note}`)
-    if (version !== ++this.#version) throw new Error(`init wrote version ${version}, and not ${this.#version}`)
+    if (version !== ++this.#version) throw new Error(`init wrote version ${version} instead of ${this.#version}`)
     await edit?.(join(this.#host.disk, 'root', directory))
     // The peer gets no listener from the operator, so `adopt` has to configure it. `check` cannot look into a program.
     for (const command of next.filter((one) => !one.startsWith('upstart check')))
@@ -169,11 +169,11 @@ export class PackageRun {
     await this.#type('systemctl start upstart-peer')
     await this.#check('returned', 'peer')
     await this.#type('systemctl enable --now /srv/out/*-exported.service')
-    await this.#check('after a start of the exported units by mistake', 'peer')
+    await this.#check('after starting the exported units by mistake', 'peer')
   }
 
   async #reboot(place: keyof typeof PLACES): Promise<void> {
-    this.#say('the host reboots')
+    this.#say('rebooting the host')
     await this.#host.reboot()
     await this.#check('after the reboot', place)
   }
@@ -198,7 +198,7 @@ export class PackageRun {
       const written = this.#written.get(service)!
       const [wanted, end] = [written.size + WRITES_PER_STEP, performance.now() + BOUND_MS]
       for (; written.size < wanted; await delay(WRITE_MS))
-        if (performance.now() > end) throw new Error(`${step}: ${service.name} acknowledges no writes`)
+        if (performance.now() > end) throw new Error(`${step}: ${service.name} does not acknowledge any writes`)
       await this.#checkWrites(service)
       const binary = await readFile(this.#binaryOf(service, this.#upgraded.has(service)))
       const sum = createHash('sha256').update(binary).digest('hex')
@@ -208,7 +208,7 @@ export class PackageRun {
         `${each}; do echo $(sha256sum < /proc/$pid/exe) $(readlink /proc/$pid/exe); done`
       )
       if (found.includes('\n') || !found.startsWith(`${sum} - ${PLACES[place]}`))
-        throw new Error(`${step}: ${service.name} should run ${sum} in ${PLACES[place]}, and runs: ${found}`)
+        throw new Error(`${step}: ${service.name} should run ${sum} in ${PLACES[place]}, but runs ${found}`)
       const release = await service.release(this.#host.address)
       this.#say(`${step}: ${service.name} ${release} (binary ${sum.slice(0, 8)}) has all ${written.size} writes`)
     }

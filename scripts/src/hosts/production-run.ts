@@ -10,6 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { LedgerWriter } from './ledger-writer.ts'
 import { Machine, shell } from './machine.ts'
 import { BRIDGE, commandsUnder, type Order } from './site.ts'
+import { formatVerdict } from './verdict.ts'
 
 /** The hosts of the page. The last two are used later than the others. */
 const HOSTS = ['shop-1', 'shop-2', 'shop-3', 'shop-4', 'shop-5']
@@ -114,9 +115,12 @@ export class ProductionRun {
   async run(): Promise<boolean> {
     await this.bootHosts()
     const first = section('Six commands')
-    if (first.length > MOST_COMMANDS) throw new Error(`the page needs ${first.length} commands for version 2`)
+    if (first.length > MOST_COMMANDS)
+      throw new Error(
+        `docs/production.md needs ${first.length} commands to reach version 2, but the limit is ${MOST_COMMANDS}`
+      )
     const serving = first.findIndex((command) => command.startsWith('upstart deploy')) + 1
-    await this.#type('From nothing to version 1', first.slice(0, serving))
+    await this.#type('Setup and version 1', first.slice(0, serving))
     const writer = await LedgerWriter.start(join(this.#directory, 'shop/upstart-fleet.yaml'))
     const phases = {
       'Version 2': [...first.slice(serving), prints('upstart status', 'all 3 peers run version 2')],
@@ -129,13 +133,13 @@ export class ProductionRun {
     }
     const { acknowledged, failed, lost } = await writer.finish(2)
     const verdict = [
-      `${first.length} commands led from nothing to version 2 on three hosts`,
+      `${first.length} commands set up three hosts and upgraded them to version 2`,
       `${lost.length} of ${acknowledged} acknowledged writes were lost; ${failed} other writes failed while their peer was down`
     ]
     this.#say(`\n${verdict.join('\n')}`)
     if (lost.length > 0) throw new Error(`lost writes: ${lost.slice(0, 20).join(', ')}`)
     for (const [title, commands] of Object.entries(AFTERWARDS)) await this.#type(title, commands())
-    this.#say(`\neverything held\n${verdict.join('\n')}`)
+    this.#say(`\n${formatVerdict(true)}\n${verdict.join('\n')}`)
     if (this.#isJson)
       this.#say(
         JSON.stringify({ held: true, on: 'production', commands: first.length, acknowledged, failed, lostWrites: 0 })
@@ -154,7 +158,7 @@ export class ProductionRun {
   async #awaitWrites(writer: LedgerWriter): Promise<void> {
     const before = writer.acknowledged
     for (const end = performance.now() + WRITES_MS; writer.leastSince(before) === 0; await delay(100))
-      if (performance.now() > end) throw new Error('a peer acknowledges no more writes')
+      if (performance.now() > end) throw new Error('a peer has stopped acknowledging writes')
   }
 
   async logs(): Promise<string> {
@@ -213,6 +217,6 @@ export class ProductionRun {
       stdio: ['ignore', 'inherit', 'inherit']
     })
     const [code] = (await once(child, 'exit')) as [number | null]
-    if (code !== 0) throw new Error(`NOT everything held: the last command under "${title}" failed`)
+    if (code !== 0) throw new Error(`${formatVerdict(false)}: the last command under "${title}" failed`)
   }
 }

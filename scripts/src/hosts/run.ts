@@ -105,9 +105,9 @@ class UpgradeRun {
   async #restartOne(watch: Audit): Promise<number> {
     while (!watch.seen.some(runs(2))) await delay(LOOK_MS)
     const at = watch.seen.findLastIndex((seen) => !runs(2)(seen))
-    if (at < 0) throw new Error('all had upgraded before one could be started again')
+    if (at < 0) throw new Error('all peers upgraded before any of them could be restarted')
     const { name } = watch.seen[at]!.member
-    say(`${name} is started again`)
+    say(`restarting ${name}`)
     const begun = performance.now()
     await this.#site.restart(at)
     const tookMs = performance.now() - begun
@@ -120,7 +120,7 @@ class UpgradeRun {
     const { peers, on, json } = this.#order
     say(text)
     say(
-      `${peers} ${on} run version 2; the roll-out took ${seconds(rollOutMs)}, with one away for ${seconds(restartMs)}`
+      `${peers} ${on} run version 2; the roll-out took ${seconds(rollOutMs)}, and the restarted peer was down for ${seconds(restartMs)}`
     )
     const times = { rollOutMs: Math.round(rollOutMs), restartMs: Math.round(restartMs) }
     if (json) say(JSON.stringify({ ...verdict, on, peers, ...times }))

@@ -61,7 +61,8 @@ export class SimulatorRun {
   /** @returns whether all roll-outs had one order of events, at times within the bounds */
   async run(): Promise<boolean> {
     const { peers } = this.#order
-    if (peers !== MEMBERS) throw new Error(`--peers ${peers}: this comparison is of ${MEMBERS} hosts; leave it out`)
+    if (peers !== MEMBERS)
+      throw new Error(`--peers ${peers}: this comparison always uses ${MEMBERS} hosts; omit --peers`)
     this.#fleet = await LiveFleet.create()
     try {
       return await Promise.race([this.#compare(), this.#failed.promise])
@@ -83,16 +84,16 @@ export class SimulatorRun {
     await this.#inject()
     await this.#untilAllServe()
     const times = await this.#measure()
-    this.#say(`without faults, least and most ms: ${JSON.stringify(times)}`)
+    this.#say(`minimum and maximum durations without faults, in ms: ${JSON.stringify(times)}`)
     const real: Timeline[] = []
     while (real.length < RUNS) {
       real.push(await this.#upgradeWithFaults())
       const seen = [...real.at(-1)!].map(([event, ms]) => `${event} ${(ms / 1000).toFixed(1)}`)
-      this.#say(`run ${real.length} of ${RUNS}, s: ${seen.join(', ')}`)
+      this.#say(`run ${real.length} of ${RUNS} (times in seconds): ${seen.join(', ')}`)
     }
     await this.#audit.end()
     const compared = compareTimelines(real, simulateGroups(SIMULATED_PEERS, 1, times))
-    this.#say(`\n${MEMBERS} hosts beside ${SIMULATED_PEERS} simulated peers\n${describeTimelines(compared)}`)
+    this.#say(`\n${MEMBERS} hosts compared with ${SIMULATED_PEERS} simulated peers\n${describeTimelines(compared)}`)
     if (this.#order.json) this.#say(JSON.stringify({ on: this.#order.on, times, ...compared }))
     return compared.agree
   }
@@ -184,6 +185,6 @@ export class SimulatorRun {
     const [since, version] = [now(), this.#made.length]
     const serves = (seen: Audit['seen'][number]): boolean =>
       seen.askedMs > since && runs(version)(seen) && seen.status?.neighbours.length === MEMBERS - 1
-    await until(`all serve version ${version}`, () => this.#audit.seen.every(serves), BOUND_MS)
+    await until(`all hosts serve version ${version}`, () => this.#audit.seen.every(serves), BOUND_MS)
   }
 }

@@ -60,7 +60,7 @@ export const PORT = 4001
 
 export const idIn = (text: string): string => {
   const [found] = /12D3\w+/.exec(text) ?? []
-  if (found === undefined) throw new Error(`no peer is named there: ${text}`)
+  if (found === undefined) throw new Error(`there is no peer id in this output: ${text}`)
   return found
 }
 

@@ -1,4 +1,4 @@
-/** What the ledger of the clients says at the end of a run. */
+/** Decides from the clients' ledger whether a run passed. It passes if no call failed and no acknowledged write was lost. */
 import type { LoadReport } from '../demo/clients.ts'
 
 export interface Verdict {
@@ -11,7 +11,9 @@ export interface Verdict {
   lostWrites: number
 }
 
-/** @returns with it, the same for people */
+export const formatVerdict = (passed: boolean): string => (passed ? 'all checks passed' : 'some checks FAILED')
+
+/** Returns the verdict, and a description of it for the terminal. */
 export function verdictOf(report: LoadReport): { verdict: Verdict; text: string } {
   const { calls, waits, lost, repeated, failures, acknowledged } = report
   const sum = (counts: readonly { count: number }[]): number => counts.reduce((total, one) => total + one.count, 0)
@@ -20,9 +22,9 @@ export function verdictOf(report: LoadReport): { verdict: Verdict; text: string 
   const longestWaitMs = Math.round(Math.max(waits[1].longestMs, waits[2].longestMs))
   const held = failed === 0 && lost.length === 0
   const text = [
-    `\n${held ? 'everything held' : 'NOT everything held'}`,
-    `${failed} of ${all} calls failed; ${repeated} were repeated; the longest wait was ${longestWaitMs} ms`,
-    `${lost.length} of ${acknowledged} keys with an acknowledged write read wrong`,
+    `\n${formatVerdict(held)}`,
+    `${failed} of ${all} calls failed; ${repeated} were retried; the longest wait was ${longestWaitMs} ms`,
+    `${lost.length} of ${acknowledged} keys with an acknowledged write returned a wrong value`,
     ...[...failures, ...lost].map((one) => `  ${one}`)
   ].join('\n')
   return { verdict: { held, calls: all, failed, repeated, longestWaitMs, lostWrites: lost.length }, text }

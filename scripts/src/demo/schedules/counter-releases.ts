@@ -140,7 +140,7 @@ export class CounterReleases {
     const late = new AbortController()
     const bound = delay(BOUND_MS, undefined, { signal: late.signal }).then(() => {
       const why = this.actors.map((actor) => `  ${sentence(actor)}`)
-      throw new Error([`${what}: not within ${BOUND_MS / 1000} s`, ...why].join('\n'))
+      throw new Error([`timed out after ${BOUND_MS / 1000} s waiting until ${what}`, ...why].join('\n'))
     })
     bound.catch(() => undefined) // reported by the race
     await Promise.race([this.#audit!.until(condition), bound, this.#failed.promise]).finally(() => late.abort())

@@ -57,7 +57,7 @@ export const SHOWS: Readonly<Record<string, Show>> = {
     title: 'no peer upgrades before an operator approves',
     schedule: '{ when: manual(), constraints: [] }',
     async play(stage) {
-      await stage.until('all wait', saysOf(/^waits for an approval/))
+      await stage.until('all peers wait for the approval', saysOf(/^waits for an approval/))
       const approvedMs = now()
       await stage.operator.state(stage.address, 'approve', String(stage.version))
       await stage.upgraded()
@@ -164,7 +164,7 @@ export const SHOWS: Readonly<Record<string, Show>> = {
       const between = stage.outages.filter(({ fromMs }) => fromMs > pausedMs && fromMs < resumedMs)
       return [
         all(stage),
-        find(held > 0, `the pause held ${held} of ${stage.actors.length} peers`),
+        find(held > 0, `the pause blocked ${held} of ${stage.actors.length} peers`),
         find(
           between.length === 0,
           `${between.length} peers stopped during the ${seconds(resumedMs - pausedMs)} in which all knew of the pause`
@@ -229,7 +229,7 @@ export function showsNamed(list: string): string[] {
   // No upgrade can follow one that failed.
   const failing = names.findIndex((name) => SHOWS[name]!.broken === true)
   if (failing >= 0 && failing < names.length - 1)
-    throw new Error(`--schedule ${list}: nothing can follow ${names[failing]}; put it last`)
+    throw new Error(`--schedule ${list}: no schedule can run after "${names[failing]}"; put that name last`)
   return names
 }
 

@@ -52,6 +52,6 @@ describe('demo, schedules (SPEC K37; real processes)', () => {
     assert.deepEqual(showsNamed('manual,failing'), ['manual', 'failing'])
     assert.equal(showsNamed('all').at(-1), 'failing')
     assert.throws(() => showsNamed('manual,sometimes'), /--schedule sometimes: expected .* manual, /)
-    assert.throws(() => showsNamed('failing,manual'), /nothing can follow failing/)
+    assert.throws(() => showsNamed('failing,manual'), /--schedule failing,manual: .*"failing"/)
   })
 })
