@@ -162,14 +162,17 @@ export class Checkers implements MachineObserver {
     const parsed = messageSchema.safeParse(message)
     if (parsed.success) return
     const [issue] = parsed.error.issues
-    this.violation('M23', machine, `it sends a malformed ${message.kind}: ${issue?.path.join('.')}: ${issue?.message}`)
+    this.violation(
+      'M23',
+      machine,
+      `it sends a malformed ${message.kind} message (${issue?.path.join('.')}: ${issue?.message})`
+    )
   }
 
   #checkSigned(machine: ObservedMachine, kind: 'entry' | 'statement' | 'record', bytes: Uint8Array): void {
-    if (!this.#world.isAuthentic(kind, bytes))
-      this.violation('M12', machine, `it stores or sends a ${kind} without a valid signature`)
+    if (!this.#world.isAuthentic(kind, bytes)) this.violation('M12', machine, `it stores or sends an unsigned ${kind}`)
     else if (kind !== 'record' && this.#world.roots.length > 1 && !this.#isCovered(machine, kind, bytes))
-      this.violation('M12', machine, `it stores or sends a ${kind} that its newest root does not cover`)
+      this.violation('M12', machine, `its newest root does not cover the ${kind} that it stores or sends`)
   }
 
   /**
@@ -204,7 +207,7 @@ export class Checkers implements MachineObserver {
     if (!mayLead(from, to, after.current === null))
       this.#illegal(machine, after, `its phase goes from ${from} to ${to}`)
     if (before !== undefined && after.attempts < before.attempts)
-      this.#illegal(machine, after, `attempts fell from ${before.attempts} to ${after.attempts}`)
+      this.#illegal(machine, after, `its attempt counter fell from ${before.attempts} to ${after.attempts}`)
     if (from !== to && BEGINS.has(to)) this.#onUpgradeBegins(machine, after)
     const old = before?.current ?? null
     const { current } = after
@@ -226,11 +229,12 @@ export class Checkers implements MachineObserver {
   ): void {
     const { name } = state.phase
     this.servers?.onCommit(machine, state.object, current)
-    if (name !== 'activating') this.#illegal(machine, state, `version ${current.version} is committed while ${name}`)
+    if (name !== 'activating')
+      this.#illegal(machine, state, `version ${current.version} is committed in the phase ${name}`)
     const skipped = this.#world.entries.slice(old ?? current.version - 1, current.version - 1)
     const replaced = this.#replacedOn(machine)
     if (skipped.some((entry) => !replaced.has(entry.hash)))
-      this.#illegal(machine, state, `version ${current.version} follows ${old}`)
+      this.#illegal(machine, state, `it skips from version ${old} to version ${current.version}`)
     const entry = this.#world.entries[current.version - 1]
     if (replaced.has(current.entry) || this.#isAborted(machine, entry))
       this.violation('M20', machine, `it commits version ${current.version}, which it knows to be aborted or replaced`)

@@ -128,7 +128,7 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
     if (whatFollows(peer).length === 0) continue
     peer = undefined
     const missed = missedBy(() => replay(last))
-    if (missed.length > 0) return missed.map((text) => `after ${what} ${text}`)
+    if (missed.length > 0) return missed.map((text) => `after the event ${what}, ${text}`)
   }
   return []
 }
@@ -170,9 +170,10 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
   // `membership` picks a new random time for its next run whenever it runs.
   const isEarlier = (name: string): boolean => name !== 'membership' && peer.plannedRuns[name]! < planned[name]!
   if (components.some(isEarlier)) missed.push('run earlier')
-  if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0) missed.push('name judged peers')
+  if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0)
+    missed.push('report changes to the peers that it evaluates')
   if ((component ?? 'announcer') === 'announcer' && shown(records) !== shown(peer.objectRecords))
-    missed.push('show another state')
+    missed.push('publish a different status')
   return missed
 }
 

@@ -16,6 +16,6 @@ const code = await simulate(process.argv.slice(2), {
 await new Promise<void>((resolve) => process.stdout.write('', () => setImmediate(resolve)))
 if (failure !== undefined)
   process.stderr.write(
-    `upstart: ${failure.code}: the output could not be written; free up disk space, or redirect it elsewhere\n`
+    `upstart: ${failure.code}: the output could not be written; free up disk space, or redirect the output elsewhere\n`
   )
 process.exitCode = failure === undefined ? code : code || 1

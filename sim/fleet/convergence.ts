@@ -228,7 +228,7 @@ export class Convergence {
     if (root.version > 1 && !machine.durable.has(rootKey(root))) return `does not know root ${root.version}`
     const objects = Object.entries(machine.objects)
     if (objects.length < scenario.lineages.length)
-      return `has ${objects.length} objects, at log head ${machine.knownVersion}`
+      return `has only ${objects.length} objects, and knows the upgrade log up to version ${machine.knownVersion}`
     const target = this.#operator.lastVersion
     const isInformed = machine.knownVersion >= target
     const noReason = isInformed ? '' : `: it does not know version ${target}`
@@ -342,7 +342,11 @@ export class Convergence {
     const sent = network.sent - this.#sentBeforeLastMinute
     const most = (4 * scenario.peers * MINUTE_MS) / (scenario.limits.roundMaxMs ?? MINUTE_MS)
     if (sent > most)
-      checkers.violation('M17', machines[0]!, `${sent} messages in the last idle minute; the limit is ${most}`)
+      checkers.violation(
+        'M17',
+        machines[0]!,
+        `an idle fleet sent ${sent} messages in its last minute; the limit is ${most}`
+      )
   }
 
   get #wasIdle(): boolean {

@@ -155,7 +155,7 @@ export class Kernel {
   /** Cancels an event that has not happened yet. */
   cancel(slot: number): void {
     const before = this.#links[2 * slot + 1]!
-    if (before === FREE) throw new Error('this event has happened already')
+    if (before === FREE) throw new Error('this event has already happened')
     this.#pending -= 1
     this.#payloads[slot] = undefined
     // The heap cannot remove an arbitrary slot, so the event is marked and is skipped when it reaches the top.

@@ -305,7 +305,7 @@ export class SimulatedHost {
     const isSame = (one: InFlight): boolean => one.command.command === command && attemptOf(one.command) === attempt
     // A member may upgrade while the old version's `finish` hook is still running, and the new version may use the same
     // directory.
-    return command !== 'finish' && [...hosted.inFlight].some(isSame) ? 'the hook is running already' : undefined
+    return command !== 'finish' && [...hosted.inFlight].some(isSame) ? 'the hook is already running' : undefined
   }
 
   /** Checks that a directory on which a server has run is deleted only if the committed directory contains all its writes (M78). */
@@ -426,7 +426,7 @@ export class SimulatedHost {
     const { attempt, object } = command
     const committed = this.#context.committedAttempt(object)
     const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
-    if (committed !== attempt && !isKept) return `the durable commit names attempt ${committed ?? 'none'}`
+    if (committed !== attempt && !isKept) return `the attempt that is committed on disk is ${committed ?? 'none'}`
     if (hosted.open === null && hosted.died === attempt) return undefined
     if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not passed its health check'
     hosted.open.attempt = committed!

@@ -139,7 +139,7 @@ function service(points: readonly Point[]): Plot {
   )
   return {
     name: 'service',
-    title: 'Calls that failed',
+    title: 'Failed calls',
     caption: 'The percentage of calls that timed out or were rejected. Each call is made at its caller’s version.',
     x: simulated,
     y: { label: 'calls', format: formatPercent },
@@ -168,7 +168,7 @@ function traffic(points: readonly Point[]): Plot {
   const perSecond = rates(points, (before, after) => ((after.bytes - before.bytes) / (after.atMs - before.atMs)) * 1000)
   return {
     name: 'traffic',
-    title: 'Traffic of the fleet',
+    title: 'Fleet traffic',
     caption: 'The total number of bytes per second that the peers sent.',
     x: simulated,
     y: { label: 'per second', format: formatBytes },
@@ -180,7 +180,7 @@ function traffic(points: readonly Point[]): Plot {
 function perPeer({ sentBytes }: Curves): Plot {
   return {
     name: 'per-peer',
-    title: 'Traffic of a peer',
+    title: 'Traffic per peer',
     caption:
       'The bytes that each peer sent during the run, by percentile. A flat line means that the traffic is spread evenly.',
     x: { label: 'percentile of peers', format: (value) => `${value}%` },
@@ -213,8 +213,13 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   })
   return [
     plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.', reached('upgraded')),
-    plot('fetched', 'Fetched', 'The percentage of peers that have downloaded its bundle.', reached('fetched')),
-    plot('informed', 'Informed', 'The percentage of peers that have learned of it.', reached('informed')),
+    plot(
+      'fetched',
+      'Fetched',
+      'The percentage of peers that have downloaded the bundle of the last upgrade.',
+      reached('fetched')
+    ),
+    plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.', reached('informed')),
     plot('down', 'Down', 'The number of peers that are down for any reason.', down, { label: 'peers' })
   ]
 }

@@ -22,7 +22,7 @@ export function formatBriefing(outcome: Outcome): string[] {
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
   const reached =
     upgraded.peers === 0
-      ? 'no peer gets it'
+      ? 'no peer upgrades'
       : `half of the peers have it after ${formatElapsed(upgraded.p50)}, 95% after ${formatElapsed(upgraded.p95 ?? upgraded.max)}, the last after ${formatElapsed(upgraded.max)}${at(upgraded.max)}`
   const { served, longestOutageMs } = availability
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
@@ -58,7 +58,7 @@ function networkIn({ sites, messages, peers, cost }: Outcome): string {
 
 /** Describes the chance (1 − x)ⁿ that the first n peers miss a bug which affects a fraction x of all peers. */
 function rareFault(first: number | undefined): string {
-  if (first === undefined) return 'without canaries, it is found only when it occurs.'
+  if (first === undefined) return 'there are no canaries that could detect the bug early.'
   const missed = Math.round((1 - RARE) ** first * 100)
   const who = first === 1 ? 'the first peer misses' : `the first ${formatCount(first, 'peer')} miss`
   return `${who} it with a probability of ${missed}%.`

@@ -171,7 +171,7 @@ export function checkResources(runs: readonly Estimate[], { jobs, memoryBytes }:
     ...(bytes > memoryBytes
       ? [`only ${formatGb(memoryBytes)} is available, so the simulation may fail; ${fewer}`]
       : []),
-    ...(isForming ? ['most of this time is spent forming the fleet; use --set start=formed to skip that'] : []),
+    ...(isForming ? ['most of this time is spent forming the fleet; use --set start=formed to skip this step'] : []),
     ...(largest.peers >= 2 * ENOUGH
       ? [`--peers ${ENOUGH} is enough for most purposes; see docs/simulator.md, "Which size is enough"`]
       : [])

@@ -500,7 +500,7 @@ function checkLabels(
   }
   if (places !== null) {
     if (document.labels['region'] !== undefined)
-      throw new FieldError(['labels', 'region'], 'the topology already sets this label; remove it here')
+      throw new FieldError(['labels', 'region'], 'the topology already sets this label; remove this field')
     values.set('region', places.names)
   }
   const check = (where: Where, path: FieldPath, field = ['where']) => {

@@ -68,7 +68,7 @@ export function parseInventory(name: string, bytes: Uint8Array): PeerList {
   if (list.peers.length === 0) throw malformed(name, 'it lists no peers', 'add one row per peer')
   for (const [group, count] of groupSizes(list)) {
     if (count <= MAX_GROUP_MEMBERS) continue
-    const fix = 'a group is a set of replicas, so rename the column if it means something else'
+    const fix = 'a group is a set of replicas, so rename the column "group" if your groups are something else'
     throw malformed(name, `group "${group}" has ${count} members, but the limit is ${MAX_GROUP_MEMBERS}`, fix)
   }
   return list

@@ -1,7 +1,7 @@
 /**
- * Parses the schedules in a scenario, which are the combinators of src/schedule written as YAML (SPEC M28). For example, `{
- * canary: { fraction: 0.05, soak: 1h } }` calls canary({ fraction: 0.05, soak: '1h' }). A list passes several arguments, and a
- * bare word passes none. The format that `upstart pack` stores (`kind: …`) is also accepted.
+ * Parses the schedules in a scenario, which are the combinators of src/schedule written as YAML (SPEC M28). For example,
+ * `{ canary: { fraction: 0.05, soak: 1h } }` calls `canary({ fraction: 0.05, soak: '1h' })`. A list passes several arguments,
+ * and a bare word passes none. The format that `upstart pack` stores (`kind: …`) is also accepted.
  */
 import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'

@@ -50,7 +50,8 @@ export class ScenarioText {
     const [error] = this.#yaml.errors
     if (error !== undefined) {
       const { line, col } = this.#lines.linePos(error.pos[0])
-      const fix = FIXES[error.code] ?? `${error.message.split('\n')[0]}; correct the text there, or quote it`
+      const fix =
+        FIXES[error.code] ?? `${error.message.split('\n')[0]}; correct the text at this position, or put it in quotes`
       throw malformed(name, `line ${line}, column ${col}: ${fix}`)
     }
     // Limit aliases, because a document of a few lines could otherwise expand to gigabytes.
@@ -157,7 +158,7 @@ export function parseOverride(flag: string, path: string, text: string): Overrid
     return { option, path, value: parseYaml(text) as unknown }
   } catch (error) {
     throw new Refusal('Usage', `${option}: the value is not YAML (${(error as Error).message.split('\n')[0]})`, {
-      fix: 'quote it'
+      fix: 'put the value in quotes'
     })
   }
 }

@@ -77,14 +77,16 @@ async function reduce(outcome: Outcome, options: Options): Promise<void> {
   )
   for (const one of [...actions, ...faults].sort((a, b) => a.atMs - b.atMs)) console.log(`  ${JSON.stringify(one)}`)
   report(`reduced seed ${seed}`, commit, result)
-  console.log(`run it again: scripts/swarm --replay ${file}`)
+  console.log(`to reproduce the failure, run scripts/swarm --replay ${file}`)
 }
 
 async function replay(file: string): Promise<boolean> {
   const { rule, commit, scenario } = await readReplay(file)
   const result = run(scenario, { commit: readCommit(), rechecks: RECHECKS })
   if (result.violations.length === 0)
-    console.log(`seed ${scenario.seed}: no violation at commit ${result.commit}; at ${commit} it was ${rule}`)
+    console.log(
+      `seed ${scenario.seed}: no violation at commit ${result.commit}; the scenario violated ${rule} at commit ${commit}`
+    )
   else report(`${file} (seed ${scenario.seed})`, result.commit, result)
   return result.violations.length > 0
 }

@@ -32,8 +32,8 @@ describe('programs where a library that node needs is missing', () => {
       /libatomic\.so\.1.*Debian: apt-get install libatomic1; Fedora: dnf install libatomic; Alpine: apk add libatomic\n$/
     )
     assert.match(loader('libstdc++.so.6').stderr, /apt-get install libstdc\+\+6/)
-    assert.match(loader('libother.so.2').stderr, /node does not run here: .*libother\.so\.2/)
-    assert.match(check('Illegal instruction').stderr, /node does not run here: Illegal instruction/)
+    assert.match(loader('libother.so.2').stderr, /node .*libother\.so\.2/)
+    assert.match(check('Illegal instruction').stderr, /node .*Illegal instruction/)
     rmSync(join(directory, 'node'))
     const none = spawnSync('/bin/sh', [join(ROOT, 'node/bin/check-node')], {
       encoding: 'utf8',

@@ -27,6 +27,8 @@ interface Outcome {
   served: Map<number, number>
   machines: readonly Machine[]
   reasons: string[]
+  /** The kind of each peer's wait. */
+  kinds: (string | undefined)[]
   stuck: number
 }
 
@@ -61,7 +63,8 @@ function rollOut(
     []
   )
   const reasons = machines.map((machine) => Object.values(machine.objects)[0]?.reason ?? '')
-  return { served, machines, reasons, stuck: result.stuck.length }
+  const kinds = machines.map((machine) => Object.values(machine.objects)[0]?.why?.kind)
+  return { served, machines, reasons, kinds, stuck: result.stuck.length }
 }
 const within = (times: Iterable<number>, from: number, to: number): number =>
   [...times].filter((time) => time >= from && time < to).length
@@ -75,8 +78,8 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     const outcome = rollOut(schedule, { broken: 0.33 })
     const tried = outcome.served.size + failedOn(outcome)
     assert.ok(failedOn(outcome) >= 2 && tried <= 15, `${tried} tried it, ${failedOn(outcome)} of them in vain`)
-    const waiting = outcome.reasons.filter((reason) =>
-      /^halted: \d+ of \d+ known peers that tried the version rolled back/.test(reason)
+    const waiting = outcome.reasons.filter(
+      (reason, node) => outcome.kinds[node] === 'guard' && /rolled back/.test(reason)
     )
     assert.equal(waiting.length, PEERS - tried)
     assert.equal(outcome.stuck, 0, 'who is halted is at rest, and M18 names nobody')
@@ -126,10 +129,8 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     }
     const none = rollOut(strict, { groupSize: 5, unavailable: 2, durationMs: 5 * MINUTE })
     assert.equal(none.served.size, 0)
-    assert.match(
-      none.reasons[7]!,
-      /^waits until 5 other members of group .* serve \(4 must, and 1 of them may stop .*\): 4 do$/
-    )
+    assert.equal(none.kinds[7], 'rolling')
+    assert.match(none.reasons[7]!, /\b5\b.*\b4\b.*\b1\b/)
     const away = { ...strict, constraints: [rolling({ by: 'group', unavailable: 1, minimumAlive: 4 })] }
     const most = rollOut(away, { groupSize: 5, unavailable: 1, faults, durationMs: 5 * MINUTE })
     assert.deepEqual(
@@ -144,7 +145,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     const fields = { writesPerSecond: 60, injectedMs: 10 * MINUTE, durationMs: 80 * MINUTE }
     const worse = rollOut(schedule, { ...fields, errors: { before: 0.02, after: 0.3 } })
     assert.ok(worse.served.size >= 1 && worse.served.size <= 25, `${worse.served.size} run it`)
-    const halted = worse.reasons.filter((reason) => /^halted: .* of \d+ calls to known peers fail/.test(reason))
+    const halted = worse.reasons.filter((reason, node) => worse.kinds[node] === 'guard' && /\d+ calls/.test(reason))
     assert.equal(halted.length, PEERS - worse.served.size)
     assert.equal(worse.stuck, 0, 'they stay there by design')
     const same = rollOut(schedule, { ...fields, errors: { before: 0.02, after: 0.02 } })
@@ -161,11 +162,11 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
       load(8 * MINUTE, 8, 50),
       load(10_000, 9, 50)
     ]
-    const { served, reasons } = rollOut(schedule, { faults, durationMs: 10 * MINUTE })
+    const { served, kinds } = rollOut(schedule, { faults, durationMs: 10 * MINUTE })
     assert.equal(within(served.values(), INJECTED_MS + 2 * MINUTE, INJECTED_MS + 2 * MINUTE + 10_000), PEERS - 2)
     // Nine calls a second are below the threshold, and still too near to it after fifty.
     assert.ok(served.get(7)! >= 7 * MINUTE && served.get(7)! < 7 * MINUTE + 10_000)
-    assert.equal(reasons[9], 'waits until it has answered fewer than 10 calls a second for 2m')
+    assert.equal(kinds[9], 'quiet')
   })
 
   it('S26: lock: a node whose programs hold one waits until they release it, or for the timeout', () => {
@@ -194,10 +195,11 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     const night = window({ cron: `${start.getUTCMinutes()} ${start.getUTCHours()} * * *`, duration: '15m' })
     const skew = (atMs: number, node: number, skewMs: number) => ({ atMs, what: 'skew' as const, node, skewMs })
     const faults = [skew(0, 11, 10 * MINUTE), skew(0, 12, -8 * MINUTE), skew(0, 13, 4 * MINUTE)]
-    const { served, reasons } = rollOut({ when: night, constraints: [] }, { faults, durationMs: 10 * MINUTE })
+    const { served, reasons, kinds } = rollOut({ when: night, constraints: [] }, { faults, durationMs: 10 * MINUTE })
     assert.equal(served.size, PEERS - 2)
-    assert.match(reasons[11]!, /^the clock of this peer is 1[01]m ahead of those of \d+ neighbours; correct the clock$/)
-    assert.match(reasons[12]!, /^the clock of this peer is 8m behind those of \d+ neighbours/)
+    assert.deepEqual([kinds[11], kinds[12]], ['clock', 'clock'])
+    assert.match(reasons[11]!, /1[01]m ahead/)
+    assert.match(reasons[12]!, /8m behind/)
     const mended = rollOut(
       { when: night, constraints: [] },
       { faults: [...faults, skew(5 * MINUTE, 12, 0)], durationMs: 12 * MINUTE }

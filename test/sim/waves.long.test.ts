@@ -87,9 +87,11 @@ describe('canaries in a simulated fleet of 120 with views of 24', () => {
       assert.deepEqual([...begun.keys()].sort(), canaries.map((one) => one.index).sort())
       assert.ok(result.converged, JSON.stringify(result.stuck.slice(0, 3)))
       // Everybody knows why, through views that hold a fifth of the fleet.
-      const waiting = order.slice(canaries.length).map((one) => Object.values(one.objects)[0]!.reason)
-      for (const reason of waiting)
-        assert.match(reason, /^waits for canaries: 0 of \d+ run version 2; …\d+ rolled back/)
+      const waiting = order.slice(canaries.length).map((one) => Object.values(one.objects)[0]!)
+      for (const { why, reason } of waiting) {
+        assert.equal(why?.kind, 'canary')
+        assert.match(reason, /\b0 of \d+.*rolled back/)
+      }
     })
   }
 })
@@ -119,8 +121,11 @@ describe('canaries by label in a simulated fleet of 120 with views of 24', () =>
     const when = canary({ where: { ring: 'erly' }, soak: SOAK_MS })
     const { simulator, begun } = watch(fleet(when, false, { labels, faults: crashes }))
     assert.equal(begun.size, 0)
-    for (const { record } of simulator.machines)
-      assert.match(Object.values(record!.objects)[0]!.reason, /^waits for domain ring=erly: no peer with this label/)
+    for (const { record } of simulator.machines) {
+      const { why, reason } = Object.values(record!.objects)[0]!
+      assert.equal(why?.kind, 'label')
+      assert.match(reason, /ring=erly/)
+    }
   })
 })
 

@@ -47,7 +47,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
             : effect
         )
     })
-    found(result, 'M12', /bundle it has not verified/)
+    found(result, 'M12', /version 1.*bundle/)
   })
 
   it('M12: runs a version that nobody signed', () => {
@@ -55,7 +55,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
       alter: (effects) =>
         runs(effects, (command) => [command.command === 'warm' ? { ...command, version: 99 } : command])
     })
-    found(result, 'M12', /version 99, which was never signed/)
+    found(result, 'M12', /version 99.*signed/)
   })
 
   it('M12: passes on what it has not verified', () => {
@@ -68,7 +68,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
             : effect
         )
     })
-    found(result, 'M12', /record without a valid signature/)
+    found(result, 'M12', /unsigned record/)
   })
 
   it('M13: transforms state that is still open', () => {
@@ -90,7 +90,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
         )
       }
     })
-    found(result, 'M13', /drain it first/)
+    found(result, 'M13', /^transform Thingv1 .*attempt 1 .*serving/)
   })
 
   it('M13: serves before the commit is durable', () => {
@@ -100,7 +100,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
         return serves.length > 0 ? serves : effects
       }
     })
-    found(result, 'M13', /the durable commit names attempt/)
+    found(result, 'M13', /^serve Thingv1 .*committed/)
   })
 
   it('M13: skips a step of the life cycle', () => {
@@ -114,7 +114,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
           return { ...effect, put }
         })
     })
-    found(result, 'M13', /from draining to proving|while draining/)
+    found(result, 'M13', /draining to proving|phase draining/)
   })
 
   it('M13: uses an attempt twice', () => {
@@ -142,7 +142,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
       },
       { writesPerSecond: 100 }
     )
-    found(result, 'M14', /0 of \d+ acknowledged writes/)
+    found(result, 'M14', /^Thingv1 .* 0 of \d+/)
   })
 
   it('M15: upgrades without asking its group', () => {
@@ -150,7 +150,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     const hasty = actions.map((action) =>
       action.what === 'upgrade' ? { ...action, schedule: immediateSchedule } : action
     )
-    found(runDefective({}, { actions: hasty }), 'M15', /2 members of its group/)
+    found(runDefective({}, { actions: hasty }), 'M15', /^2 members/)
   })
 
   it('M15: a crashed member that had begun counts as down until it serves', () => {
@@ -209,13 +209,13 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
       },
       { idleMs: 180_000, durationMs: 400_000, network: { ...calmNetwork, delayMs: 2000 } }
     )
-    found(result, 'M17', /messages in the last idle minute/)
+    found(result, 'M17', /\d+ messages/)
   })
 
   it('M18: what is stuck is named with its reason', () => {
     const result = runDefective({ hears: (event) => (event.type === 'unpacked' ? undefined : event) })
     assert.equal(result.converged, false)
-    found(result, 'M18', /fetches the bundle of version \d: \d of 4 pieces/)
+    found(result, 'M18', /Thingv1 is fetching .*\d of 4 pieces/)
     assert.equal(result.stuck.length, 3)
   })
 
@@ -238,7 +238,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
             : effect
         )
     })
-    found(result, 'M23', /a malformed digest: room/)
+    found(result, 'M23', /digest.*room/)
   })
 
   it('M22: leaves in the middle of an upgrade', () => {
@@ -246,8 +246,8 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
       alter: (effects, event) =>
         event.type === 'done' && event.command === 'drain' ? [...effects, { type: 'left' }] : effects
     })
-    found(result, 'M22', /while it is down for the upgrade/)
-    found(result, 'M22', /while it holds a permit/)
+    found(result, 'M22', /\bdown\b/)
+    found(result, 'M22', /\bpermit\b/)
   })
 
   it('M13: a failure that the host did not report is no failure', () => {
@@ -257,7 +257,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
           ? { ...event, ok: false, reason: 'imagined' }
           : event
     })
-    found(result, 'M13', /version 2 failed, but its host/)
+    found(result, 'M13', /version 2 .*imagined/)
   })
 
   it('no check of a run goes through all statements: there is a roster for each group', () => {

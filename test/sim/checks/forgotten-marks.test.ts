@@ -29,6 +29,6 @@ describe('sim/checks/forgotten-marks (SPEC M76)', () => {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }
-      assert.match(firstFound(8) ?? 'nothing', new RegExp(`^M76 after \\S+ (${component}) would `))
+      assert.match(firstFound(8) ?? 'nothing', new RegExp(`^M76 .*, (${component}) would `))
     })
 })

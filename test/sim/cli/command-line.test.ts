@@ -121,7 +121,7 @@ describe('sim/cli/command-line', () => {
     assert.ok(near! < far!, 'news take longer over longer ways')
     await writeFile(files[0]!, JSON.stringify({ ...whole.lines[0], trace: 'f'.repeat(16) }))
     const clash = await say(['merge', files[0]!, files[1]!, join(folder, 'nonesuch')])
-    assert.match(clash.error, /^upstart: Usage: .*nonesuch: there is no such file/)
+    assert.match(clash.error, /^upstart: Usage: .*nonesuch: /)
   })
 
   it('M30: merged runs that contradict each other are refused, and files without runs', async () => {
@@ -131,13 +131,10 @@ describe('sim/cli/command-line', () => {
     await writeFile(b, JSON.stringify({ ...run, trace: 'b' }))
     await writeFile(c, '{"runs":0}\n')
     assert.match((await say(['merge', a, b])).error, /Malformed: .*b: seed 1 /)
-    assert.match((await say(['merge', c])).error, /there are no runs in/)
+    assert.match((await say(['merge', c])).error, /Malformed: .*no runs/)
     await writeFile(c, 'null\n5\n')
-    assert.match((await say(['merge', c])).error, /there are no runs in/)
-    assert.match(
-      (await say(['merge', a])).error,
-      /^upstart: Malformed: the run of seed 1 has no "peers"; run its shard again\n$/
-    )
+    assert.match((await say(['merge', c])).error, /Malformed: .*no runs/)
+    assert.match((await say(['merge', a])).error, /^upstart: Malformed: .*seed 1 .*"peers"/)
     await writeFile(c, 'no json\n')
     assert.match((await say(['merge', c])).error, /c: line 1: not JSON/)
     const { run: _, ...earlier } = run
@@ -158,7 +155,7 @@ describe('sim/cli/command-line', () => {
     )
     const order = ({ lines }: Said) => lines.slice(0, -1).map((one) => one.variant['network.delay'])
     assert.deepEqual(order(await say(['merge', ...files.toReversed(), '--json'])), ['1ms', '2ms', '3ms', '4ms'])
-    assert.match((await say(['merge', files[1]!])).error, /2 runs of this sweep are missing/)
+    assert.match((await say(['merge', files[1]!])).error, /\b2 runs .*missing/)
   })
 
   it('S47: a schedule that names a label which no simulated peer has is run, and that is said', async () => {
@@ -169,7 +166,7 @@ describe('sim/cli/command-line', () => {
       `peers: 4\nlabels: { ring: { early: 1, late: 3 } }\nduration: 30s\nupgrades: [{ at: 5s, schedule: ${schedule} }]\n`
     )
     const { error, lines } = await say([file, '--json', '--seed', '1'])
-    assert.match(error, /no known peer has ring=erly \(there are ring=early, ring=late\), so peers that follow them/)
+    assert.match(error, /ring=erly.*ring=early, ring=late.*"labels"/)
     assert.equal(lines.length, 1)
   })
 
@@ -220,7 +217,7 @@ describe('sim/cli/command-line', () => {
     assert.equal(code, 1)
     assert.equal(error.trimEnd().split('\n').length, 1)
     assert.doesNotMatch(error, /(?!\n)\p{Cc}|\u202e/u)
-    assert.match(error, /duration: "1.*0s.*" is not a duration: write a number and ms, s, m, h, d or w/)
+    assert.match(error, /Malformed: .*duration: "1.*0s.*" /)
   })
 
   it('M30: a table of schedules has what differs between them', async () => {
@@ -271,35 +268,34 @@ describe('sim/cli/command-line', () => {
     assert.ok(plain.lines[0].messages.bytesPerPeer > (2 / 3) * bundle.length, 'two of three receive it from another')
     assert.ok(slow.lines[0].upgraded.p50 > plain.lines[0].upgraded.p50 + 30_000, slow.out)
     await writeFile(rehearsal, JSON.stringify({ ok: false, objects: [{ transformMs: 1, startMs: 1 }] }))
-    assert.match(
-      (await say([...args, '--rehearsal', rehearsal])).out,
-      /--rehearsal: upgrades\.0\.transform: .*this rehearsal failed; correct the upgrade/
-    )
+    const { error } = (await say([...args, '--rehearsal', rehearsal])).lines[0]
+    assert.equal(error.name, 'Malformed')
+    assert.match(error.message, /^--rehearsal: upgrades\.0\.transform: .*rehearsal failed/)
     assert.match(
       (await say(['--upgrade', rehearsal])).error,
-      /--upgrade .*not an upgrade file|does not begin with entry\.json/
+      /Malformed: --upgrade .*upgrades\.0\.file: .*"upstart pack"/
     )
   })
 
   const mistakes: [string[], RegExp][] = [
     [['--peers', '0'], /Usage: .*--peers.*at least 1; see "upstart sim --help"/],
-    [['nonesuch'], /Usage: there is no scenario "nonesuch"; .*bad-version, /],
-    [['shops-at-nigth'], /Usage: there is no scenario "shops-at-nigth"; did you mean shops-at-night\?/],
+    [['nonesuch'], /Usage: .*"nonesuch"; .*bad-version, /],
+    [['shops-at-nigth'], /Usage: .*"shops-at-nigth".* shops-at-night\?/],
     [['sim/scenarios/seldom-online.csv'], /Usage: .*online\.csv .*--set inventory=sim/],
     [['v2.upgrade'], /Usage: v2\.upgrade .*--upgrade v2\.upgrade/],
-    [['--set', 'peers=none.csv'], /--set peers=none\.csv: inventory: .*none\.csv: there is no such file/],
-    [['--set', 'grops.size=3'], /Malformed: --set grops\.size=3: grops: there is no field "grops" here; did you mean/],
+    [['--set', 'peers=none.csv'], /--set peers=none\.csv: inventory: .*none\.csv: /],
+    [['--set', 'grops.size=3'], /Malformed: --set grops\.size=3: grops: .* groups\?/],
     [['./nonesuch.yaml'], /Usage: \.\/nonesuch\.yaml: there is no such file/],
     [['--shard', '3/2'], /Usage: --shard 3\/2: .*I\/N/],
     [['--faults', '--set', 'peers=3'], /Usage: --faults .*--set/],
     [['--set', 'upgrades.bundle=3MiB'], /Usage: --set upgrades\.bundle=3MiB: .*upgrades\.last/],
-    [['--out', '/dev/null/x'], /Usage: --out \/dev\/null\/x: a part of this path is a file/],
+    [['--out', '/dev/null/x'], /Usage: --out \/dev\/null\/x: .*is a file/],
     [['--duration', '0s'], /Malformed: --duration 0s: duration: .*\b1s\b/],
     [['--set', 'price=x'], /Malformed: --set price=x: price: .*gigabyte/],
     [['--set', 'calls={overDay: {"25:00": 1}}'], /calls\.overDay\.25:00: .*\{ "08:00": 0\.5/],
     [['--set', 'calls.version=7'], /calls\.version: .*1 to 2/],
-    [['merge', '/dev'], /Usage: \/dev: it is a directory/],
-    [['--compare', 'nonesuch'], /there is no schedule "nonesuch"; .*gradual/],
+    [['merge', '/dev'], /Usage: \/dev: .*directory/],
+    [['--compare', 'nonesuch'], /Malformed: --compare nonesuch: .*gradual/],
     [['--sweep', 'network'], /Usage: .*expected field=value/],
     [['--sweep', 'network.loss=1,2'], /Malformed: --sweep network\.loss=2: network\.loss: .*100%/]
   ]
@@ -322,7 +318,7 @@ describe('sim/cli/command-line', () => {
     assert.equal(await simulate(['scenarios'], { out, error, screen: process.stderr, environment: {} }), 1)
     assert.match(
       said.join(''),
-      /^upstart: TypeError: broken in two lines \(at command-line\.test\.[jt]s:\d+\); this is a bug in upstart: .*\n$/
+      /^upstart: TypeError: broken in two lines \(at command-line\.test\.[jt]s:\d+\); .*\bbug\b.*\n$/
     )
   })
 

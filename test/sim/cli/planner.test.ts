@@ -76,10 +76,10 @@ describe('answers for planners', function () {
       /^upstart: requirement not met: all runs seed 1: fetched\.max < 1ms: the actual value is \d+ms\n$/
     )
     for (const [wrong, expected] of [
-      ['upgraded.maxx <= 1h', /there is no measure "upgraded\.maxx"; did you mean upgraded/],
-      ['constructor > 1', /there is no measure "constructor"/],
+      ['upgraded.maxx <= 1h', /Usage: .*"upgraded\.maxx".* upgraded\.max\?/],
+      ['constructor > 1', /Usage: .*measure "constructor"/],
       ['served 99%', /--require "served 99%": .*comparison/],
-      ['upgraded.max <= 99%', /"99%" is not a duration like 4h/]
+      ['upgraded.max <= 99%', /Usage: .*"99%" .*duration/]
     ] as const) {
       const refused = await say('--require', wrong)
       assert.equal(refused.code, 2)
@@ -97,7 +97,7 @@ describe('answers for planners', function () {
     assert.deepEqual([code, ran], [2, ''])
     assert.match(error, /--plot availability\.served\.time: .*--sweep/)
     const unpriced = await say('--peers', '3', ...CALM, ...swept, '--plot', 'cost')
-    assert.match(unpriced.error, /--plot cost: no run has this measure/)
+    assert.match(unpriced.error, /Usage: --plot cost: no run/)
   })
 
   it('M75: ten lines tell what happens, when, and at what risk', async () => {

@@ -55,7 +55,7 @@ describe('sim/fleet/patience', () => {
     const fields = { 'upgrades.0.schedule': schedule, 'calls.perSecond': undefined, calls }
     const busy = await play(fields)
     assert.deepEqual([busy.converged, busy.gaveUp?.because, busy.stuck.peers], [false, 'no progress', 3])
-    assert.match(busy.stuck.first[0]!.why, /waits until it has answered fewer than 5 calls a second for/)
+    assert.match(busy.stuck.first[0]!.why, /Thingv1 is waiting .*\b5 calls/)
     assert.ok(busy.endedAtMs > 2 * HOUR && busy.endedAtMs < 3 * HOUR, `${busy.endedAtMs}`)
     // 10 calls a second for each at 08:00, 4 from 08:36 on.
     const later = await play({ ...fields, calls: { perSecond: 30, overDay: { '08:00': 1, '09:00': 0 } } })

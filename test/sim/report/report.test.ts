@@ -51,9 +51,9 @@ describe('sim/report', () => {
       'Versions',
       'Upgrade phases',
       'What peers wait for',
-      'Traffic of the fleet',
-      'Traffic of a peer',
-      'Calls that failed'
+      'Fleet traffic',
+      'Traffic per peer',
+      'Failed calls'
     ])
       assert.equal(html.split(`aria-label="${title}"`).length, 3, title)
     assert.equal(

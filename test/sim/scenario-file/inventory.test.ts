@@ -113,7 +113,7 @@ describe('sim/scenario-file/inventory', function () {
   })
 
   const wrong: [string, string | Uint8Array, RegExp][] = [
-    ['a speed without its unit', 'name,up\na,50\n', /row 2, column "up": "50" has no unit; write it like "50 Mbit\/s"/],
+    ['a speed without its unit', 'name,up\na,50\n', /row 2, column "up": "50" .*unit.*"50 Mbit\/s"/],
     [
       'a number of two meanings',
       'name,up (kbit/s)\na,1.234\n',
@@ -130,28 +130,16 @@ describe('sim/scenario-file/inventory', function () {
       /columns "up \(Mbit\/s\)" and "upload \(Mbit\/s\)".*"up"/
     ],
     ['a quote that does not end', 'name,site\na,"b\n', /row 2: .*quote/],
-    [
-      'a code page of Windows',
-      Buffer.from('name,site\na,b\nc,Köln\n', 'latin1'),
-      /line 3: a character is not valid UTF-8; save the file as "CSV UTF-8"/
-    ],
+    ['a code page of Windows', Buffer.from('name,site\na,b\nc,Köln\n', 'latin1'), /line 3: .*"CSV UTF-8"/],
     ['a group that is none', `group\n${'all\n'.repeat(65)}`, /group "all" has 65 .*\b64\b/],
     [
       'a row of totals',
       'name,up (Mbit/s)\na,1\nb,2\nTotal,3\n',
       /row 4: "Total" would count as a peer; delete the row/
     ],
-    [
-      'a speed that is not known',
-      'name,up\na,n/a\n',
-      /row 2, column "up": "n\/a" is not a speed; .*or leave the cell empty/
-    ],
-    [
-      'a remark below the table',
-      'name,site\na,b\n\nAs of today,\n',
-      /row 4: "As of today" would count as a peer; delete/
-    ],
-    ['a fence around the table', 'name,site\na,b\n```\n', /row 3: "```" would count as a peer; delete/],
+    ['a speed that is not known', 'name,up\na,n/a\n', /row 2, column "up": "n\/a" .*Mbit\/s/],
+    ['a remark below the table', 'name,site\na,b\n\nAs of today,\n', /row 4: "As of today" /],
+    ['a fence around the table', 'name,site\na,b\n```\n', /row 3: "```" /],
     ['a capacity of nothing', 'name,capacity\na,0\n', /row 2, column "capacity": .*\b0\b/],
     [
       'a session that does not fit into its times',
@@ -165,7 +153,7 @@ describe('sim/scenario-file/inventory', function () {
       /row 1: column "geht auf".*"08:00".*"opens" or "closes"/
     ],
     ['a peer that is there twice', 'name,site\na,x\nb,x\na,x\n', /row 4: "a".* row 2;/],
-    ['nothing', 'name,up\n', /it lists no peers/],
+    ['nothing', 'name,up\n', /no peers/],
     ['another JSON', '{"peers": 3}', /peers: .*"upstart status --json"/]
   ]
   for (const [what, text, expected] of wrong)
@@ -198,7 +186,9 @@ describe('sim/scenario-file/inventory', function () {
       ['Hours', '08:00-20:00', 'split it into the columns "opens" and "closes"']
     ])
       assert.throws(() => parse(`name;${header}\na;${cell}\n`), {
-        message: `shops.csv: row 1: column "${header!.replace(/ \(.*/, '')}" is not recognised, and "${cell}" does not look like a label; ${fix}`
+        name: 'Malformed',
+        message: new RegExp(`^shops.csv: row 1: column "${header!.replace(/ \(.*/, '')}".*"${cell}"`),
+        fix
       })
     assert.deepEqual(parse('name;disk (GB);days on site\na;16;8\n').labels, ['disk (GB)', 'days on site'])
   })
@@ -268,7 +258,7 @@ upgrades: [{ fails: [{ share: 5%, where: { region: west } }], schedule: { when: 
     })
 
     const unfit: [string, RegExp][] = [
-      ['peers: shop.csv', /line 1, column 1: inventory: .*shop\.csv: there is no such file/],
+      ['peers: shop.csv', /line 1, column 1: inventory: .*shop\.csv: /],
       ['inventory: shops.csv\ngroups: { size: 3 }', /line 2, column 11: groups\.size: .*"group"/],
       [
         'peers: shops.csv\nbandwidth: [{ where: { rack: a }, up: 1Mbit/s, down: 1Mbit/s }]',

@@ -36,10 +36,7 @@ describe('a planned roll-out', () => {
       assert.deepEqual([document.peers, document.labels], [3, { town: { Köln: 1 } }])
     }
     await writeFile(file, Buffer.from(yaml, 'latin1'))
-    await assert.rejects(
-      loadScenario(file, []),
-      /text\.yaml: line 1: a character is not valid UTF-8; save the file as UTF-8$/
-    )
+    await assert.rejects(loadScenario(file, []), { name: 'Malformed', message: /text\.yaml: line 1: .*UTF-8/ })
   })
 
   it('M66: an upgrade that replaces another spares those that have not begun, and changes the others twice', async () => {

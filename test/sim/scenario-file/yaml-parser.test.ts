@@ -33,19 +33,19 @@ describe('sim/document', () => {
     [
       'an unknown field that is like no other',
       'network: { speed: 3 }',
-      /line 1, column 12: network\.speed: there is no field "speed" here; .*delay, jitter, /
+      /line 1, column 12: network\.speed: .*delay, jitter, /
     ],
     [
       'a misspelt field that is needed',
       'upgrades: [{ transform: { least: 1s, p5: 2s, p95: 3s, most: 4s } }]',
-      /line 1, column 38: upgrades\.0\.transform\.p5: there is no field "p5" here; did you mean p50\?$/
+      /line 1, column 38: upgrades\.0\.transform\.p5: .* p50\?$/
     ],
     [
       'a misspelt field of one form among several',
       'upgrades: [{ transform: { rehersal: x.json } }]',
-      /upgrades\.0\.transform\.rehersal: there is no field "rehersal" here; did you mean rehearsal\?$/
+      /upgrades\.0\.transform\.rehersal: .* rehearsal\?$/
     ],
-    ['a misspelt kind', 'faults: [{ at: 3s, wat: crash }]', /there is no field "wat" here; did you mean what\?$/],
+    ['a misspelt kind', 'faults: [{ at: 3s, wat: crash }]', /faults\.0\.what: .*"wat".* what\?$/],
     ['a share above one', 'network:\n  loss: 200%', /line 2, column 3: network\.loss: .*100%/],
     ['a wrong unit', 'start: 3 years', /line 1, column 1: start: "3 years" .*duration.*"formed"/],
     [
@@ -56,14 +56,14 @@ describe('sim/document', () => {
     [
       'an unknown fault',
       'faults:\n  - at: 3s\n    what: crsh',
-      /line 3, column 5: faults\.0\.what: there is no fault "crsh"; did you mean crash\?$/
+      /line 3, column 5: faults\.0\.what: .*"crsh".* crash\?$/
     ],
     [
       'a missing field',
       'upgrades:\n  - transform: { least: 3s }',
       /line 2, column 5: upgrades\.0\.transform\.p50: .*missing/
     ],
-    ['a text for a number', 'writes: many', /line 1, column 1: writes: "many" is not valid; expected a number$/],
+    ['a text for a number', 'writes: many', /line 1, column 1: writes: "many" .*number$/],
     ['one item for a list', 'upgrades: { at: 1m }', /upgrades: \{"at":"1m"\} .*a list/],
     ['a number that is too small', 'peers: -3', /peers: -3 .*at least 1$/],
     ['a text for a switch', 'strict: maybe', /strict: "maybe" .*true or false$/],
@@ -71,22 +71,22 @@ describe('sim/document', () => {
     [
       'no such condition',
       'upgrades: [{ schedule: { all: [immediatly] } }]',
-      /line 1, column 32: upgrades\.0\.schedule\.all\.0: there is no condition "immediatly"; did you mean immediately\?$/
+      /line 1, column 32: upgrades\.0\.schedule\.all\.0: .*"immediatly".* immediately\?$/
     ],
     [
       'a bad argument',
       'upgrades:\n  - schedule:\n      sequence:\n        - canary: { fraction: 5, soak: 1h }',
-      /line 4, column 11: upgrades\.0\.schedule\.sequence\.0\.canary: canary: fraction must be between 0 and 1/
+      /line 4, column 11: upgrades\.0\.schedule\.sequence\.0\.canary: canary: fraction .*\b0\b.*\b1\b/
     ],
     [
       'a time alone, where a field is needed',
       'upgrades: [{ schedule: { after: 1h } }]',
-      /upgrades\.0\.schedule\.after: .*after takes an object with delay/
+      /upgrades\.0\.schedule\.after: .*\bdelay\b/
     ],
     [
       'no such schedule',
       'schedules: { calm: immediately }\nupgrades: [{ schedule: fast }]',
-      /line 2, column 14: upgrades\.0\.schedule: there is no schedule "fast"; .*calm/
+      /line 2, column 14: upgrades\.0\.schedule: .*"fast".*calm/
     ],
     ['a version that is not made', 'operator: [{ at: 1m, do: abort, version: 9 }]', /operator\.0\.version: .*1 to 2/],
     [
@@ -99,18 +99,14 @@ describe('sim/document', () => {
     [
       'an exclusion without groups',
       'groups: { size: 0 }\noperator: [{ at: 1m, do: exclude, node: 2, roster: 2 }]',
-      /operator\.0\.do: there is no such group/
+      /operator\.0\.do: .*"groups"/
     ],
     [
       'a peer that is not there',
       'peers: 3\nfaults: [{ at: 1s, what: kill, nodes: [3] }]',
       /line 2, column 32: faults\.0\.nodes: .*peer 3.*0 to 2/
     ],
-    [
-      'labels that nobody has',
-      'faults: [{ at: 1s, what: kill, where: { rack: a } }]',
-      /faults\.0\.where: no peer has these labels/
-    ],
+    ['labels that nobody has', 'faults: [{ at: 1s, what: kill, where: { rack: a } }]', /faults\.0\.where: .*"labels"/],
     [
       'a line of nobody',
       'labels: { line: { thin: 1 } }\nbandwidth: [{ where: { lin: thin }, up: 1Mbit/s, down: 1Mbit/s }]',
@@ -161,8 +157,8 @@ describe('sim/document', () => {
     ['two answers to one question', 'upgrades: [{ fails: 5%, broken: true }]', /broken: .*"fails"/],
     ['two selections of a fault', 'faults: [{ at: 1m, what: kill, count: 3, share: 5% }]', /faults\.0\.share: "count"/],
     ['more peers than there are', 'faults: [{ at: 1m, what: kill, count: 31 }]', /count: .*\b30\b/],
-    ['more members than a group has', 'groups: { size: 3, unavailable: 4 }', /unavailable: a group has 3 members/],
-    ['members without groups', 'groups: { size: 0, unavailable: 2 }', /unavailable: there are no groups/],
+    ['more members than a group has', 'groups: { size: 3, unavailable: 4 }', /unavailable: .*\b3 members/],
+    ['members without groups', 'groups: { size: 0, unavailable: 2 }', /unavailable: .*no groups/],
     ['a class that is there twice', 'classes: [Shop, Shop]', /classes: .*twice/],
     ['peers that do not stay', 'churn: { stay: 0, away: 0, until: 1h }', /churn\.stay: .*than 0/],
     ['half of a time', 'online: { from: "08:00" }', /online: .*\{ from: "08:00", to: "18:00"/],
@@ -172,12 +168,12 @@ describe('sim/document', () => {
     [
       'a misspelt field beside a condition',
       'upgrades: [{ schedule: { when: immediately, constraint: [] } }]',
-      /line 1, column 45: upgrades\.0\.schedule\.constraint: there is no field "constraint" here; .*when, constraints/
+      /line 1, column 45: upgrades\.0\.schedule\.constraint: .*when, constraints/
     ],
     [
       'a constraint as a condition',
       'upgrades: [{ schedule: { rolling: { by: group, unavailable: 1 } } }]',
-      /schedule: "rolling" is a constraint, not a condition; write \{ when: immediately, constraints: \[\{ rolling: … \}\] \}/
+      /schedule: "rolling" .*\{ when: immediately, constraints: \[\{ rolling: … \}\] \}/
     ],
     [
       'two conditions without what joins them',
@@ -197,7 +193,7 @@ describe('sim/document', () => {
     [
       'a condition without its arguments',
       'upgrades: [{ schedule: canary }]',
-      /"canary" takes arguments; write it like "gr/
+      /upgrades\.0\.schedule: "canary" .*arguments/
     ],
     [
       'a wrong value within a constraint',
@@ -207,7 +203,7 @@ describe('sim/document', () => {
     [
       'a gap in the latencies',
       'topology: { kind: regions, shares: { a: 1, b: 1 }, latency: { a: { a: 1ms } } }',
-      /topology\.latency\.a: the latency between a and b is missing/
+      /topology\.latency\.a: .*\ba and b\b/
     ]
   ]
   for (const [what, yaml, expected] of wrong) {
@@ -225,7 +221,7 @@ describe('sim/document', () => {
 
   it('M28: a field that two options set is refused', () => {
     const options = [parseOverride('--peers', 'peers', '4'), parseOverride('--set', 'peers', '5')]
-    assert.throws(() => new ScenarioText('x.yaml', '', options), /--set peers=5 both set peers/)
+    assert.throws(() => new ScenarioText('x.yaml', '', options), { name: 'Usage', message: /--peers .*--set peers=5/ })
   })
 
   it('M28: values of labels may be written as numbers, and shares of schedules as percentages', () => {
