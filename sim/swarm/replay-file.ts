@@ -1,10 +1,10 @@
 /** Saves a failing scenario as a JSON file that can be replayed (SPEC M47). The code of custom schedules is stored by name. */
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { scheduleCodes } from '../random/scenario.ts'
 import { type Scenario, scenario } from '../scenario.ts'
-import { malformed, parseJson } from '../scenario-file/input-files.ts'
+import { malformed, parseJson, readText } from '../scenario-file/input-files.ts'
 
 export interface ReplayFile {
   /** The rule that the scenario broke at this commit. */
@@ -54,7 +54,8 @@ export function parseReplay(file: string, text: string): ReplayFile {
   return { rule, commit, scenario: scenario(parsed.data.scenario as unknown as Scenario) }
 }
 
-export const readReplay = async (file: string): Promise<ReplayFile> => parseReplay(file, await readFile(file, 'utf8'))
+/** @throws Refusal Usage if the file cannot be read, or Malformed */
+export const readReplay = async (file: string): Promise<ReplayFile> => parseReplay(file, await readText(file, FIX))
 
 /** Writes a replay file, named after the seed, and returns its path. */
 export async function writeReplay(directory: string, replay: ReplayFile): Promise<string> {
