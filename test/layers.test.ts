@@ -5,7 +5,10 @@ import { buildSync } from 'esbuild'
 
 const ROOT = join(import.meta.dirname, '..')
 
-/** From the bottom up. A folder imports from those above it in this list only, and `src` from no other tree (docs/internals/architecture.md). */
+/**
+ * The layers, lowest first. A folder may import only from folders that come earlier in its list, and `src` imports from no
+ * other tree (docs/internals/architecture.md).
+ */
 const LAYERS = {
   src: [
     'src',
@@ -78,9 +81,9 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
-/** Folders of `node` that hold no code of the daemon, and that code in any place may use. */
+/** The folders of `node` that contain no daemon code, so that code in any place may use them. */
 const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library)\//
-/** What a tree offers as a whole is on top of it. */
+/** The entry point of a tree may import from all of its layers. */
 const ENTRY_POINTS = ['src/index.ts']
 
 function imports(file: string): string[] {
@@ -90,10 +93,10 @@ function imports(file: string): string[] {
   )
 }
 
-/** The files, and all that they import, directly or not. */
+/** Returns the files, and everything that they import directly or indirectly. */
 function withImported(files: readonly string[]): string[] {
   const found = new Set(files)
-  // Texts in tests have imports of files that do not exist.
+  // Strings in tests contain imports of files that do not exist.
   for (const file of found) for (const target of imports(file)) if (existsSync(join(ROOT, target))) found.add(target)
   return [...found]
 }
@@ -153,7 +156,7 @@ describe('layers', () => {
     )
   })
 
-  it('the package has no swarm', () => {
+  it('the package does not include the swarm', () => {
     const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
     const sources = globSync(`{${include.join(',')}}/**/*.ts`, { cwd: ROOT, exclude })
     // The compiler also builds an excluded file if another one imports it.
@@ -172,11 +175,11 @@ describe('layers', () => {
     assert.deepEqual(declared.sort(), exported.sort())
   })
 
-  it('no files import each other in a circle', () => {
+  it('there are no import cycles', () => {
     const imported = new Map(
       globSync('{src,node,sim,scripts/src}/**/*.{ts,tsx}', { cwd: ROOT }).map((file) => [file, imports(file)])
     )
-    // Files that import nothing that is left go, until only circles and what imports them are left.
+    // Repeatedly remove the files that import no remaining file. Only cycles and their importers are left.
     for (let size = Number.POSITIVE_INFINITY; imported.size < size; ) {
       size = imported.size
       for (const [file, targets] of imported) if (!targets.some((target) => imported.has(target))) imported.delete(file)

@@ -13,6 +13,6 @@ describe('blanking of comments and strings', () => {
     ['a division', 'a / b / c', 'a / b / c']
   ]
   for (const [what, text, expected] of cases) {
-    it(`knows ${what}`, () => assert.equal(blank(text), expected))
+    it(`recognises ${what}`, () => assert.equal(blank(text), expected))
   }
 })

@@ -1,7 +1,7 @@
 /**
- * Blanks the comments and the contents of strings in TypeScript source, keeping every line and column, so that a
- * pattern meets code only. It knows strings, templates with nested code, comments, and regular expressions after a
- * token that cannot end an expression; that is enough for this code base, and its own test says so.
+ * Blanks the comments and the contents of strings in TypeScript source, so that a pattern matches only code. Lines and columns
+ * are preserved. It recognises strings, templates with nested code, comments, and regular expressions after a token that cannot
+ * end an expression, which is enough for this code base.
  */
 export const blank = (text: string): string => {
   const out = text.split('')

@@ -1,6 +1,6 @@
 /**
- * The house rules that a machine can keep: import direction, purity of src/,
- * size, no swallowed errors, nothing of one machine in a tracked file, exact versions. Each test names the offenders.
+ * Enforces the project rules that can be checked automatically: the direction of imports, the purity of src/, file sizes, no
+ * swallowed errors, no local paths in tracked files, and exact versions. Each test lists the offenders.
  */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -40,7 +40,7 @@ const matches = (among: Source[], pattern: RegExp, part: 'code' | 'text' = 'code
     })
   )
 
-/** Specifiers of static and dynamic imports; of `import type` too, for direction binds types as well. */
+/** Returns the specifiers of static and dynamic imports. `import type` is included, because the rules apply to types too. */
 const imports = (text: string): string[] =>
   [
     ...text.matchAll(
@@ -97,7 +97,7 @@ describe('style', () => {
     assert.deepEqual(matches(under('src'), impure), [])
   })
 
-  it('the overlay and schedules hold no promises', () => {
+  it('the overlay and schedules use no promises', () => {
     assert.deepEqual(matches(under('src/overlay', 'src/schedule'), /\b(async|await|Promise)\b/), [])
   })
 
@@ -133,7 +133,7 @@ describe('style', () => {
     assert.deepEqual(matches(unreported, /\.catch\(\s*(\([^)]*\)|\w+)\s*=>\s*(\{\s*\}|undefined|null|void 0)\s*\)/), [])
   })
 
-  it('nothing is left to do later, and no test is left out', () => {
+  it('there are no to-do markers and no skipped or exclusive tests', () => {
     assert.deepEqual(
       matches(
         sources,
@@ -145,7 +145,7 @@ describe('style', () => {
     assert.deepEqual(matches(under('test'), /\b(describe|it|context|suite|test)\.(skip|only)\(|\bx(it|describe)\(/), [])
   })
 
-  it('a test skips itself only for what a machine may lack, and says so', () => {
+  it('a test skips itself only if the machine lacks something, and says what', () => {
     const unexplained = under('test').flatMap(({ file, text }) =>
       text
         .split('\n')
@@ -156,7 +156,7 @@ describe('style', () => {
     assert.deepEqual(unexplained, [])
   })
 
-  it('files are named by nouns of the model', () => {
+  it('file names are not vague', () => {
     // Operators know the data directory by this name.
     const vague = tracked.filter((file) =>
       /(^|[/-])(manager|helpers?|utils?|data(?!-directory)|info|misc|common)([.-]|\/|$)/i.test(file)
@@ -164,7 +164,7 @@ describe('style', () => {
     assert.deepEqual(vague, [])
   })
 
-  it('no tracked file knows a machine or a registry', () => {
+  it('no tracked file mentions a local path or a registry host', () => {
     const folders = ['home', 'root', 'Users', 'work'].map((folder) => `/${folder}/`)
     const hosts = ['registry.npmjs', 'registry.yarnpkg', 'npmmirror', 'artifactory']
     const pattern = new RegExp(

@@ -1,4 +1,4 @@
-/** docs/api.md has all that programs can import, and what that uses, as the compiler sees it. */
+/** Checks that docs/api.md lists everything that programs can import, and the types that those exports use, as the compiler sees them. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mkdtemp, realpath, rm, writeFile } from 'node:fs/promises'

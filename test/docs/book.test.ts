@@ -1,4 +1,4 @@
-/** The README links to every page of the manual, every link leads somewhere, and the example of embedding runs. */
+/** Checks that the README links to every page of the manual, that no link is broken, and that the embedding example runs. */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises'
@@ -12,12 +12,12 @@ import { blocksOf } from './pages.ts'
 const ROOT = resolve(import.meta.dirname, '../..')
 
 interface Link {
-  /** Path below the repository. */
+  /** The target's path relative to the repository. */
   to: string
   anchor: string | undefined
 }
 
-/** Links of a page to files here; code is no text. */
+/** Returns a page's links to files in the repository. Code is ignored. */
 function linksOf(page: string): Link[] {
   const text = readFileSync(join(ROOT, page), 'utf8').replaceAll(/^```[\s\S]*?^```$|`[^`\n]+`/gm, '')
   return [...text.matchAll(/\]\((?!https?:)([^)#\s]*)(?:#([^)\s]*))?\)/g)].map(([, path, anchor]) => ({
@@ -26,7 +26,7 @@ function linksOf(page: string): Link[] {
   }))
 }
 
-/** As GitHub names them. */
+/** Returns the anchors of a page's headings, as GitHub generates them. */
 const anchorsOf = (page: string): string[] =>
   [...readFileSync(join(ROOT, page), 'utf8').matchAll(/^#+ (.+)$/gm)].map(([, title]) =>
     title!
@@ -35,11 +35,11 @@ const anchorsOf = (page: string): string[] =>
       .replaceAll(' ', '-')
   )
 
-describe('the book', function () {
+describe('the manual', function () {
   this.timeout(60_000)
   const pages = globSync(['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'docs/**/*.md'], { cwd: ROOT })
 
-  it('no link of a page leads nowhere', () => {
+  it('has no broken links', () => {
     const wrong = pages.flatMap((page) =>
       linksOf(page)
         .filter(
@@ -58,7 +58,7 @@ describe('the book', function () {
     )
   })
 
-  it('the example of embedding runs', async () => {
+  it('the embedding example runs', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-embedding-'))
     try {
       const upstart = async (line: string): Promise<void> => {

@@ -1,4 +1,4 @@
-/** docs/classes.md is true: its files compile by its own tsconfig, its tests pass, its commands print what it shows. */
+/** Checks docs/classes.md: its files compile with its own tsconfig, its tests pass, and its commands print what it shows. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -52,7 +52,7 @@ describe(PAGE, function () {
     assert.deepEqual(upgrade.replaces, ['2'])
   })
 
-  it('its form for usual changes keeps the laws, and what the older version cannot say', async () => {
+  it('its form for common changes satisfies the laws, and preserves data that the older version cannot represent', async () => {
     const shown = blocks.find(({ text }) => text.includes("was: 'user/'"))!.text
     const path = join(reader.directory, 'members.js')
     await writeFile(

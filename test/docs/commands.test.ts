@@ -1,4 +1,4 @@
-/** Commands that pages show without their answers: the programs know each, with all its options; the rotation of keys is run. */
+/** Checks that the commands which the manual shows without output exist, with all their options. It also runs the key rotation. */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -14,20 +14,20 @@ import { inProcess } from '../node/cli/in-process.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
-/** Commands in code that stands apart, or after `$ `, without what else is on the line. */
+/** Returns the commands in code blocks or after `$ `, without the rest of their lines. */
 function shownOn(page: string): string[] {
   const text = readFileSync(join(ROOT, page), 'utf8').replaceAll(/ *\\\n */g, ' ')
   const lines = [...text.matchAll(/^(?: {4}|\$ )((?:upstart|upstart-peer|node|scripts\/\S+) .+)$/gm)]
   return lines.map(([, line]) => line!.replace(/ +# .*$/, '').replace(/ [>|&].*$/, ''))
 }
 
-/** Commands within sentences. */
+/** Returns the commands that are mentioned within sentences. */
 const namedOn = (page: string): string[] =>
   [...readFileSync(join(ROOT, page), 'utf8').matchAll(/`(upstart [a-z][^`]+)`/g)]
     .map(([, line]) => line!)
     .filter((line) => !line.startsWith('upstart help'))
 
-describe('commands that the book shows', () => {
+describe('commands in the manual', () => {
   const commands = commandsOf(programOf())
   const everywhere = programOf().options
 
@@ -47,13 +47,13 @@ describe('commands that the book shows', () => {
     return [...command.options, ...everywhere].flatMap(({ long, short }) => [long ?? '', short ?? '']).concat('--help')
   }
 
-  it('C23: are known to the programs, with all their options; scripts are there', async () => {
+  it('C23: all commands, options and scripts exist', async () => {
     const pages = globSync(['README.md', 'docs/**/*.md'], { cwd: ROOT })
     const shown = pages.flatMap((page) => [...shownOn(page), ...namedOn(page)].map((line) => ({ page, line })))
     assert(shown.length > 100)
     for (const { page, line } of shown) {
       const [first, second] = line.split(' ')
-      // A command of node itself, without a script of ours.
+      // This command runs Node itself, and not one of the project's scripts.
       if (first === 'node' && second!.startsWith('--')) continue
       if (!first!.startsWith('upstart')) {
         assert(existsSync(join(ROOT, first === 'node' ? second! : first!)), `${page}: ${line}`)
@@ -65,7 +65,7 @@ describe('commands that the book shows', () => {
     }
   })
 
-  it('C19: those that rotate the keys of a fleet do', async () => {
+  it('C19: the commands for key rotation work', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-keys-'))
     const fleet = new FakeFleet()
     const upstart = async (line: string): Promise<void> => {

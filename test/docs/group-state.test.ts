@@ -1,4 +1,4 @@
-/** The code of docs/group-state.md is that of examples/seats, which test/examples/seats runs. */
+/** Checks that the code in docs/group-state.md matches examples/seats, which test/examples/seats runs. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -7,7 +7,7 @@ import { blocksOf } from './pages.ts'
 const ROOT = resolve(import.meta.dirname, '../..')
 
 describe('docs/group-state.md', () => {
-  it('shows parts of the files of the example as they are, in their order', () => {
+  it("quotes the example's files verbatim and in order", () => {
     const shown = blocksOf(readFileSync(join(ROOT, 'docs/group-state.md'), 'utf8')).flatMap(({ text, line }) => {
       const [, path, code] = /^\/\/ (examples\/\S+)\n([\s\S]*)$/.exec(text) ?? []
       if (path === undefined) return []

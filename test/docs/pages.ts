@@ -1,13 +1,13 @@
-/** Pages whose fenced blocks are run: files by the comment in their first line, commands with what they print. */
+/** Parses the fenced blocks of a page into files, which are named by a comment on their first line, and commands with their output. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 
 export interface Block {
   language: string
-  /** What follows the language: `exits 1`. */
+  /** The text after the language, such as `exits 1`. */
   info: string
   text: string
-  /** Of the page, where the block begins. */
+  /** The line of the page on which the block begins. */
   line: number
 }
 
@@ -31,7 +31,7 @@ export interface Shown {
   output: string
 }
 
-/** `$ command`, gone on with in the next line after a backslash; what follows is what it prints. */
+/** Parses a block's commands. A command starts with `$ ` and continues after a backslash. The lines after it are its output. */
 export function commandsOf({ text, line }: Block): Shown[] {
   const shown: { command: string; output: string[] }[] = []
   for (const one of text.replaceAll(/ *\\\n */g, ' ').split('\n')) {
@@ -42,7 +42,7 @@ export function commandsOf({ text, line }: Block): Shown[] {
   return shown.map(({ command, output }) => ({ command, output: output.join('\n') }))
 }
 
-/** Whether a text is as shown: a line of nothing but … is any lines, else … is anything within the line. */
+/** Returns whether output matches the page. A line that consists of … matches any lines, and any other … matches any text within a line. */
 export function isAsShown(shown: string, text: string): boolean {
   const escaped = (part: string) => part.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')
   const lines = shown
@@ -53,7 +53,7 @@ export function isAsShown(shown: string, text: string): boolean {
 
 export interface Ended {
   code: number | null
-  /** What it printed, stdout and stderr as they came. */
+  /** The command's stdout and stderr, in the order in which they arrived. */
   text: string
 }
 

@@ -1,4 +1,4 @@
-/** docs/programs.md is true: a service that runs is taken over and upgraded by its commands, which print what it shows. */
+/** Checks docs/programs.md: its commands adopt and upgrade a running service, and print what the page shows. */
 import { execFileSync } from 'node:child_process'
 import { shell } from './pages.ts'
 import { Reader } from './reader.ts'
@@ -27,7 +27,7 @@ describe(PAGE, function () {
     reader = await Reader.begin(PAGE, { awaited: /^curl\b/, ports: ['3000', '3001', '4101'] })
   })
   after(async () => {
-    // It still runs if the page ended before its peer took over.
+    // The service is still running if the page failed before the peer adopted it.
     if (reader !== undefined) await shell('kill $(cat service.pid)', reader.directory, reader.environment)
     await reader?.close()
   })

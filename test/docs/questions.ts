@@ -1,4 +1,4 @@
-/** The commands of the questions in docs/simulator.md, run smaller than the page shows them. */
+/** Runs the commands of the questions in docs/simulator.md, with smaller fleets than the page shows. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'

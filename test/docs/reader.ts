@@ -1,4 +1,4 @@
-/** Follows a page to the letter, in a directory of its own: writes its files, changes them as it says, and runs its commands in a shell. */
+/** Follows a page literally in a temporary directory: writes its files, applies its changes, and runs its commands in a shell. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -13,7 +13,7 @@ import { type Block, blocksOf, commandsOf, type Ended, isAsShown, shell } from '
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
-/** The port that a page names → one that is free here. */
+/** Maps each port that a page uses to a port that is free on this machine. */
 async function freePorts(named: readonly string[]): Promise<Map<string, string>> {
   const servers = named.map(() => createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))
@@ -22,7 +22,7 @@ async function freePorts(named: readonly string[]): Promise<Map<string, string>>
   return ports
 }
 
-/** A block `diff`: pieces between lines of `…`, each of which is found once in the file. */
+/** Applies a `diff` block. Lines of `…` separate its hunks, and each hunk must occur exactly once in the file. */
 export function changed(source: string, diff: string): string {
   return diff.split('\n…\n').reduce((text, piece) => {
     const lines = piece.split('\n')
@@ -36,7 +36,7 @@ export function changed(source: string, diff: string): string {
 
 export class Reader {
   readonly #page: string
-  /** Commands whose answer comes in time: they are asked again until it does. */
+  /** Matches the commands whose expected output appears only after a while. They are retried until it appears. */
   readonly #awaited: RegExp
   readonly #ports: Map<string, string>
   readonly #started: ChildProcess[] = []
@@ -54,12 +54,12 @@ export class Reader {
 
   static async begin(page: string, { awaited, ports }: { awaited: RegExp; ports: readonly string[] }): Promise<Reader> {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-docs-'))
-    // "npm install" of the reader.
+    // This replaces the reader's "npm install".
     await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
     return new Reader(page, awaited, await freePorts(ports), directory)
   }
 
-  /** Ends what the page started, the last one first. */
+  /** Stops everything that the page started, in reverse order. */
   async close(): Promise<void> {
     for (const child of this.#started.reverse()) {
       if (child.exitCode !== null || child.signalCode !== null) continue
@@ -78,7 +78,7 @@ export class Reader {
     return blocks
   }
 
-  /** A file is named in its first line. Without a name a block only shows something. */
+  /** Writes a block to the file that its first line names. A block without a file name is only an illustration. */
   async write({ language, text, line }: Block): Promise<void> {
     const [, name, rest] = /^ ?(?:#|\/\/) (\S+\.\w+)\n([\s\S]*)$/.exec(text) ?? []
     if (name === undefined) return

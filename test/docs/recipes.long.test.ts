@@ -75,7 +75,7 @@ describe(PAGE, function () {
     })
   })
 
-  it('callers of version 2 reach an issue in any case, and it keeps its spelling', async () => {
+  it('callers of version 2 find an issue regardless of letter case, and the issue keeps its spelling', async () => {
     const comments: string[] = []
     await inEachPhase('keys', async (node, round) => {
       await node.call(1, 'assign', 'Bug-1', 'ann')
@@ -88,7 +88,7 @@ describe(PAGE, function () {
     })
   })
 
-  it('the change of keys stops at two issues that would get one key', async () => {
+  it('the key migration fails if two issues would get the same key', async () => {
     const node = await nodeFor('keys')
     for (const id of ['Bug-1', 'bug-1']) await node.call(1, 'assign', id, 'ann')
     await assert.rejects(node.upgrade(), /issue\/bug-1/)
@@ -107,7 +107,7 @@ describe(PAGE, function () {
       await node.close()
     })
 
-  it('the comments of an issue stay whole and in order', async () => {
+  it('the comments of an issue stay complete and in order', async () => {
     const comments: string[] = []
     await inEachPhase('split', async (node) => {
       for (const id of ['a', 'a/b']) await node.call(1, 'assign', id, 'ann')

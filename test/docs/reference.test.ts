@@ -1,4 +1,4 @@
-/** Pages that follow from the program are what it says today. */
+/** Checks that the generated pages are up to date. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -33,13 +33,13 @@ describe('reference pages', () => {
       await rm(directory, { recursive: true })
     }
   })
-  it('W12: each metric, alarm, error of a call and refusal has its meaning and what to do', () => {
+  it('W12: each metric, alarm, call error and refusal has a meaning and a fix', () => {
     const told = Object.entries({ ...ALARMS, ...CALL_ERRORS, ...REFUSALS })
     for (const [name, { meaning, fix }] of told)
       for (const text of [meaning, fix]) assert.match(text, /^[A-Z`].+\.$/, name)
     for (const { name, help } of FIGURES) assert.match(help, /^(?:[A-Z]|1 ).+[^.]$/, name)
   })
-  it('docs/signals.md is current, and has each metric, alarm, error of a call and refusal', () => {
+  it('docs/signals.md is current, and lists each metric, alarm, call error and refusal', () => {
     const page = read('signals.md')
     assert.equal(page, signalsPage(), FIX)
     const names = [...FIGURES.map(({ name }) => name), ...Object.keys({ ...ALARMS, ...CALL_ERRORS, ...REFUSALS })]

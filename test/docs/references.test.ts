@@ -1,4 +1,4 @@
-/** What pages, comments and tests refer to exists: files of the repository, and rules of the specification. */
+/** Checks that the files and specification rules which pages, comments and tests refer to exist. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ const tracked = execFileSync('git', ['ls-files', '-z'], { cwd: ROOT, encoding: '
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
 
 describe('references', () => {
-  it('a path of the repository that a page or a comment names exists, and a page that a message names', () => {
+  it('every repository path in a page or a comment exists, and so does every page that a message mentions', () => {
     const path = new RegExp(`(?<![\\w./@-])(?:${TREES.join('|')})/[\\w@.+*/-]*[\\w*/]`, 'g')
     const texts = tracked.filter(
       (file) =>
@@ -35,7 +35,7 @@ describe('references', () => {
   it('a file that a comment names exists', () => {
     const names = new Set(tracked.flatMap((file) => file.split('/').map((_, at, all) => all.slice(at).join('/'))))
     const comment = /\/\*\*?[\s\S]*?\*\/|(?<=^|\s)\/\/ .*$/gm
-    // With an extension that only sources and pages have. `./past.ts` is a module of an author.
+    // Match only the extensions of sources and pages. A name such as `./past.ts` refers to a user's module.
     const name = /(?<![\w@.*/:$-])\w[\w./-]*\.(?:tsx?|js|md)\b(?![\w/])/g
     const wrong = tracked
       .filter((file) => /\.(tsx?|js)$/.test(file) && existsSync(join(ROOT, file)))

@@ -1,4 +1,4 @@
-/** docs/schedules.md is true: every line of it is a schedule that a peer accepts, and no combinator is left out. */
+/** Checks that a peer accepts every schedule in docs/schedules.md, and that the page lists every combinator. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -10,7 +10,7 @@ import { blocksOf } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(ROOT, 'docs/schedules.md'), 'utf8')
-/** What is no combinator: durations, and the schedule that an author who names none gets. */
+/** The exports that are not combinators. */
 const OTHERS = ['durationMs', 'defaultSchedule']
 const FAULTS = 'The chance that a guard halts too early'
 
@@ -20,7 +20,7 @@ interface Row {
   cells: string[]
 }
 
-/** Rows of all tables, without their heads. */
+/** Returns the rows of all tables, without their headers. */
 function rows(text = page): Row[] {
   const found: Row[] = []
   let section = ''
@@ -41,7 +41,7 @@ function evaluated(code: string): unknown {
   return new Function(...names, `return (${code})`)(...names.map((name) => (combinators as any)[name]))
 }
 
-/** What a file of the page exports. */
+/** Returns the exports of a file that the page shows. */
 async function exportsOf(file: string): Promise<Record<string, unknown>> {
   const block = blocksOf(page).find(({ text }) => text.startsWith(`// ${file}\n`))!
   const { transformSync } = await import('esbuild')
@@ -51,9 +51,9 @@ async function exportsOf(file: string): Promise<Record<string, unknown>> {
   return made.exports
 }
 
-/** That among peers which try a version one by one at some moment more than one has failed, and more than the limit. */
+/** Returns the probability that, as peers try a version one by one, the failures at some point exceed both one and the limit. */
 function chanceOfHalt(fails: number, limit: number): number {
-  /** By number of failures: its chance, without a halt so far. */
+  /** For each number of failures, the probability of reaching it without a halt. */
   let going = [1]
   for (let tried = 1; tried <= 2000; tried++) {
     const next = [...going, 0].map((chance, failed) => chance * (1 - fails) + (going[failed - 1] ?? 0) * fails)
@@ -63,7 +63,7 @@ function chanceOfHalt(fails: number, limit: number): number {
 }
 
 describe('docs/schedules.md', () => {
-  it('the chances that a guard halts a good version are those of its rule', () => {
+  it("the stated probabilities that a guard halts a good version match the guard's rule", () => {
     const internals = readFileSync(join(ROOT, 'docs/internals/simulation.md'), 'utf8')
     const table = rows(internals).filter(({ section }) => section === FAULTS)
     assert.equal(table.length, 3)
@@ -74,7 +74,7 @@ describe('docs/schedules.md', () => {
       }
   })
 
-  it('each schedule to copy is what a peer accepts', async () => {
+  it('a peer accepts each ready-made schedule', async () => {
     const schedules = Object.entries(await exportsOf('schedules.ts'))
     assert.equal(schedules.length, 5)
     for (const [name, schedule] of schedules) {
@@ -83,12 +83,12 @@ describe('docs/schedules.md', () => {
     }
   })
 
-  it('the default that it shows is the one that an upgrade gets', () => {
+  it('the documented default is the schedule that an upgrade gets', () => {
     const block = blocksOf(page).find(({ text }) => text.startsWith('{\n  when: '))!
     assert.deepEqual(evaluated(block.text), combinators.defaultSchedule())
   })
 
-  it('each example is what a peer accepts', () => {
+  it('a peer accepts each example', () => {
     const examples: Record<string, [column: number, schema: typeof conditionSchema | typeof constraintSchema][]> = {
       Conditions: [[2, conditionSchema]],
       Combinators: [[2, conditionSchema]],
@@ -115,13 +115,13 @@ describe('docs/schedules.md', () => {
     for (const name of all) assert.ok(name in authors, `${name} is not exported to authors`)
   })
 
-  it('each command that it names is one', () => {
+  it('each command that the page mentions exists', () => {
     const known = programOf().commands.map((one) => one.name())
     for (const [, command] of page.matchAll(/`upstart (\w+)/g))
       assert.ok(known.includes(command!), `upstart ${command}`)
   })
 
-  it('the code that it shows compiles to a schedule that goes and waits', async () => {
+  it('the sample code compiles to a schedule that can both proceed and wait', async () => {
     const decide = (await exportsOf('schedule.ts'))['default'] as (context: object) => unknown
     const upgraded = { version: 2 }
     assert.deepEqual(decide({ version: 2, now: 7_200_000, neighbours: [upgraded, upgraded, { version: 1 }] }), {

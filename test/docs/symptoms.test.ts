@@ -1,4 +1,4 @@
-/** What the manual quotes as a symptom is a text that the product writes. */
+/** Checks that every symptom that the manual quotes is a message that the product prints. */
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 const ROOT = resolve(import.meta.dirname, '../..')
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
 
-/** The quotations in the first column of tables that are headed `symptom`, and those after "log … has". */
+/** Returns the quotations in the first column of tables with the header `symptom`, and the quotations after "log … has". */
 function quotedOn(page: string): string[] {
   const tables = read(page).match(/^\| symptom \|.*\n(?:\|.*\n)+/gm) ?? []
   const cells = tables.flatMap((table) => table.split('\n').map((row) => row.split(' | ')[0]!))
@@ -14,7 +14,7 @@ function quotedOn(page: string): string[] {
   return [...cells, ...logged].flatMap((text) => [...text.matchAll(/`([^`]+)`/g)].map(([, quoted]) => quoted!))
 }
 
-/** Whether one line has all of it. `…` stands for a value that the code puts in, or for the rest of a text. */
+/** Returns whether one line of code contains the whole quotation. `…` stands for an inserted value, or for the rest of a message. */
 function isWritten(quoted: string, code: string): boolean {
   const parts = quoted.replace(/^… | …$/g, '').split('…')
   return new RegExp(
@@ -38,7 +38,7 @@ describe('symptoms in the manual', () => {
     )
   })
 
-  it('another word, an example for a value, or a comment does not count', () => {
+  it('a different word, an example value or a comment does not count as a match', () => {
     const sample = withoutComments('// is lost\nsay(`roster ${number} is disputed: ${why}`)')
     assert(isWritten('roster … is disputed: …', sample))
     for (const wrong of ['roster … was disputed', 'roster 1 is disputed', 'is lost']) assert(!isWritten(wrong, sample))

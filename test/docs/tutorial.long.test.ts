@@ -1,4 +1,4 @@
-/** The tutorial is true: its files compile, its commands run one after the other on a real peer, and print what it shows. */
+/** Checks the tutorial: its files compile, and its commands run in order on a real peer and print what it shows. */
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -34,7 +34,7 @@ describe(PAGE, function () {
     assert.equal(code, 0, text)
   })
 
-  it('what is shown is held against what is printed: one letter more, and it does not hold', () => {
+  it('the comparison with the real output fails if the page has one extra letter', () => {
     assert(isAsShown('a … c\n…\ne', 'a b c\nd\nd\ne'))
     assert(isAsShown('a\n…\ne', 'a\ne'))
     assert(!isAsShown('a … c\n…\ne', 'a b c\nd\nd\nee'))
@@ -43,7 +43,7 @@ describe(PAGE, function () {
     assert(!isAsShown('', 'a'))
   })
 
-  it('a change that fits nowhere, or twice, is refused', () => {
+  it('a patch that matches nowhere or twice is rejected', () => {
     assert.equal(changed('a\nb\nc\n', ' a\n-b\n+d\n…\n-c'), 'a\nd\n')
     assert.throws(() => changed('a\nb\n', '-c\n+d'), /found once/)
     assert.throws(() => changed('a\na\n', '-a\n+d'), /found once/)

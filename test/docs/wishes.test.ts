@@ -1,4 +1,4 @@
-/** docs/internals/testing.md is true: each of the fifteen has a test, and that is there. */
+/** Checks that each of the fifteen wishes in docs/internals/testing.md names a test that exists. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -9,7 +9,7 @@ describe('docs/internals/testing.md', () => {
   const page = readFileSync(join(ROOT, 'docs/internals/testing.md'), 'utf8')
   const rows = page.split('\n').filter((line) => /^\| \d+\. /.test(line))
 
-  it('has the fifteen', () => {
+  it('lists all fifteen wishes', () => {
     const numbers = rows.map((row) => Number(/^\| (\d+)\. /.exec(row)![1]))
     assert.deepEqual(
       numbers,
@@ -22,10 +22,10 @@ describe('docs/internals/testing.md', () => {
       .slice(2, -2)
       .split(' | ')
       .map((cell) => cell.trim())
-    it(`${wish}: its test is there`, () => {
+    it(`${wish}: its test exists`, () => {
       const [, file, title] = /^`([^`]+)`: (.+)$/.exec(test!)!
       const text = readFileSync(join(ROOT, file!), 'utf8')
-      // The title of a test, as its source has it.
+      // The page quotes the test's title as it appears in the source.
       assert.ok(
         ["'", '`', '"'].some((quote) => text.includes(`it(${quote}${title}${quote},`)),
         `${file}: ${title}`

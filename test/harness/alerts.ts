@@ -1,4 +1,4 @@
-/** Which of the alert rules that the package brings would fire on the metrics of real peers, by Prometheus' own `promtool`. */
+/** Uses Prometheus's `promtool` to find which of the package's alert rules would fire on the metrics of real peers. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, writeFileSync } from 'node:fs'
@@ -12,20 +12,20 @@ export const RULES = resolve(import.meta.dirname, '../../scripts/deploy/alerts.y
 /** Debian has it in the package `prometheus`. */
 export const hasPromtool = (): boolean => spawnSync('promtool', ['--version']).status === 0
 
-/** @throws AssertionError with what it prints */
+/** @throws AssertionError with the tool's output */
 export function promtool(...args: string[]): void {
   const { status, stdout, stderr } = spawnSync('promtool', args, { encoding: 'utf8' })
   assert.equal(status, 0, `${stdout}${stderr}`)
 }
 
 const SAMPLE = /^(\w+)(?:\{(.*)\})? (\S+)$/gm
-/** Longer than each rule waits. */
+/** This is longer than the `for` period of any rule. */
 const MINUTES = 13 * 60
 
 export interface Scrape {
-  /** Instance → its /metrics, which stay so for half a day; null: it does not answer. */
+  /** The /metrics response of each instance, which stays constant for half a day, or null if the instance does not respond. */
   metrics: Readonly<Record<string, string | null>>
-  /** Names of the alerts that fire then, and no others. */
+  /** The names of exactly those alerts that must fire. */
   firing: readonly string[]
   /** Names of alerts that may fire too. @default none */
   undecided?: readonly string[] | undefined

@@ -1,4 +1,4 @@
-/** Polls the peers of a fleet, as an operator would, and finds how many of a group were down at one moment (SPEC K34). */
+/** Polls the peers of a fleet, as an operator would, and finds how many members of a group were down at the same time (SPEC K34). */
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Client, type Credentials, createClient } from '../../node/client.ts'
@@ -22,7 +22,7 @@ export function union(stretches: readonly Stretch[]): Stretch[] {
   return joined
 }
 
-/** The most members that were down at one moment. One that serves again when another stops does not count. */
+/** Returns the most members that were down at the same time. A member that comes back just as another stops does not count. */
 export function mostAtOnce(members: readonly (readonly Stretch[])[]): number {
   const moments = members.flatMap((stretches) =>
     union(stretches).flatMap(({ fromMs, toMs }) => [
@@ -41,15 +41,15 @@ export function mostAtOnce(members: readonly (readonly Stretch[])[]): number {
 }
 
 /**
- * What polling proves: a peer that several polls in a row found down was down from the first answer to the last question.
- * One poll proves a moment only, which cannot be compared with a moment of another peer.
+ * Derives downtime from polls. If several consecutive polls find a peer down, it was down from the first response to the last
+ * request. A single poll proves only an instant, which cannot be compared with the polls of another peer.
  */
 export class Polls {
   readonly #proven: Stretch[] = []
   readonly #outlasts: boolean
   #since: number | undefined
 
-  /** @param outlasts the state outlasts polls that fail: an upgrade that has begun goes on after a restart */
+  /** @param outlasts whether the state persists across failed polls, as an upgrade that has begun continues after a restart */
   constructor(outlasts = false) {
     this.#outlasts = outlasts
   }
@@ -60,7 +60,7 @@ export class Polls {
     else if (askedMs > this.#since) this.#proven.push({ fromMs: this.#since, toMs: askedMs })
   }
 
-  /** A poll had no answer. */
+  /** Called when a poll got no response. */
   miss(): void {
     if (!this.#outlasts) this.#since = undefined
   }
@@ -77,21 +77,21 @@ export interface Member {
   readonly addresses: readonly string[]
 }
 
-/** A peer at the last poll. */
+/** The state of a peer at the latest poll. */
 export interface Seen {
   readonly member: Member
   status: Status | undefined
-  /** When it was asked for that, Unix ms. */
+  /** The Unix time of the latest poll, in milliseconds. */
   askedMs: number
   object: ObjectStatus | undefined
-  /** Calls of others that it answers, a second. */
+  /** The number of calls per second that the peer serves. */
   rate: number
-  /** Its state at each poll. */
+  /** The peer's state at each poll. */
   readonly history: { atMs: number; state: State }[]
   readonly polls: Polls
 }
 
-/** The version that it serves, `1+` with a future SO; `-`: it is down; `.`: it has no object yet. */
+/** The version that a peer serves. `1+` includes a future simulation object, `-` means down, and `.` means that it has no object yet. */
 export type State = '.' | '1' | '1+' | '-' | '2'
 
 const DOWN: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving', 'activating', 'returning'])
@@ -104,25 +104,25 @@ export function stateOf(object: ObjectStatus | undefined): State {
   return object.highest > object.version ? '1+' : '1'
 }
 
-/** Whether a peer serves a version and has ended its upgrade. */
+/** Returns whether a peer serves a version and has completed its upgrade. */
 export const runs =
   (version: number) =>
   ({ object }: Pick<Seen, 'object'>): boolean =>
     object?.version === version && object.serving && object.phase === 'idle'
 
-/** Pause between two polls of a peer. A status grows with the fleet. */
+/** The pause between two polls of a peer. The size of a status grows with the fleet. */
 const POLL_MS = 100
 const POLL_MS_FOR_EACH_PEER = 20
 
 export interface AuditInit {
   members: readonly Member[]
-  /** Path of the fleet's root.json. */
+  /** The path of the fleet's root.json. */
   root: string
-  /** For a private fleet. */
+  /** Required in a private fleet. */
   credentials?: Credentials | undefined
-  /** Name of the object. */
+  /** The name of the object. */
   object: string
-  /** Peers are killed: only phases of an upgrade count as down, and they outlast a restart. */
+  /** Whether peers are killed. If so, only upgrade phases count as downtime, and they persist across a restart. */
   kills: boolean
   onChange(seen: Seen): void
 }
@@ -143,7 +143,7 @@ export class Audit {
     }))
   }
 
-  /** @param failed called when a poll fails for another reason than that the peer does not answer */
+  /** @param failed called when a poll fails for any reason other than an unresponsive peer */
   async start(failed: (reason: Error) => void): Promise<void> {
     const root = await readFile(this.#init.root)
     const { credentials } = this.#init
@@ -152,7 +152,7 @@ export class Audit {
     const loops = this.seen.map(async (seen, index) => {
       while (!this.#ended) {
         if (!(await this.#poll(seen, this.#clients[index]!))) {
-          // A client that lost its peer asks others from then on.
+          // A client that has lost its peer would send later polls to other peers.
           await this.#clients[index]!.close()
           this.#clients[index] = await connect(seen)
         }
@@ -164,17 +164,17 @@ export class Audit {
     })
   }
 
-  /** From now on, a peer that is down is down for the upgrade. */
+  /** From now on, all downtime counts as downtime for the upgrade. */
   countFromNow(): void {
     this.#countsFromMs = now()
   }
 
-  /** Resolves when the condition holds for every peer; it is asked for each, also where an earlier one says no. */
+  /** Resolves when the condition holds for every peer. The condition is evaluated for all peers, without short-circuiting. */
   async until(condition: (seen: Seen) => boolean): Promise<void> {
     while (this.seen.filter(condition).length < this.seen.length) await delay(20)
   }
 
-  /** The most members of one group that were down at one moment, by their own records and by the polls. */
+  /** Returns the most members of one group that were down at the same time, according to their own records and the polls. */
   groupDownMax(): number {
     const groups = Map.groupBy(this.seen, ({ member }) => member.group)
     return Math.max(...[...groups.values()].map((members) => mostAtOnce(members.map((one) => this.#outages(one)))))
@@ -191,7 +191,7 @@ export class Audit {
     return [...recorded.filter(({ fromMs }) => fromMs >= this.#countsFromMs), ...polls.proven]
   }
 
-  /** False where the peer did not answer. */
+  /** Returns false if the peer did not respond. */
   async #poll(seen: Seen, client: Client): Promise<boolean> {
     const askedMs = now()
     const status = await statusOf(client)
@@ -210,7 +210,7 @@ export class Audit {
     const object = status.objects[this.#init.object]
     seen.object = object
     const found = stateOf(object)
-    // Before it has served for the first time it is not down.
+    // A peer does not count as down before it has served for the first time.
     const state = found === '-' && (last === undefined || last.state === '.') ? '.' : found
     seen.history.push({ atMs: answeredMs, state })
     if (state !== (last?.state ?? '.')) this.#init.onChange(seen)
@@ -220,11 +220,11 @@ export class Audit {
   }
 }
 
-/** When upgrades kept an object from serving, by its peer's own record, Unix ms. */
+/** Returns the periods in which upgrades kept an object from serving, according to its peer, in Unix milliseconds. */
 export const outagesOf = ({ unavailableAt, unavailableMs }: ObjectStatus): Stretch[] =>
   unavailableAt.map((fromMs, index) => ({ fromMs, toMs: fromMs + unavailableMs[index]! }))
 
-/** Undefined where the peer does not answer. */
+/** Returns undefined if the peer does not respond. */
 async function statusOf(client: Client): Promise<Status | undefined> {
   try {
     return await client.status()
@@ -234,6 +234,6 @@ async function statusOf(client: Client): Promise<Status | undefined> {
   }
 }
 
-/** Unix ms with fractions, as peers record it. */
+/** Returns the time in fractional Unix milliseconds, as peers record it. */
 export const now = (): number => performance.timeOrigin + performance.now()
 const answered = (status: Status): number => status.answered.reduce((sum, { count }) => sum + count, 0)

@@ -1,4 +1,4 @@
-/** A real browser for tests of the page. */
+/** Starts a real browser for tests of the dashboard. */
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { type Browser, chromium } from 'playwright-core'
@@ -10,13 +10,13 @@ const path = (process.env['PATH'] ?? '')
   .flatMap((directory) => ['chromium', 'chromium-browser', 'google-chrome'].map((name) => join(directory, name)))
   .find((one) => existsSync(one))
 
-/** Undefined where none is installed, which it says. */
+/** If no browser is installed, prints a note and returns undefined. */
 export async function openBrowser(): Promise<Browser | undefined> {
   if (path === undefined) {
     console.log('      skipped: no chromium on the PATH (Debian: apt-get install chromium)')
     return undefined
   }
-  // Its own sandbox does not work for root.
+  // The browser's sandbox does not work for root.
   const args = process.getuid?.() === 0 ? [...FLAGS, '--no-sandbox'] : FLAGS
   return await chromium.launch({ executablePath: path, args })
 }

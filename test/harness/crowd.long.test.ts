@@ -7,7 +7,7 @@ import { FIXTURES, LiveFleet, until } from './fleet.ts'
 const PEERS = 30
 
 describe('many real peers on one host (test harness)', () => {
-  it('parts and one-sided pairs are counted', () => {
+  it('connected components and one-sided links are counted', () => {
     const look = (peer: string, ...neighbours: string[]) => ({ peer, neighbours })
     const pairs = [look('a', 'b'), look('b', 'a'), look('c', 'd'), look('d', 'c')]
     assert.deepEqual(partsOf(pairs), { parts: 2, oneSided: 0 })
@@ -15,7 +15,7 @@ describe('many real peers on one host (test harness)', () => {
     assert.deepEqual(partsOf([look('a'), look('b')]), { parts: 2, oneSided: 0 })
   })
 
-  it('M21, S14: thirty peers that knew only one another are one overlay; a pause holds all, and one that joins later', async () => {
+  it('M21, S14: thirty peers form one overlay, and a pause blocks all of them and a peer that joins later', async () => {
     const fleet = await LiveFleet.create()
     const crowd: Crowd = fleet.crowd(2)
     const all = async (what: string, count: number, holds: (look: Look) => boolean) => {
@@ -36,7 +36,7 @@ describe('many real peers on one host (test harness)', () => {
         const { parts, oneSided } = partsOf(await crowd.look())
         return parts === 1 && oneSided === 0
       })
-      // No peer begins it while the pause spreads.
+      // No peer starts this upgrade while the pause is spreading.
       const later = await fleet.variant('later', 'trivial', [
         ['immediately }', 'after }'],
         ['immediately()', "after({ delay: '1h' })"]

@@ -1,4 +1,4 @@
-/** Many peers of one fleet in a few processes of this host, on loopback. */
+/** Runs many peers of one fleet in a few processes on loopback. */
 import type { Look } from './embedded-peers.ts'
 import type { Observed } from './observer.ts'
 import { Worker } from './worker.ts'
@@ -8,7 +8,7 @@ export class Crowd {
   readonly #directory: string
   readonly #root: Uint8Array
 
-  /** @param flags of node, for each process */
+  /** @param flags the Node flags for each process */
   constructor(processes: number, directory: string, rootBytes: Uint8Array, flags: readonly string[] = []) {
     const module = new URL('./embedded-peers.ts', import.meta.url)
     this.#workers = Array.from({ length: processes }, () => new Worker(module, { flags }))
@@ -16,7 +16,7 @@ export class Crowd {
     this.#root = rootBytes
   }
 
-  /** The first peer starts alone; all others know only that one. @returns its addresses */
+  /** Starts the first peer alone, and then the others, which know only the first peer. @returns the first peer's addresses */
   async start(peers: number): Promise<string[]> {
     const names = Array.from({ length: peers }, (_, index) => `p${index}`)
     const addresses = await this.#start(0, names.slice(0, 1), [])
@@ -38,12 +38,12 @@ export class Crowd {
     return (await Promise.all(this.#workers.map(({ call }) => call.look()))).flat()
   }
 
-  /** What the peers did since the last call, by process; the first call begins the observation. */
+  /** Returns what the peers of each process did since the previous call. The first call starts the observation. */
   async observe(): Promise<Observed[]> {
     return await Promise.all(this.#workers.map(({ call }) => call.observe()))
   }
 
-  /** Of all processes together, since they began. */
+  /** Returns the total resource usage of all processes since they started. */
   async usage(): Promise<{ residentBytes: number; cpuMs: number }> {
     const all = await Promise.all(this.#workers.map(({ call }) => call.usage()))
     const sum = (of: 'residentBytes' | 'cpuMs') => all.reduce((total, one) => total + one[of], 0)
@@ -59,7 +59,7 @@ export class Crowd {
   }
 }
 
-/** Parts of the graph of neighbours, and pairs of which only one has the other for a neighbour. */
+/** Counts the connected components of the neighbour graph, and the pairs in which only one peer considers the other a neighbour. */
 export function partsOf(looks: readonly Pick<Look, 'peer' | 'neighbours'>[]): { parts: number; oneSided: number } {
   const neighbours = new Map(looks.map((look) => [look.peer, new Set(look.neighbours)]))
   const has = (one: string, other: string) => neighbours.get(one)?.has(other) === true

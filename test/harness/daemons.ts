@@ -1,4 +1,4 @@
-/** `upstart-peer` processes of one fleet on this host: started, started again where they stopped, and ended. */
+/** Starts, restarts and stops the `upstart-peer` processes of one fleet on this host. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
@@ -8,16 +8,16 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 
 const PROGRAM = fileURLToPath(new URL('../../node/bin/upstart-peer.js', import.meta.url))
-/** A starting peer needs a second of a core: more at once would only start later together. */
+/** A peer needs one CPU second to start, so starting more peers at once would only delay all of them. */
 const STARTING_AT_ONCE = 4
-/** A daemon that was asked to end does so within 5 s. */
+/** A daemon exits within 5 seconds of being asked to stop. */
 const END_MS = 6_000
 /**
- * The daemon sets flags of V8, which refuses code that was compiled under others: in a directory that it shared with the tests each
- * would compile anew what the other had left.
+ * The daemon sets V8 flags, and V8 rejects cached code that was compiled with other flags. If daemons and tests shared a cache
+ * directory, each would keep recompiling what the other had cached.
  */
 const SHARED = process.env['NODE_COMPILE_CACHE']
-/** Level of a log line of pino. */
+/** Pino's log level for warnings. */
 const WARNING = 40
 
 export interface DaemonInit {
@@ -27,9 +27,9 @@ export interface DaemonInit {
   /** Further options of `upstart-peer`. */
   flags?: readonly string[]
   environment?: NodeJS.ProcessEnv
-  /** What stands before the command, to run it elsewhere: in a network namespace. */
+  /** A prefix for the command, for example to run it in a network namespace. */
   inside?: readonly string[]
-  /** Path of the program. @default that of this checkout */
+  /** The path of the program. @default the program in this checkout */
   program?: string
 }
 
@@ -38,9 +38,9 @@ export interface Daemon {
   readonly group: string
   readonly peer: string
   readonly addresses: string[]
-  /** Address of its page. */
+  /** The URL of the peer's dashboard. */
   readonly http: string
-  /** Lines of its log, those of earlier processes included. */
+  /** The lines of the peer's log, including the lines of its earlier processes. */
   readonly stderr: string[]
   process: ChildProcess
 }
@@ -58,7 +58,7 @@ export class Daemons {
   readonly #directory: string
   readonly #root: string
   readonly #commands = new Map<Daemon, readonly string[]>()
-  /** Daemons that are to end. */
+  /** The daemons that are expected to exit. */
   readonly #ending = new Set<ChildProcess>()
   readonly #ended = Promise.withResolvers<never>()
 
@@ -77,7 +77,7 @@ export class Daemons {
     return await this.launch(command, more.environment, name, group)
   }
 
-  /** Starts several, each at a port that it can have again; all but the first know only the first. */
+  /** Starts several peers, each on a port that it can reuse after a restart. All peers except the first know only the first. */
   async spawnAll(inits: readonly DaemonInit[], onStart: () => void = () => undefined): Promise<void> {
     const start = async (init: DaemonInit): Promise<Daemon> => {
       const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`]
@@ -86,7 +86,7 @@ export class Daemons {
       onStart()
       return daemon
     }
-    // The first one leaves its compiled code to all others.
+    // The first peer fills the compile cache for all the others.
     await start(inits[0]!)
     const left = inits.slice(1).values()
     const startNext = async (): Promise<void> => {
@@ -107,7 +107,7 @@ export class Daemons {
     return daemon
   }
 
-  /** Ends a daemon and waits until it is gone. After SIGKILL the processes that it started go on for a moment. */
+  /** Stops a daemon and waits until it has exited. After SIGKILL, its child processes keep running for a moment. */
   async stop({ process: child }: Daemon, signal: 'SIGTERM' | 'SIGKILL' = 'SIGKILL'): Promise<void> {
     this.#ending.add(child)
     if (hasEnded(child)) return
@@ -116,7 +116,7 @@ export class Daemons {
     await exit
   }
 
-  /** Starts a daemon that ended by the same command, on what it left. @param environment of this process only */
+  /** Restarts a daemon with the same command and data. @param environment variables that apply only to the new process */
   async restart(daemon: Daemon, environment?: NodeJS.ProcessEnv): Promise<void> {
     const started = await this.#start(this.#commands.get(daemon)!, environment, daemon.stderr)
     if (started.addresses[0] !== daemon.addresses[0])
@@ -126,16 +126,16 @@ export class Daemons {
     Object.assign(daemon, started)
   }
 
-  /** Rejects when `work` does, or a daemon ends by itself. */
+  /** Rejects if `work` rejects, or if a daemon exits unexpectedly. */
   async guard<Result>(work: Promise<Result>): Promise<Result> {
     return await Promise.race([work, this.#ended.promise])
   }
 
-  /** Warnings in the logs of all, the last of each daemon last. */
+  /** Returns the warnings in the logs of all daemons, in chronological order for each daemon. */
   warnings(): string[] {
     return this.all.flatMap(({ name, stderr }) =>
       stderr.flatMap((line) => {
-        // What is not JSON are the last words of a runtime.
+        // A line that is not JSON is the crash output of the runtime.
         if (!line.startsWith('{')) return line.trim() === '' ? [] : [`${name}: ${line}`]
         const { level, msg, time: _, ...rest } = JSON.parse(line) as { level: number; time: number; msg: string }
         return level < WARNING ? [] : [`${name}: ${msg} ${JSON.stringify(rest)}`]
@@ -143,7 +143,7 @@ export class Daemons {
     )
   }
 
-  /** @param signal SIGTERM: each ends in order, with the processes that it started */
+  /** @param signal with SIGTERM, each daemon shuts down cleanly, along with its child processes */
   async end(signal: 'SIGTERM' | 'SIGKILL' = 'SIGKILL'): Promise<void> {
     for (const { process: child } of this.all) this.#ending.add(child)
     const left = this.all.map(({ process: child }) => child).filter((child) => !hasEnded(child))
@@ -158,7 +158,7 @@ export class Daemons {
     )
   }
 
-  /** Writes each log beside the data of its peer, as NAME.log. */
+  /** Writes each log to NAME.log, next to the peer's data directory. */
   async saveLogs(): Promise<void> {
     for (const { name, stderr } of this.all) await writeFile(join(this.#directory, `${name}.log`), stderr.join('\n'))
   }
@@ -186,7 +186,7 @@ export class Daemons {
   }
 }
 
-/** Below the range from which systems take ports for outgoing connections: it stays free while its peer is down. */
+/** Returns a port below the ephemeral range, so that the port stays free while its peer is down. */
 export async function freePort(): Promise<number> {
   for (;;) {
     const port = 20_000 + Math.floor(Math.random() * 10_000)

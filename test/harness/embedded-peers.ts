@@ -1,6 +1,6 @@
 /**
- * Peers in this process, whose objects run here, too: a child process for each object would be most of what a test or a
- * bench of many peers costs. Run by a `Worker` the functions start, look at and end several peers of another process.
+ * Runs peers and their objects in this process, because a child process for each object would dominate the cost of a test or
+ * benchmark with many peers. Through a `Worker`, these functions start, inspect and stop peers in another process.
  */
 import { join } from 'node:path'
 import { pino } from 'pino'
@@ -10,7 +10,7 @@ import { InlineHost } from './inline-host.ts'
 import { type Observed, Observer } from './observer.ts'
 import './threads.ts'
 
-/** @param configuration as for `upstart-peer`, without its root */
+/** @param configuration the same settings as for `upstart-peer`, except for the root */
 export async function startHere(
   configuration: Readonly<Record<string, unknown>>,
   rootBytes: Uint8Array
@@ -19,20 +19,20 @@ export async function startHere(
   return await startPeer({ ...parsed, rootBytes, log: pino({ level: 'silent' }), host: new InlineHost() })
 }
 
-/** One peer at one moment. */
+/** A snapshot of one peer. */
 export interface Look {
   peer: string
   addresses: string[]
-  /** Version of its newest entry. */
+  /** The version of the peer's newest entry. */
   head: number
-  /** Version that its object serves; 0: none. */
+  /** The version that its object serves, or 0 if it serves none. */
   serving: number
   /** Why its object waits. */
   reason: string
   neighbours: string[]
   /** How many peers it knows, itself included. */
   known: number
-  /** Messages sent, by their kind. */
+  /** The number of messages sent, by kind. */
   sent: Record<string, number>
 }
 
@@ -59,13 +59,13 @@ export function look(): Look[] {
   })
 }
 
-/** What the peers did since the last call; the first one begins the observation. */
+/** Returns what the peers did since the previous call. The first call starts the observation. */
 export function observe(): Observed {
   observer ??= new Observer()
   return observer.take()
 }
 
-/** Of this process since it began. */
+/** Returns the resource usage of this process since it started. */
 export function usage(): { residentBytes: number; cpuMs: number } {
   const { user, system } = process.cpuUsage()
   return { residentBytes: process.memoryUsage().rss, cpuMs: (user + system) / 1000 }

@@ -1,4 +1,4 @@
-/** What may happen to an `upstart-peer` and its processes, and a run of such faults at moments drawn from a seed (SPEC K36, K38). */
+/** Injects faults into `upstart-peer` and its child processes, at times that are derived from a seed (SPEC K36, K38). */
 import { execFileSync } from 'node:child_process'
 import { mkdir, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,11 +11,11 @@ export interface HostedProcess {
   parent: number
   /** `object`, `transform`, or `other`. */
   role: string
-  /** Version whose code it runs; 0: unknown. */
+  /** The version whose code the process runs, or 0 if it is unknown. */
   version: number
 }
 
-/** Processes that daemons started for a data directory, by their command lines (SPEC H6); their daemon may be gone. */
+/** Finds the processes that daemons started for a data directory, by their command lines (SPEC H6). Their daemon may have exited. */
 export function hostedProcesses(directory: string): HostedProcess[] {
   const options = { encoding: 'utf8', maxBuffer: 2 ** 26 } as const
   const lines = execFileSync('ps', ['-axww', '-o', 'pid=,ppid=,args='], options).split('\n')
@@ -27,23 +27,26 @@ export function hostedProcesses(directory: string): HostedProcess[] {
   })
 }
 
-/** SIGKILL for a process: the daemon, the daemon with all that it started, its object's, or its TF's. */
+/** The targets of SIGKILL: the daemon, the daemon with all its children, the object's process, or the transform function's process. */
 export const KILLS = ['daemon', 'all', 'object', 'transform'] as const
 export type Kill = (typeof KILLS)[number]
-/** `stop`: SIGSTOP for seconds. `disk`: full for seconds. `clock`: wrong for one life of the daemon. */
+/**
+ * `stop` sends SIGSTOP for a few seconds, `disk` fills the disk for a few seconds, and `clock` runs one daemon process with a
+ * wrong clock.
+ */
 export type Fault = Kill | 'stop' | 'disk' | 'clock'
 
 const MOST_DOWN_MS = 1_000
 const [LEAST_HELD_MS, MOST_HELD_MS] = [500, 3_500]
 const DISK_MB = 192
-/** Loaded before a daemon whose clock is to be wrong. */
+/** The module that is preloaded into a daemon to make its clock wrong. */
 const CLOCK = join(import.meta.dirname, '../fixtures/wrong-clock.ts')
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
-/** A wrong zone, a day, later than anything signed expires, and earlier than anything was signed. */
+/** The clock errors: a wrong time zone, a day, a time after all signatures have expired, and a time before anything was signed. */
 const WRONG_BY_MS = [-HOUR_MS, HOUR_MS, -DAY_MS, DAY_MS, 500 * DAY_MS, -9_000 * DAY_MS]
 
-/** False where the process has ended. */
+/** Returns false if the process has already exited. */
 function signal(pid: number, name: NodeJS.Signals): boolean {
   try {
     process.kill(pid, name)
@@ -56,28 +59,28 @@ function signal(pid: number, name: NodeJS.Signals): boolean {
 
 export interface FaultsInit {
   daemons: Daemons
-  /** Where the daemons have their data. */
+  /** The directory that contains the daemons' data. */
   directory: string
   random: Generator
-  /** What may happen; a fault that stands here twice is drawn twice as often. */
+  /** The possible faults. A fault that is listed twice is drawn twice as often. */
   faults: readonly Fault[]
-  /** Of one peer. @default no bound */
+  /** The maximum number of faults per peer. @default no limit */
   most?: number
   /** Resolves when the peer has recovered. @default at once */
   recovered?(daemon: Daemon): Promise<void>
   say(line: string): void
 }
 
-/** One fault that happened. */
+/** A fault that was injected. */
 export interface Happened {
   peer: string
   fault: Fault
-  /** The last command that the daemon had given to its host; null: none for a while. */
+  /** The last command that the daemon had sent to its host, or null if it had sent none for a while. */
   command: string | null
   text: string
 }
 
-/** Most faults come so long after the next step of a peer's upgrade, the others after this while without one. */
+/** Most faults follow the next step of a peer's upgrade within `AFTER_STEP_MS`. If there is no step, a fault comes after `NO_STEP_MS`. */
 const [AFTER_STEP_MS, NO_STEP_MS] = [300, 1_500]
 const COMMAND = /"msg":"host command".*/
 
@@ -90,7 +93,7 @@ export class Faults {
     this.#init = init
   }
 
-  /** Faults on several peers at a time, one after the other on each, until `isOver`; then all are up. */
+  /** Injects faults into several peers concurrently, one fault at a time per peer, until `isOver`. All peers are up afterwards. */
   async run(atOnce: number, isOver: () => boolean): Promise<void> {
     const hand = async (): Promise<void> => {
       while (!isOver()) await this.#round()
@@ -123,7 +126,7 @@ export class Faults {
     return await this.#kill(fault, daemon, random)
   }
 
-  /** The object's process stands in for a TF that does not run, the daemon for an object that does not. */
+  /** If no transform function is running, kills the object's process instead. If no object is running, kills the daemon. */
   async #kill(wanted: Kill, daemon: Daemon, random: Generator): Promise<Pick<Happened, 'fault' | 'text'>> {
     const processes = this.#processesOf(daemon)
     const role = [wanted, 'object' as const].find((one) => processes.some((process) => process.role === one))
@@ -182,7 +185,7 @@ export class Faults {
   }
 }
 
-/** The next command that a daemon gives to its host, by its log; null: none comes in time. Needs `--log-level debug`. */
+/** Waits for the next host command in a daemon's log, and returns null on a timeout. This requires `--log-level debug`. */
 async function nextCommand({ stderr }: Daemon, boundMs: number): Promise<string | null> {
   const from = stderr.length
   for (const endMs = performance.now() + boundMs; performance.now() < endMs; await delay(5)) {
@@ -192,7 +195,10 @@ async function nextCommand({ stderr }: Daemon, boundMs: number): Promise<string 
   return null
 }
 
-/** Gives each directory a small disk, which can be filled. @returns what unmounts them; undefined where mounting is not allowed */
+/**
+ * Mounts a small disk on each directory, so that it can be filled.
+ * @returns a function that unmounts them, or undefined if mounting is not allowed
+ */
 export async function smallDisks(directories: readonly string[]): Promise<(() => void) | undefined> {
   const mounted: string[] = []
   const unmount = () => {

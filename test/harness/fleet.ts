@@ -43,11 +43,11 @@ type Said = StatementBody extends infer Body
     : never
   : never
 
-/** The pause after a poll is many times as long as the poll: polling must not slow the peers down. */
+/** The pause after a poll is this many times as long as the poll, so that polling does not slow the peers down. */
 const PAUSE_FOR_POLL = 12
 const [LEAST_PAUSE_MS, MOST_PAUSE_MS] = [40, 150]
 
-/** Polls until a condition holds. @throws Error with `what` and the result of `explain`, if it does not within the bound */
+/** Polls until a condition holds. @throws Error with `what` and the result of `explain`, after a timeout */
 export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,
@@ -66,8 +66,8 @@ export async function until(
 }
 
 /**
- * The call is refused as Unavailable until its deadline. Where the deadline cuts an attempt that is under way, as on a busy
- * machine, the error only says that, so the call is made again.
+ * Asserts that a call is refused as Unavailable until its deadline. On a busy machine the deadline may interrupt an attempt,
+ * and the error then reports only the deadline, so the call is retried.
  */
 export async function assertUnavailable(call: () => Promise<unknown>, message = /./): Promise<void> {
   const error: Error = await call().then(
@@ -80,8 +80,8 @@ export async function assertUnavailable(call: () => Promise<unknown>, message = 
 }
 
 /**
- * Every fleet has the same keys, and packing is deterministic (SPEC U9): what was packed once in this run of the tests, in
- * whichever process, is used again. Packing takes half a second of processor time.
+ * Every fleet has the same keys, and packing is deterministic (SPEC U9), so all processes of a test run share the packed
+ * upgrades. Packing takes half a second of CPU time.
  */
 const PACKED = process.env['UPSTART_TEST_PACKED']
 
@@ -114,14 +114,14 @@ export class LiveFleet {
     return this.#keys ?? assert.fail('the keys of this fleet are files in its directory')
   }
 
-  /** @param offset of its keys: another one is another fleet */
+  /** @param offset selects the keys, so a different offset gives a different fleet */
   static async create(offset = 0, isPrivate = false, within = tmpdir()): Promise<LiveFleet> {
     const fleet = new LiveFleet(testFleet(offset, FAR, isPrivate))
     await fleet.#open(within)
     return fleet
   }
 
-  /** The same object for each test of a suite, with nothing of the test before. */
+  /** Returns one object for all tests of a suite, which is reset before each test. */
   static ofEachTest(): LiveFleet {
     const fleet = new LiveFleet(testFleet(0, FAR))
     beforeEach(() => fleet.#open())
@@ -129,7 +129,7 @@ export class LiveFleet {
     return fleet
   }
 
-  /** One that the tests of a suite share. */
+  /** Returns a fleet that the tests of a suite share. */
   static ofSuite(): LiveFleet {
     const fleet = new LiveFleet(testFleet(0, FAR))
     before(() => fleet.#open())
@@ -164,7 +164,7 @@ export class LiveFleet {
     return first === undefined ? [] : [first]
   }
 
-  /** A peer in this process. So are its objects, unless a test needs what only processes do: to die, to hang, to be cut. */
+  /** Starts a peer in this process. Its objects also run in this process, unless a test needs them to crash, hang or be killed. */
   async embed(
     name: string,
     group: string | null = 'g0',
@@ -211,7 +211,7 @@ export class LiveFleet {
     return await this.processes.spawn({ name, group, bootstrap, flags: [...NO_SANDBOX, ...flags], ...more })
   }
 
-  /** Several peers in each of a few other processes. */
+  /** Runs several peers in each of a few child processes. */
   crowd(processes: number, flags?: readonly string[]): Crowd {
     const crowd = new Crowd(processes, this.directory, this.keys.rootBytes, flags)
     this.#crowds.push(crowd)
@@ -255,7 +255,7 @@ export class LiveFleet {
     return signStatement(body, expires, [this.keys.operator])
   }
 
-  /** Signs roster 1 of every group that the client's peer knows of, once it knows `count` peers. */
+  /** Waits until the client's peer knows `count` peers, and then signs roster 1 of every group that it knows. */
   async rosters(client: Client, count: number): Promise<void> {
     let status: Status | undefined
     await until(`${count} peers are known`, async () => {
@@ -270,14 +270,14 @@ export class LiveFleet {
     }
   }
 
-  /** Packs and signs an upgrade of the examples on top of those packed before. */
+  /** Packs and signs an example as the next upgrade. */
   async pack(example: string, source = join(EXAMPLES, example)): Promise<UpgradeFile> {
     const file = await this.packBeside(source, this.entries)
     this.entries.push(file.envelope)
     return file
   }
 
-  /** Packs and signs an upgrade on parents of one's own choice. */
+  /** Packs and signs an upgrade with explicitly chosen parents. */
   async packBeside(
     source: string,
     parents: readonly Envelope<Manifest>[],
@@ -287,13 +287,13 @@ export class LiveFleet {
     const out = join(this.directory, `${this.#files.length + 1}.upgrade`)
     const signers = this.keys.release.slice(0, 2)
     const key = [fleet, source, ...parents.map(({ hash }) => hash), '', ...rivals.map(({ hash }) => hash)].join('\n')
-    // Sources in this fleet's own folder are made by a test, and may change.
+    // Sources in this fleet's own folder were created by a test, and may change.
     const isShared = PACKED !== undefined && !source.startsWith(this.directory)
     const known = join(PACKED ?? '', hash('sha256', key))
     if (isShared && existsSync(known)) await copyFile(known, out)
     else await pack({ source, fleet, parents, rivals, files: this.#paths, expiresMs: FAR, out, signers })
     if (isShared && !existsSync(known)) {
-      // Whole or not at all, for others look for it.
+      // Publish the file atomically, because other processes look for it.
       await copyFile(out, `${known}.${process.pid}`)
       await rename(`${known}.${process.pid}`, known)
     }
@@ -303,7 +303,7 @@ export class LiveFleet {
     return file
   }
 
-  /** A copy of an upgrade of `test/fixtures/fleet`, with texts of its `upgrade.ts` replaced. @returns its directory */
+  /** Copies an upgrade in `test/fixtures/fleet`, and replaces strings in its `upgrade.ts`. @returns the directory of the copy */
   async variant(name: string, fixture: string, changes: [string, string][]): Promise<string> {
     const copy = join(this.directory, name)
     await cp(join(FIXTURES, fixture), copy, { recursive: true })
@@ -319,7 +319,10 @@ export class LiveFleet {
     return copy
   }
 
-  /** Flips a bit in each value of a stopped peer's store that holds `text`, as a disk may: its pages stay sound. @returns how many */
+  /**
+   * Flips a bit in each value that contains `text` in a stopped peer's store, and leaves the pages valid.
+   * @returns the number of changed values
+   */
   async rot(name: string, text: string): Promise<number> {
     const file = join(this.directory, name, 'peer.sqlite')
     const bytes = await readFile(file)
@@ -345,7 +348,7 @@ export class LiveFleet {
   }
 }
 
-/** Whether all that a peer knows of run `version` of `object` and serve. */
+/** Returns whether all peers in a status serve `version` of `object`. */
 export const allAt = (status: Status, object: string, version: number, count: number): boolean =>
   status.peers.filter(
     (one) =>

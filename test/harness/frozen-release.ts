@@ -1,4 +1,4 @@
-/** Releases of `test/fixtures/releases`, as `scripts/freeze.ts` froze them (SPEC J3). */
+/** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze.ts` recorded (SPEC J3). */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -20,11 +20,11 @@ const RELEASES = join(ROOT, 'test/fixtures/releases')
 /** The names of the supported releases, oldest first. */
 export const releases: readonly string[] = EARLIER_RELEASES.map(({ name }) => name)
 
-/** The same disk under two releases: that which stored what lies there, and the present one. */
+/** Runs the current release on the data that an earlier release stored. */
 export class FrozenRelease {
-  /** What was written by hand: programs for its API. */
+  /** The directory of the hand-written programs that use the release's API. */
   readonly programs: string
-  /** What `schedules.ts` among them defined there. */
+  /** The schedules that the program `schedules.ts` defined under that release. */
   readonly schedules: unknown
   readonly old: Place
   readonly present: Place
@@ -37,7 +37,7 @@ export class FrozenRelease {
   constructor(name: string, environment: Record<string, string>) {
     const fixtures = join(RELEASES, name)
     this.programs = join(fixtures, 'programs')
-    // Where no installed package is found.
+    // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
     for (const archive of ['package', 'stored']) {
       mkdirSync(join(this.#unpacked, archive))
@@ -51,23 +51,23 @@ export class FrozenRelease {
     this.#answers = JSON.parse(readFileSync(this.file('answers.json'), 'utf8'))
   }
 
-  /** Where something lies that it stored, or that a test adds. */
+  /** Returns the path of a file that the release stored, or that a test adds. */
   file(name: string): string {
     return join(this.old.directory, name)
   }
 
-  /** What `upstart` of that release answered to the first command that begins with these words. */
+  /** Returns the release's recorded output for the first `upstart` command that begins with these words. */
   answer(...words: string[]): any {
     return this.#answers.find(([args]) => words.every((word, at) => args[at] === word))?.[1]
   }
 
-  /** Runs the present `upstart`, whose answer must have every field that the release's had. */
+  /** Runs the current `upstart`, and checks that its output has every field that the release's output had. */
   async upstart(...args: string[]): Promise<any> {
     const { code, out, error } = await inProcess(this.old.directory, [...args, '--json'], 'upstart')
     assert.equal(code, 0, `upstart ${args.join(' ')}: ${out}${error}`)
     const answer = JSON.parse(out)
     const command = args.slice(0, args[0] === 'root' ? 2 : 1)
-    // Answers about an upgrade, a root or a statement differ.
+    // The output differs between an upgrade, a root and a statement.
     const released = this.#answers.filter(
       ([words, one]) => isAlike(words.slice(0, command.length), command) && isAlike((one as any).kind, answer.kind)
     )
@@ -81,15 +81,15 @@ export class FrozenRelease {
   }
 }
 
-/** Objects with a key for each thing of a kind, not for each field. */
+/** The objects that are maps with arbitrary keys, rather than records with fixed fields. */
 const MAPS = new Set(['sent', 'phases', 'labels', 'packages'])
 
 /**
- * Every field that `released` has is in `answer`, and of the same type. Of a list each element has what all released ones
- * have.
+ * Checks that `answer` has every field of `released`, with the same type. Each list item must have the fields that all released
+ * items have.
  */
 export function assertFields(answer: unknown, released: unknown, place: string): void {
-  // What may be null is so at some moments only.
+  // A nullable field is null only at some moments.
   if (released === null || answer === null) return
   assert.equal(typeof answer, typeof released, place)
   if (Array.isArray(released)) {
@@ -103,7 +103,7 @@ export function assertFields(answer: unknown, released: unknown, place: string):
   }
 }
 
-/** @returns one value with the fields that all of them have; none if there are none */
+/** @returns one value with the fields that all values have, or an empty array if there are no values */
 function commonTo(all: readonly unknown[]): unknown[] {
   const [first] = all
   if (typeof first !== 'object' || first === null) return all.slice(0, 1)
@@ -116,7 +116,7 @@ function commonTo(all: readonly unknown[]): unknown[] {
   return [Object.fromEntries(shared)]
 }
 
-/** Lets programs of these fixtures import the present sources by the names that the package exports. */
+/** Lets the fixtures' programs import the current sources under the names that the package exports. */
 export function exportSources(): { deregister(): void } {
   const { name, exports } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
   const sources = new Map(

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { type Host, HostNetwork } from './host-network.ts'
 
-/** Answers each connection with the address that it comes from. */
+/** A server that responds to each connection with the client's address. */
 const SERVER = `require('node:net').createServer((socket) => socket.end(socket.remoteAddress))
   .listen(4001, '0.0.0.0', () => console.log('listens'))`
 const CLIENT = `const socket = require('node:net').connect(4001, process.argv[1]).setEncoding('utf8')
@@ -11,7 +11,7 @@ const CLIENT = `const socket = require('node:net').connect(4001, process.argv[1]
   socket.on('data', console.log).on('error', ({ message }) => console.log(message))`
 
 describe('hosts on one machine (test harness)', () => {
-  it('a router hides its hosts, and lets in what belongs to them or has a port forwarded; nothing outlives it', async function () {
+  it('a router hides its hosts, admits only replies and forwarded ports, and leaves nothing behind', async function () {
     const network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const listeners: ChildProcess[] = []
@@ -27,7 +27,7 @@ describe('hosts on one machine (test harness)', () => {
       const server = network.host('server').join(outside, '198.51.100.1/24')
       const homes = [2, 3].map((number) => {
         const inside = network.segment()
-        // Only the second has a port forwarded.
+        // Only the second router forwards a port.
         const forwards: Record<number, string> = number === 2 ? {} : { 4001: '192.168.0.2:4001' }
         const outer = `198.51.100.${number}`
         network.router(`router${number}`, {

@@ -15,22 +15,22 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { Worker } from './worker.ts'
 
-/** A command that ends with this process, also when this one is killed. */
+/** A command prefix that makes the command exit with this process, even if this process is killed. */
 const BOUND_TO_US = ['setpriv', '--pdeathsig', 'KILL']
-/** The shell's own namespaces: nothing that is mounted or linked here is seen outside. */
+/** The shell has its own namespaces, so mounts and links that are created here are invisible outside. */
 const HOLD =
   'type ip nft >&2 && mount -t tmpfs tmpfs /run && mkdir /run/netns && ip link set lo up && echo ready && exec cat'
 
-/** A switch: whatever joins it reaches everything else on it, and nothing beyond. */
+/** A network switch. Its hosts can reach each other, but nothing outside the segment. */
 export interface Segment {
   readonly name: string
 }
 
 export interface RouterInit {
-  /** Segment and address of the side whose hosts it hides behind its outer address. */
+  /** The segment and address of the side whose hosts are hidden behind the router's outer address. */
   inside: readonly [Segment, string]
   outside: readonly [Segment, ...string[]]
-  /** Port of the outer address → address and port inside, as `10.0.0.2:4001`. @default none */
+  /** Maps each port of the outer address to an inner address and port, such as `10.0.0.2:4001`. @default none */
   forwards?: Readonly<Record<number, string>>
 }
 
@@ -45,7 +45,7 @@ export class HostNetwork {
     this.#enter = [...BOUND_TO_US, 'nsenter', `--mount=${namespaces}/mnt`, `--net=${namespaces}/net`]
   }
 
-  /** Undefined where this process may not make namespaces. @throws Error with the output of the tools for any other failure */
+  /** Returns undefined if this process may not create namespaces. @throws Error with the output of the tools for any other failure */
   static async create(): Promise<HostNetwork | undefined> {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return undefined
     const [command, ...args] = [...BOUND_TO_US, 'unshare', '--mount', '--net', 'sh', '-c', HOLD]
@@ -71,7 +71,7 @@ export class HostNetwork {
     return new Host(this, name, this.#enter)
   }
 
-  /** It forwards what is asked of it from inside, and from outside only what belongs to that or has a port forwarded. */
+  /** Adds a router that forwards all outgoing traffic, but admits only replies and connections to forwarded ports. */
   router(name: string, { inside, outside, forwards = {} }: RouterInit): Host {
     const router = this.host(name)
       .join(...inside)
@@ -97,7 +97,7 @@ export class HostNetwork {
     return router
   }
 
-  /** A name that every host knows; one that runs already does not learn it. */
+  /** Adds a host name for all hosts. A host that is already running does not learn the name. */
   name(name: string, address: string): void {
     this.shell(
       `[ -e /run/hosts ] || cp /etc/hosts /run/hosts`,
@@ -106,12 +106,12 @@ export class HostNetwork {
     )
   }
 
-  /** Runs commands on the wire itself, where the segments are, until one fails. @throws Error with what it says */
+  /** Runs commands in the namespace of the segments, and stops at the first failure. @throws Error with the command's output */
   shell(...commands: readonly string[]): void {
     output([...this.#enter, 'sh', '-e'], commands.join('\n'))
   }
 
-  /** Ends every host with all that runs there. */
+  /** Stops every host and all its processes. */
   async close(): Promise<void> {
     if (this.#holder.exitCode !== null) return
     this.shell('for host in $(ls /run/netns); do ip netns pids $host | xargs -r kill -s KILL; done')
@@ -123,7 +123,7 @@ export class HostNetwork {
 
 export class Host {
   readonly name: string
-  /** What stands before a command that is to run on this host. */
+  /** The prefix that runs a command on this host. */
   readonly inside: readonly string[]
   readonly #network: HostNetwork
   #interfaces = 0
@@ -135,7 +135,7 @@ export class Host {
     network.shell(`ip netns add ${name}`, `ip -n ${name} link set lo up`)
   }
 
-  /** One more interface, eth0 first, with these addresses (`10.0.0.1/24`), which can be used at once. */
+  /** Adds an interface, starting with eth0. Its addresses, such as `10.0.0.1/24`, are usable immediately. */
   join(segment: Segment, ...addresses: string[]): this {
     const own = `eth${this.#interfaces++}`
     const port = `${this.name}-${own}`
@@ -149,19 +149,19 @@ export class Host {
     return this
   }
 
-  /** Everything that is on none of its segments goes there. */
+  /** Sets the default gateway. */
   route(gateway: string): this {
     this.#network.shell(`ip -n ${this.name} route add default via ${gateway}`)
     return this
   }
 
-  /** Loads rules of nftables. */
+  /** Loads nftables rules. */
   filter(rules: string): this {
     output([...this.inside, 'nft', '-f', '-'], rules)
     return this
   }
 
-  /** @returns what it prints; @throws Error with what it says */
+  /** @returns the command's output @throws Error with the command's error output */
   run(...command: readonly string[]): string {
     return output([...this.inside, ...command])
   }
@@ -187,7 +187,7 @@ export class NamespaceClient {
   readonly injectStatement: Worker<Program>['call']['injectStatement']
   readonly injectUpgrade: Worker<Program>['call']['injectUpgrade']
 
-  /** @param inside what stands before a command that is to run in the namespace */
+  /** @param inside the prefix that runs a command in the namespace */
   constructor(
     { inside }: { inside: readonly string[] },
     root: string,

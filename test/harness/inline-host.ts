@@ -120,7 +120,7 @@ export class InlineHost implements Host {
   }
 }
 
-/** All that ran, some of which was dropped with open files: node ends a process that collects a file handle as garbage. */
+/** Keeps every runtime alive. Some were dropped with open files, and Node exits if it garbage-collects a file handle. */
 const everStarted: ObjectRuntime[] = []
 
 class InlineObject implements ObjectProcess {
@@ -244,7 +244,7 @@ function bounded(value: Encoded, maxFrameBytes: number): Encoded {
   return value
 }
 
-/** The answer, or an error at the deadline or cancellation of the call; then `cancel` is called. */
+/** Returns the response, or calls `cancel` and fails when the call reaches its deadline or is cancelled. */
 function untilDeadline(call: Awaited, answer: Promise<Encoded>, cancel = (): void => undefined): Promise<Encoded> {
   return new Promise((resolve, reject) => {
     const stop = onDeadline(call, (error) => {

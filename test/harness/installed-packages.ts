@@ -1,15 +1,15 @@
-/** A package that the lock file names, laid as npm lays it in the directory of a service that uses it. */
+/** Copies a package from the lock file into a service's directory, in the layout that npm would create. */
 import { existsSync } from 'node:fs'
 import { cp, mkdir, readdir, readFile, symlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 
 const PACKAGES = resolve(import.meta.dirname, '../../node_modules')
 
-/** @param installed name under which the package lies here @param name its own name, which it gets there */
+/** @param installed the name under which the package is installed here @param name the name that it gets in the service's directory */
 export async function installPackage(installed: string, name: string, directory: string): Promise<void> {
   const target = join(directory, 'node_modules')
   const done = new Set<string>()
-  /** Copies a package with those that lie in it, and what they all need from beside it. */
+  /** Copies a package with its nested packages, and with the hoisted packages that they depend on. */
   const install = async (from: string, to: string): Promise<void> => {
     if (done.has(from)) return
     done.add(from)
@@ -39,7 +39,7 @@ async function packagesIn(directory: string): Promise<string[]> {
   return (await Promise.all(found)).flat()
 }
 
-/** As node looks for it. */
+/** Resolves a package as Node does. */
 function packageFor(from: string, name: string): string {
   for (let at = from; ; at = dirname(at)) {
     const found = join(at, 'node_modules', name)

@@ -1,4 +1,4 @@
-/** A client of an HTTP service that knows nothing of upgrades: it writes all the time, repeats nothing, and notes what became of it. */
+/** A client of an HTTP service that is unaware of upgrades. It writes continuously, never retries, and records each outcome. */
 import { once } from 'node:events'
 import { Agent, type IncomingHttpHeaders, type IncomingMessage, request } from 'node:http'
 import { text } from 'node:stream/consumers'
@@ -10,7 +10,7 @@ const PAUSE_MS = 10
 export class LedgerClient {
   /** Names of the writes that the service has acknowledged. */
   readonly acknowledged: string[] = []
-  /** Why requests have failed. */
+  /** The errors of failed requests. */
   readonly refused: string[] = []
   readonly #port: number
   readonly #agent = new Agent({ keepAlive: true })
@@ -21,7 +21,7 @@ export class LedgerClient {
     this.#port = port
   }
 
-  /** @throws Error unless the answer is a success */
+  /** @throws Error unless the response is a success */
   async ask(
     method: string,
     path: string,
@@ -36,7 +36,7 @@ export class LedgerClient {
     return { headers: answer.headers, body: said === '' ? undefined : JSON.parse(said) }
   }
 
-  /** Starts a writer. @param read follows each write that was acknowledged */
+  /** Starts a writer. @param read called after each acknowledged write */
   write(prefix: string, write: (name: string) => Promise<unknown>, read: (name: string) => Promise<unknown>): void {
     const writer = async (): Promise<void> => {
       for (let number = 0; !this.#isOver; number++) {
@@ -54,14 +54,14 @@ export class LedgerClient {
     this.#writers.push(writer())
   }
 
-  /** Waits until so many more writes are acknowledged. */
+  /** Waits until `count` more writes are acknowledged. */
   async more(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count
     const isDone = () => this.acknowledged.length >= wanted
     await until(`${count} more writes`, isDone, 120_000, () => this.refused.slice(-3))
   }
 
-  /** Ends the writers. */
+  /** Stops the writers. */
   async end(): Promise<void> {
     this.#isOver = true
     await Promise.all(this.#writers.splice(0))

@@ -1,14 +1,14 @@
 /**
- * Is a history of one key linearizable? A search after Wing and Gong: some order of the operations, each at one instant
- * between its call and its reply, must explain every reply. Every write has a value of its own, so what a
- * compare-and-set expected is known by value. An operation without a reply may have had its effect at any time, or never.
+ * Checks whether the history of one key is linearizable, with the search of Wing and Gong. Some order of the operations, each
+ * at one instant between its call and its reply, must explain every reply. Every write has a unique value, so the value
+ * identifies what a compare-and-set expected. An operation without a reply may have taken effect at any time, or never.
  */
 export type Operation = {
   what: string
   calledAt: number
-  /** Infinity: no reply; the effect may be missing. */
+  /** Infinity means that there was no reply, so the operation may not have taken effect. */
   repliedAt: number
-  /** The value after it, or undefined if it cannot be executed with this reply on `value`. */
+  /** Returns the value after the operation, or undefined if the operation cannot give this reply on `value`. */
   apply(value: string | null): { value: string | null } | undefined
 }
 

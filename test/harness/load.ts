@@ -1,6 +1,6 @@
 /**
- * Clients that write and read keys at every version that is served, and hold each answer against a ledger: what was
- * acknowledged, and what calls of unknown outcome may have done (SPEC K32, K38).
+ * Clients that write and read keys at every served version (SPEC K32, K38). They compare each response with a ledger of
+ * acknowledged writes, and of writes whose outcome is unknown.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Client } from '../../node/client.ts'
@@ -8,17 +8,17 @@ import { CallError } from '../../src/errors.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { CallRequest, Value } from '../../src/versions/author-api.ts'
 
-/** What the versions of a class with keys mean to each other. */
+/** Describes how the versions of a key-value class relate to each other. */
 export interface Model<State> {
   /** State of a key that was never written. */
   readonly absent: State
-  /** State after a write at a version; null: a deletion. */
+  /** Returns the state after a write at a version. A null value is a deletion. */
   write(state: State, version: number, value: string | null): State
-  /** What a read at a version answers. */
+  /** Returns the result of a read at a version. */
   read(state: State, version: number): string | null
 }
 
-/** How a class with keys is called. */
+/** Describes how to call a key-value class. */
 export interface Subject<State> extends Model<State> {
   className(version: number): string
   canDelete(version: number): boolean
@@ -27,15 +27,15 @@ export interface Subject<State> extends Model<State> {
 }
 type Call = (method: string, ...args: Value[]) => Promise<Value>
 
-/** For each key the states that it may be in. One operation at a time uses a key, so a read may answer nothing else. */
+/** Tracks the possible states of each key. Only one operation uses a key at a time, so a read must return one of these states. */
 export class Ledger<State> {
   readonly #model: Model<State>
   readonly #possible = new Map<string, readonly State[]>()
   readonly #used = new Set<string>()
-  /** One sentence for each key that a read found in another state. */
+  /** A description for each key that a read found in an unexpected state. */
   readonly wrong = new Map<string, string>()
   acknowledged = 0
-  /** Writes whose outcome is unknown. Their keys are not written again: the write may still happen. */
+  /** The number of writes whose outcome is unknown. Their keys are not written again, because the write may still take effect. */
   inDoubt = 0
 
   constructor(model: Model<State>) {
@@ -46,7 +46,7 @@ export class Ledger<State> {
     return [...this.#possible.keys()]
   }
 
-  /** Runs `use` as the only one that uses the key, or not at all where another one does. */
+  /** Runs `use` with exclusive access to the key. Does nothing if another operation is using the key. */
   async alone(key: string, use: () => Promise<void>): Promise<void> {
     if (this.#used.has(key)) return
     this.#used.add(key)
@@ -85,9 +85,9 @@ export class Ledger<State> {
 
 export interface Key {
   name: string
-  /** Who has it. */
+  /** The target that holds the key. */
   to: NonNullable<CallRequest['to']>
-  /** Versions that know it. @default all */
+  /** The versions that support the key. @default all */
   versions?: readonly number[]
 }
 
@@ -99,9 +99,9 @@ export interface LoadInit<State> {
   workers: number
   /** Pause of a worker between two calls. */
   pauseMs: number
-  /** Bound for one call. */
+  /** The timeout of one call. */
   timeoutMs: number
-  /** A call that was not executed, or whose outcome is unknown, is repeated with the same id for so long. */
+  /** For this long, a call that was not executed or whose outcome is unknown is retried with the same id. */
   patienceMs: number
 }
 
@@ -114,9 +114,9 @@ export interface Waits {
 
 const REPEATED: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'])
 const REPEAT_MS = 100
-/** Calls under way while all keys are written or read: the more, the fewer syncs each costs. */
+/** The number of concurrent calls while all keys are written or read. Concurrent calls share their syncs. */
 const AT_ONCE = 64
-/** Share of the writes. */
+/** The fraction of writes that are deletions. */
 const DELETIONS = 0.1
 
 export class Load<State> {
@@ -125,7 +125,7 @@ export class Load<State> {
   readonly outcomes = new Map<string, number>()
   /** Errors of failed calls. */
   readonly failures = new Map<string, number>()
-  /** How long calls took while the workers ran, by version, ms. */
+  /** The latencies of the workers' calls by version, in milliseconds. */
   readonly #waitsMs = new Map<number, number[]>()
   readonly #init: LoadInit<State>
   #workers: Promise<void>[] = []
@@ -162,7 +162,7 @@ export class Load<State> {
     await Promise.all(this.#workers.splice(0))
   }
 
-  /** Reads every key that was written, at each of these versions that knows it. @returns how many reads were answered */
+  /** Reads every written key at each of these versions that supports the key. @returns the number of successful reads */
   async check(versions: readonly number[]): Promise<number> {
     const before = this.reads
     const written = new Set(this.ledger.keys)
@@ -176,7 +176,7 @@ export class Load<State> {
     return this.reads - before
   }
 
-  /** Resolves when a read at this version is answered. */
+  /** Resolves when a read at this version succeeds. */
   async answers(to: Key['to'], version: number): Promise<void> {
     const found = await this.#attempt({ name: 'nothing', to }, version, (call) =>
       this.#init.subject.get(call, version, 'nothing')
@@ -211,7 +211,7 @@ export class Load<State> {
     })
   }
 
-  /** @returns whether there was an answer */
+  /** @returns whether the read succeeded */
   async #read(key: Key, version: number): Promise<boolean> {
     const found = await this.#attempt(key, version, (call) => this.#init.subject.get(call, version, key.name))
     if (found === undefined) return false
@@ -220,7 +220,7 @@ export class Load<State> {
     return true
   }
 
-  /** Undefined where a call failed, or its outcome is unknown. */
+  /** Returns undefined if the call failed or its outcome is unknown. */
   async #attempt<Result>(
     { to }: Key,
     version: number,
@@ -283,7 +283,7 @@ export interface TimedCall {
   error: string | null
 }
 
-/** Begins a call every so often, whether or not those before were answered. @returns what ends that and resolves to all calls */
+/** Starts calls at a fixed interval, without waiting for responses. @returns a function that stops the calls and resolves to all of them */
 export function callSteadily(call: () => Promise<unknown>, everyMs: number): () => Promise<TimedCall[]> {
   const calls: Promise<TimedCall>[] = []
   const timer = setInterval(() => {

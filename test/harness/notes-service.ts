@@ -1,6 +1,6 @@
 /**
- * A service that runs without a peer (`test/fixtures/adoption`), with a supervisor that starts it again while it is enabled, and a
- * client that writes all the time. For tests that adopt it.
+ * A standalone service (`test/fixtures/adoption`) for tests of adoption. It has a supervisor that restarts it while it is
+ * enabled, and a client that writes continuously.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -28,7 +28,7 @@ export class NotesService {
   readonly #user: number | undefined
   #supervisor: ChildProcess | undefined
 
-  /** @param user of the service, whose data is in a directory of root that is open to its group. @default that of the test */
+  /** @param user the service's account, whose group can access the root-owned data directory @default the account of the test */
   constructor(directory: string, port: number, kind: 'files' | 'sqlite', user?: number) {
     this.#user = user
     this.directory = directory
@@ -49,7 +49,7 @@ export class NotesService {
     return join(this.directory, 'data')
   }
 
-  /** What an operator gives to `upstart adopt`. */
+  /** The flags that an operator passes to `upstart adopt`. */
   get flags(): string[] {
     const [enabled, wanted, pid] = ['enabled', 'wanted', 'pid'].map((name) => join(this.directory, name))
     const commands = {
@@ -75,9 +75,9 @@ export class NotesService {
     await until('the service answers', async () => (await notes(this.port).catch(() => undefined)) !== undefined)
   }
 
-  /** As after a restart of the host: the service runs if it is enabled. */
+  /** Simulates a reboot of the host, which starts the service if it is enabled. */
   async boot(): Promise<void> {
-    // An interpreter in the home of root is out of reach of others.
+    // Other accounts cannot run an interpreter that is in root's home directory.
     const other = { AS: `setpriv --reuid=${this.#user} --regid=${this.#user} --clear-groups`, PATH: '/usr/bin:/bin' }
     const env = { ...process.env, AS: '', ...(this.#user === undefined ? {} : other) }
     const options = { cwd: this.directory, stdio: 'inherit', env } as const
@@ -85,7 +85,7 @@ export class NotesService {
     await once(this.#supervisor, 'spawn')
   }
 
-  /** @param signal SIGKILL: the service ends with its supervisor, as when its host loses power */
+  /** @param signal with SIGKILL, the service dies along with its supervisor, as in a power cut */
   async end(signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<void> {
     const supervisor = this.#supervisor
     if (supervisor === undefined || supervisor.exitCode !== null || supervisor.signalCode !== null) return
@@ -96,7 +96,7 @@ export class NotesService {
     if (signal === 'SIGTERM' || !existsSync(file)) return
     process.kill(Number(readFileSync(file, 'utf8')), signal)
     rmSync(file)
-    // Its supervisor begins with what is enabled.
+    // After a reboot, the supervisor starts only what is enabled.
     rmSync(join(this.directory, 'wanted'), { force: true })
     if (existsSync(join(this.directory, 'enabled'))) writeFileSync(join(this.directory, 'wanted'), '')
   }
@@ -120,10 +120,10 @@ async function send(place: number | string, method: string, body = ''): Promise<
 /** All notes, in the order in which they were written. */
 export const notes = async (port: number | string): Promise<string[]> => (await send(port, 'GET')).split('\n')
 
-/** Writes one note after another. One that fails is written again under another text, since it may be there. */
+/** Writes one note after another. A failed write is retried with a different text, because it may have taken effect. */
 export class NotesWriter {
   readonly acknowledged: string[] = []
-  /** The longest time without an acknowledged write, ms. */
+  /** The longest time without an acknowledged write, in milliseconds. */
   longestWaitMs = 0
   failures = 0
   readonly #port: number | string
@@ -140,7 +140,7 @@ export class NotesWriter {
     await this.#ended
   }
 
-  /** Waits until so many more were written. */
+  /** Waits until `count` more notes have been written. */
   async more(count = 5): Promise<void> {
     const wanted = this.acknowledged.length + count
     await until(`${count} more notes`, () => this.acknowledged.length >= wanted, 60_000)

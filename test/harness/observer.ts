@@ -1,6 +1,6 @@
 /**
- * What the peers of this process do and when, by the trace of their event loops (SPEC D30): the moments at which each is
- * informed, has fetched and has upgraded, and how long each piece of work takes.
+ * Traces the event loops of the peers in this process (SPEC D30). It records when each peer was informed, fetched the bundle
+ * and upgraded, and how long each piece of work took.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import { TURNS, type Turn } from '../../node/daemon/loop-trace.ts'
@@ -12,13 +12,13 @@ export type Step = (typeof STEPS)[number]
 export interface Moment {
   what: Step | 'accepted'
   peer: string
-  /** A version, or of what was fetched a bundle. */
+  /** The version or, for a fetch, the bundle. */
   of: number | string
-  /** Unix ms, with fractions: clocks of processes on one host agree. */
+  /** The time in fractional Unix milliseconds. The clocks of all processes on one host agree. */
   at: number
 }
 
-/** How often, and the sum, ms. */
+/** A count, and a total time in milliseconds. */
 export interface Work {
   count: number
   totalMs: number
@@ -26,12 +26,12 @@ export interface Work {
 
 export interface Observed {
   moments: Moment[]
-  /** Steps of the core, by event; a message by its kind. */
+  /** The steps of the core by event type. Messages are counted by their kind. */
   steps: Record<string, Work>
   commits: Work
-  /** From a command to the host, or work for the disk, until it is answered, ms. */
+  /** The durations of host commands and disk operations, in milliseconds. */
   answers: Record<string, number[]>
-  /** Pieces of bundles sent to other peers, and when the last one was stored, Unix ms. */
+  /** The number of pieces sent to other peers, and the Unix time at which the last piece was stored, in milliseconds. */
   pieces: { sent: number; storedAt: number }
 }
 
@@ -43,7 +43,7 @@ const nothing = (): Observed => ({
 
 export class Observer {
   #observed = nothing()
-  /** Work that is not answered yet: since when. */
+  /** The start times of the operations that are still pending. */
   readonly #begun = new Map<string, number>()
 
   constructor() {

@@ -11,13 +11,13 @@ import type { Trust } from '../../src/trust/trust.ts'
 export interface Outsider {
   network: Network
   key: PeerKey
-  /** Why sessions with it ended. */
+  /** The reasons why its sessions were closed. */
   ended: string[]
   heard: Message[]
   broadcasts: Uint8Array[]
 }
 
-/** One that is connected with `victim`. */
+/** Creates an outsider that is connected to `victim`. */
 export async function outsider(fleet: string, victim: Pick<RunningPeer, 'id' | 'addresses'>): Promise<Outsider> {
   const key = await createPeerKey()
   const network = await createNetwork({ key, listen: [], fleet })
@@ -38,7 +38,7 @@ export async function outsider(fleet: string, victim: Pick<RunningPeer, 'id' | '
   return one
 }
 
-/** What a peer that runs nothing says of itself, well signed. */
+/** Returns the validly signed record of a peer that runs no objects. */
 export function recordOf(trust: Trust, key: PeerKey, change: Partial<PeerRecord> = {}): Uint8Array {
   const known = {
     format: 1 as const,

@@ -1,6 +1,6 @@
 /**
- * Random directory trees as programs leave them, and a description by which two of them are compared: names of any bytes, links of each
- * kind, holes, times, modes, attributes.
+ * Generates random directory trees, and describes trees so that they can be compared. The trees have arbitrary bytes in names,
+ * symlinks, hard links, holes, times, modes and attributes.
  */
 import { createHash } from 'node:crypto'
 import {
@@ -23,7 +23,7 @@ import {
 import { fileCalls } from '../../node/files/file-calls.ts'
 import type { Generator } from '../../src/prng.ts'
 
-/** Paths are texts with one character for each byte. */
+/** Paths are strings with one character for each byte. */
 const at = (path: string): Buffer => Buffer.from(path, 'latin1')
 const NAMES = [
   'caf\xe9',
@@ -57,7 +57,7 @@ export class RandomTree {
     for (let count = 0; count < entries; count++) this.#add()
   }
 
-  /** What a program may do to its files between two looks. */
+  /** Makes random changes, as a program might between two passes of a copy. */
   change(times: number): void {
     for (let count = 0; count < times; count++) {
       const file = this.#pick(this.#files)
@@ -69,7 +69,7 @@ export class RandomTree {
       else if (what === 2) this.#write(file, 'r+')
       else if (what === 3) this.#describe(file)
       else {
-        // The name gets a file of its own, though another name may have had the same one.
+        // Give the name a new file, because the old file may have another hard link.
         rmSync(at(file))
         this.#write(file, 'wx')
       }
@@ -125,7 +125,7 @@ export class RandomTree {
     chmodSync(at(path), isDirectory ? 0o700 + random.below(64) : 0o600 + random.below(64))
   }
 
-  /** Some before 1970. */
+  /** Some of the times are before 1970. */
   #times(): [string, string] {
     const second = this.#random.below(4_000_000_000) - 2_000_000_000
     return [String(second), `${second}.25`]
@@ -136,7 +136,7 @@ export class RandomTree {
   }
 }
 
-/** As the kernel has it: owner, one more user, group, mask, others. */
+/** Encodes an ACL in the kernel's format, with entries for the owner, one more user, the group, the mask and others. */
 function accessList(rights: number): Buffer {
   const entries = [
     [1, 6, -1],
@@ -155,7 +155,7 @@ function accessList(rights: number): Buffer {
   return bytes
 }
 
-/** Each path with all that a copy has to keep; equal trees have equal descriptions. */
+/** Describes each path with everything that a copy has to preserve. Equal trees have equal descriptions. */
 export function describeTree(root: string): Map<string, string> {
   const top = Buffer.from(root).toString('latin1')
   const described = new Map<string, string>()
@@ -180,7 +180,7 @@ export function describeTree(root: string): Map<string, string> {
       for (const name of readdirSync(at(path), 'latin1').sort()) visit(`${path}/${name}`)
       return
     }
-    // Of a file with several names the first stands for all.
+    // A file with several hard links is identified by its first name.
     const same = names.get(status.ino)
     names.set(status.ino, same ?? shown)
     const contents = createHash('sha256')

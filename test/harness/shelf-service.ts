@@ -1,6 +1,6 @@
 /**
- * A service with a breaking release (`test/fixtures/shelf`) on a peer of this process, with a port for clients of each release. Commands run
- * as its operator and its author type them.
+ * Runs a service with a breaking release (`test/fixtures/shelf`) on a peer in this process, with a port for the clients of each
+ * release. Commands are run exactly as the operator and the author would type them.
  */
 import assert from 'node:assert/strict'
 import { cp, mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
@@ -18,7 +18,7 @@ const SHELF = resolve(import.meta.dirname, '../fixtures/shelf')
 
 interface Answer {
   status: number
-  /** Undefined if a simulation object has made the answer. */
+  /** Undefined if a simulation object produced the response. */
   release: unknown
   body: any
 }
@@ -76,7 +76,7 @@ export class ShelfService {
     return shelf
   }
 
-  /** The peer starts again, after it has ended. */
+  /** Restarts the peer after it has stopped. */
   async restart(): Promise<void> {
     this.#peer = await createPeer(this.#configuration)
     process.env['UPSTART_PEER'] = this.#peer.addresses()[0]!
@@ -104,7 +104,7 @@ export class ShelfService {
     assert.match(packed, /undo\/bundle\.tar/)
   }
 
-  /** As npm installs it. */
+  /** Installs a release of the service as npm would. */
   async install(release: string, to: string): Promise<void> {
     const packages = this.at(to, 'node_modules')
     await cp(join(SHELF, release), join(packages, 'shelf'), { recursive: true })
@@ -116,7 +116,7 @@ export class ShelfService {
     return join(this.directory, ...path)
   }
 
-  /** What a command prints. */
+  /** Runs a command and returns its output. */
   async upstart(line: string): Promise<string> {
     return await run(this.directory, ...line.split(' '))
   }

@@ -29,17 +29,17 @@ export interface MadeUpgrade {
 
 const FILES = 64
 
-/** Files of different lengths, together of so many random bytes. */
+/** Returns files of different lengths, with `bytes` random bytes in total. */
 export function ballast(bytes: number): Map<string, Uint8Array> {
   const unit = (2 * bytes) / (FILES * (FILES + 1))
   const numbers = Array.from({ length: FILES }, (_, index) => index + 1)
   return new Map(numbers.map((number) => [`ballast/${number}`, randomBytes(Math.round(unit * number))]))
 }
 
-/** Peers fetch an upgrade with this schedule at once, and do not begin it. */
+/** With this schedule, peers fetch an upgrade immediately but do not start it. */
 export const muchLater: Schedule = { when: after({ delay: '100d' }), constraints: [] }
 
-/** Makes the next version, with these files beside the code, and adds it to those before. */
+/** Creates the next version, with these files in addition to the code, and appends it to the earlier versions. */
 export async function makeUpgrade(
   { trust, release }: TestFleet,
   before: MadeUpgrade[],

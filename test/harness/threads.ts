@@ -1,4 +1,4 @@
-/** Keeps the threads for bundles from one test to the next: the last pool of a process ends them, and this one is never closed. */
+/** Keeps the bundle threads alive between tests. The threads stop when the last pool of a process closes, so this pool is never closed. */
 import { Pool } from '../../node/bundles/pool.ts'
 
 export const kept = new Pool(0)

@@ -1,9 +1,9 @@
-/** Two hosts with a wire between them that can be cut, for tests of partitions and multicast. */
+/** Two hosts with a link between them that can be cut, for tests of partitions and multicast. */
 import { type Host, HostNetwork, NamespaceClient } from './host-network.ts'
 
 export interface Side {
   readonly host: Host
-  /** What stands before a command that is to run on this side. */
+  /** The prefix that runs a command on this side. */
   readonly inside: readonly string[]
   readonly address: string
 }
@@ -24,7 +24,7 @@ export class TwoSides {
     }
     this.sides = [side(1), side(2)]
     const [a, b] = this.sides
-    // A side that is muted cannot answer questions for its hardware address.
+    // A muted side cannot respond to ARP requests.
     for (const [one, other] of [
       [a, b],
       [b, a]
@@ -34,7 +34,7 @@ export class TwoSides {
     }
   }
 
-  /** Undefined where this process may not make namespaces. */
+  /** Returns undefined if this process may not create namespaces. */
   static async create(): Promise<TwoSides | undefined> {
     const network = await HostNetwork.create()
     return network && new TwoSides(network)
@@ -48,7 +48,7 @@ export class TwoSides {
     this.#network.shell(`ip link set ${this.sides[0].host.name}-eth0 up`)
   }
 
-  /** From now on all that this side sends is lost: a bucket that holds less than any packet lets none through. */
+  /** Drops everything that this side sends from now on, with a token bucket that is smaller than any packet. */
   mute({ host }: Side): void {
     host.run('tc', 'qdisc', 'replace', 'dev', 'eth0', 'root', 'tbf', 'rate', '8bit', 'burst', '1', 'latency', '1ms')
   }
@@ -56,7 +56,7 @@ export class TwoSides {
     host.run('tc', 'qdisc', 'delete', 'dev', 'eth0', 'root')
   }
 
-  /** @param peers addresses; none: the client is that of the first peer that it starts */
+  /** @param peers the addresses to connect to; if there are none, the client connects to the first peer that it starts */
   client(side: Side, root: string, peers: string[] = []): NamespaceClient {
     const client = new NamespaceClient(side, root, peers)
     this.#clients.push(client)

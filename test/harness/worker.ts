@@ -26,9 +26,9 @@ interface Answer {
 }
 
 export interface WorkerInit {
-  /** Of node, beyond those of this process. */
+  /** Node flags in addition to the flags of this process. */
   flags?: readonly string[]
-  /** What stands before the command, to run it elsewhere: in a network namespace. */
+  /** A prefix for the command, for example to run it in a network namespace. */
   inside?: readonly string[]
   environment?: NodeJS.ProcessEnv
 }
@@ -76,7 +76,7 @@ export class Worker<Module extends object> {
     this.#last += 1
     const answer = Promise.withResolvers<unknown>()
     this.#waiting.set(this.#last, answer)
-    // Without a callback a question to a process that has ended would end this one, too.
+    // Without a callback, sending to a process that has exited would crash this process.
     this.process.send({ id: this.#last, name, args } satisfies Question, (error) => {
       if (error !== null) answer.reject(error)
     })
@@ -85,7 +85,7 @@ export class Worker<Module extends object> {
 }
 
 async function serve(path: string): Promise<void> {
-  // Signals from a terminal reach all its processes; the parent decides when this one ends.
+  // A terminal sends signals to all its processes, but only the parent decides when this process exits.
   process.on('SIGINT', () => undefined)
   const loaded = import(path) as Promise<Record<string, (...args: unknown[]) => unknown>>
   process.on('message', async ({ id, name, args }: Question) => {

@@ -13,24 +13,24 @@ import { removeDirectory } from '../harness/removal.ts'
 const DEPLOY = join(import.meta.dirname, '../../scripts/deploy')
 const textOf = (name: string): string => readFileSync(join(DEPLOY, name), 'utf8')
 const portOf = (address: string): number => Number(/(?:\/tcp\/|:)(\d+)$/.exec(address)?.[1])
-/** Of a daemon that ends cleanly (SPEC D26). */
+/** The number of seconds that a daemon needs for a clean shutdown (SPEC D26). */
 const END_S = 5
 
-/** As the program takes it: names and values that it does not know are refused. */
+/** Parses a configuration as the daemon does, so unknown names and values are rejected. */
 async function configurationOf(args: string[], environment: NodeJS.ProcessEnv = {}): Promise<Configuration> {
   const request = await readConfiguration(args, environment)
   assert.ok('configuration' in request)
   return request.configuration
 }
 
-/** The unit's directives; some stand several times. */
+/** Returns the unit's directives. A directive may occur several times. */
 function directives(unit: string): Map<string, string[]> {
   const lines = [...unit.matchAll(/^([A-Z]\w+)=(.*)$/gm)]
   const grouped = Map.groupBy(lines, ([, name]) => name!)
   return new Map([...grouped].map(([name, found]) => [name, found.map(([, , value]) => value!)]))
 }
 
-describe('what deploys a peer (SPEC J6)', () => {
+describe('the deployment files (SPEC J6)', () => {
   let directory: string
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'deploy-'))
@@ -50,7 +50,7 @@ describe('what deploys a peer (SPEC J6)', () => {
       return unit.get(name)![0]!
     }
 
-    it('J6: starts with the configuration beside it, whose directory systemd makes', async () => {
+    it('J6: starts with the accompanying configuration, whose directory systemd creates', async () => {
       const { data } = await fromText(textOf('peer.yaml'))
       assert.equal(dirname(data), `/var/lib/${only('StateDirectory')}`)
       assert.equal(only('ExecStart'), '/usr/local/bin/upstart-peer --config /etc/upstart-peer/peer.yaml')
@@ -58,14 +58,14 @@ describe('what deploys a peer (SPEC J6)', () => {
       assert.ok(Number.parseInt(only('TimeoutStopSec'), 10) > END_S)
     })
 
-    it('J13: starts the peer until it runs, unless its configuration is wrong', () => {
+    it('J13: restarts the peer until it runs, unless its configuration is wrong', () => {
       assert.equal(only('StartLimitIntervalSec'), '0')
       assert.equal(only('Restart'), 'on-failure')
       assert.ok(Number.parseInt(only('RestartSec'), 10) >= 5)
       assert.equal(only('RestartPreventExitStatus'), '2 3')
     })
 
-    it('J6: sets nothing that keeps bubblewrap from its namespaces and its /proc, or V8 from its code', () => {
+    it('J6: has no setting that denies bubblewrap its namespaces or /proc, or denies V8 executable memory', () => {
       const hindering = [
         'RestrictNamespaces',
         'ProtectKernelTunables',
@@ -79,9 +79,9 @@ describe('what deploys a peer (SPEC J6)', () => {
       assert.ok(only('SystemCallFilter').split(' ').includes('@mount'))
     })
 
-    it('J6: is what systemd takes', function () {
+    it('J6: is accepted by systemd', function () {
       if (spawnSync('systemd-analyze', ['--version']).status !== 0) return this.skip() // lacks: systemd-analyze
-      // Of the program it wants to see that it is there.
+      // systemd checks that the program exists.
       const path = join(directory, 'upstart-peer.service')
       writeFileSync(path, textOf('upstart-peer.service').replace('/usr/local/bin/upstart-peer', process.execPath))
       const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', path], { encoding: 'utf8' })
@@ -93,9 +93,9 @@ describe('what deploys a peer (SPEC J6)', () => {
     const text = textOf('Dockerfile').replaceAll('\\\n', ' ')
     const argument = (name: string): string => new RegExp(`^${name} (.+)$`, 'm').exec(text)![1]!.trim()
 
-    it('J6: holds a configuration that says where it listens and what it keeps', async () => {
+    it('J6: contains a configuration with the listen addresses and the data directory', async () => {
       const [, target] = /\/scripts\/deploy\/peer\.yaml" .*--write-config +(\S+)/.exec(text)!
-      // And no other variable: it would win over the configuration that others put in that place.
+      // No other variable may be set, because it would override a configuration file that a user mounts there.
       assert.equal(argument('ENV'), `UPSTART_PEER_CONFIG=${target}`)
       const { data, listen, http } = await fromText(textOf('peer.yaml'))
       assert.equal(dirname(data), argument('VOLUME'))
@@ -105,7 +105,7 @@ describe('what deploys a peer (SPEC J6)', () => {
       assert.deepEqual(JSON.parse(argument('ENTRYPOINT')), ['tini', '--', 'upstart-peer'])
     })
 
-    it('J6: is built from the package, of which the build sees nothing else', () => {
+    it('J6: is built only from the package', () => {
       const { name } = JSON.parse(readFileSync(join(DEPLOY, '../../package.json'), 'utf8')) as { name: string }
       const seen = [...textOf('Dockerfile.dockerignore').matchAll(/^!(.+)$/gm)].map(([, pattern]) => pattern!)
       assert.deepEqual(seen, [`${name}-*.tgz`])
@@ -120,7 +120,7 @@ describe('what deploys a peer (SPEC J6)', () => {
     const pod = set.spec.template.spec
     const [peer] = pod.containers
 
-    it('J6: the peer takes its configuration, and keeps what it is on the volume, in a directory of its own', async () => {
+    it('J6: the peer accepts its configuration, and stores its data in a dedicated directory on the volume', async () => {
       const { data, root, listen, http } = await fromText(ofKind('ConfigMap').data['peer.yaml'])
       const mounts = Object.fromEntries(peer.volumeMounts.map((one: any) => [one.mountPath, one.name]))
       assert.equal(mounts[dirname(data)], set.spec.volumeClaimTemplates[0].metadata.name)
@@ -143,7 +143,7 @@ describe('what deploys a peer (SPEC J6)', () => {
         assert.ok(ports.has(peer[probe].httpGet.port))
     })
 
-    it('J10: a pod joins through pods that are not ready: all start at once, and have names before they are ready', () => {
+    it('J10: a pod can join through pods that are not ready, because all pods start at once and have names early', () => {
       assert.equal(peer.readinessProbe.httpGet.path, '/readyz')
       assert.equal(set.spec.podManagementPolicy, 'Parallel')
       assert.equal(ofKind('Service').spec.publishNotReadyAddresses, true)
@@ -155,7 +155,7 @@ describe('what deploys a peer (SPEC J6)', () => {
       assert.ok(pod.terminationGracePeriodSeconds > parseDuration(stop.within)! / 1000 + END_S)
     })
 
-    it('J6: everything selects the same pods, which have time to end', () => {
+    it('J6: all selectors match the same pods, and the pods have time to stop', () => {
       const { labels } = set.spec.template.metadata
       const selectors = [
         set.spec.selector.matchLabels,

@@ -1,4 +1,4 @@
-/** Alert rules and the dashboard of the package fit what peers tell (SPEC W14). */
+/** Checks that the package's alert rules and dashboard match the metrics that peers export (SPEC W14). */
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -33,7 +33,7 @@ const ADDED = ['job', 'instance']
 describe('monitoring', function () {
   this.timeout(60_000)
 
-  it('W14: rules and dashboard name only metrics and labels that a peer tells', async () => {
+  it('W14: the rules and the dashboard use only metrics and labels that a peer exports', async () => {
     const { text } = await new Metrics().text(new FakeFleet().status)
     const told = new Set([...text.matchAll(/^# TYPE (\w+)/gm)].map(([, name]) => name!))
     assert.ok(expressions.length > 25)
@@ -58,7 +58,7 @@ describe('monitoring', function () {
     )
   })
 
-  describe('by promtool', () => {
+  describe('with promtool', () => {
     before(function () {
       if (!hasPromtool()) {
         console.log('      skipped: no promtool on the PATH (Debian: apt-get install prometheus)')
@@ -66,7 +66,7 @@ describe('monitoring', function () {
       }
     })
 
-    it('W14: takes the rules, and the expressions of the dashboard', () => {
+    it("W14: accepts the rules and the dashboard's expressions", () => {
       promtool('check', 'rules', RULES)
       const directory = mkdtempSync(join(tmpdir(), 'upstart-dashboard-'))
       try {
@@ -84,7 +84,7 @@ describe('monitoring', function () {
       }
     })
 
-    it('W14: each thing that needs somebody fires its alert, once for the fleet, and a calm fleet none @long', async () => {
+    it('W14: each problem fires its alert once for the fleet, and a healthy fleet fires none @long', async () => {
       const metrics = new Metrics()
       const tell = async (change: (status: Status) => void): Promise<string> => {
         const { status } = new FakeFleet()

@@ -9,7 +9,7 @@ const ROOT = join(import.meta.dirname, '../..')
 const NAME = `node-${process.platform}-${process.arch}`
 const locked = JSON.parse(readFileSync(join(ROOT, 'scripts/runtime/package.json'), 'utf8')).optionalDependencies[NAME]
 
-describe('programs where node is too old', () => {
+describe('the programs on a version of Node that is too old', () => {
   let directory: string
   const writeProgram = (path: string, text: string): void => {
     mkdirSync(dirname(join(directory, path)), { recursive: true })
@@ -33,7 +33,7 @@ describe('programs where node is too old', () => {
   })
   afterEach(() => directory && rmSync(directory, { recursive: true }))
 
-  it('J7: in a project the refusal has the command that adds the locked node, which is then used', () => {
+  it('J7: in a project, the error shows the command that adds the pinned Node, which is then used', () => {
     writeFileSync(join(directory, 'package.json'), '{}')
     installNode('node_modules', '22.20.0')
     const { status, stderr } = start('upstart')
@@ -43,7 +43,7 @@ describe('programs where node is too old', () => {
     assert.equal(start('upstart').stdout, 'installed: status\n')
   })
 
-  it('J7: a global installation gets a node of its own, and the machine keeps its node', () => {
+  it("J7: a global installation gets its own Node, and the machine's Node is unchanged", () => {
     const command = `npm install --prefix ${directory}/node_modules/.upstart-node ${NAME}@${locked}`
     assert.equal(start('upstart-peer').stderr.trim().split('\n').at(-1)!.trim(), command)
     installNode('node_modules/.upstart-node/node_modules', locked)

@@ -57,7 +57,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     removeDirectory(directory)
   })
 
-  it('J7: holds its build, the libraries, the pages and what deploys a peer, and is small', () => {
+  it('J7: contains the build, the libraries, the manual and the deployment files, and is small', () => {
     const folders = new Set(packed.files.map(({ path }) => path.split('/').slice(0, 2).join('/')))
     const pages = [...folders].filter((path) => path.startsWith('docs/'))
     assert.ok(pages.includes('docs/concepts.md'))
@@ -83,7 +83,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     assert.ok(Number(run(process.execPath, ['use.mts'])) > 0)
   })
 
-  it('J7: an example that is copied out of the clone is packed there', () => {
+  it('J7: an example that is copied out of the clone can be packed', () => {
     cpSync(join(ROOT, 'examples/kv'), join(project, 'kv'), { recursive: true })
     upstart('keygen', 'me')
     upstart('root', 'new', '--open', '--root', 'me.pub', '--sign', 'me')
@@ -104,7 +104,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     assert.deepEqual([status, stderr, existsSync(join(clone, 'dist'))], [0, '', false])
   })
 
-  it('J7: a peer runs from there, with its page; without its build it says what is wrong', async () => {
+  it('J7: a peer runs from the package with its dashboard, and a missing build is reported', async () => {
     const root = join(directory, 'root.json')
     writeFileSync(root, testFleet(0).rootBytes)
     const args = ['--data', join(directory, 'peer'), '--root', root]

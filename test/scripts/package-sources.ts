@@ -1,15 +1,15 @@
-/** What the package is made of, away from this checkout, and a project that installs it. */
+/** Copies the package's sources out of this checkout, and sets up a project that installs the package. */
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export const ROOT = join(import.meta.dirname, '../..')
-/** Of a clone, what the package is made of. */
+/** The parts of a clone from which the package is built. */
 const SOURCES = [
   ...['package.json', 'package-lock.json', '.npmrc', '.gitignore'],
   ...['tsconfig.json', 'tsconfig.build.json', 'tsconfig.types.json'],
   ...['README.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'node', 'src', 'sim', 'scripts']
 ]
-/** npm's words for a registry that it cannot reach, and lacks in its cache. */
+/** Matches npm's errors for an unreachable registry or a package that is not cached. */
 export const UNREACHED = /ENOTCACHED|ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ETIMEDOUT|ENETUNREACH/
 export const FLAGS = ['--prefer-offline', '--no-audit', '--no-fund']
 
@@ -24,7 +24,7 @@ export interface Manifest {
 export const manifestOf = (directory: string) =>
   JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8')) as Manifest
 
-/** The sources as of this moment, with what is not committed; as a package of its own. @param change of its package.json */
+/** Copies the current sources, including uncommitted changes, as a separate package. @param change modifies its package.json */
 export function copySources(directory: string, change: (manifest: Manifest) => Partial<Manifest> = () => ({})): void {
   mkdirSync(directory)
   for (const name of SOURCES) cpSync(join(ROOT, name), join(directory, name), { recursive: true })
@@ -39,7 +39,7 @@ export interface Lock {
 export const lockOf = (directory: string) =>
   JSON.parse(readFileSync(join(directory, 'package-lock.json'), 'utf8')) as Lock
 
-/** The libraries that npm would install with the package, from here: npm keeps them. */
+/** Copies the package's dependencies from this checkout, so that npm does not have to install them. */
 export function copyLibraries(project: string): void {
   for (const [path, { dev, link }] of Object.entries(lockOf(ROOT).packages))
     if (/^node_modules\/(?!node-)/.test(path) && !dev && !link && existsSync(join(ROOT, path)))

@@ -1,4 +1,4 @@
-/** SPEC J7: a project depends on the repository by its address; npm builds the package there. */
+/** Installs the package by its git URL, in which case npm builds it in a clone (SPEC J7). */
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -7,10 +7,10 @@ import { join } from 'node:path'
 import { removeDirectory } from '../harness/removal.ts'
 import { copyLibraries, copySources, FLAGS, type Lock, lockOf, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
-/** Of the packages for development, those that no build needs: npm would install them into its clone, too. */
+/** The development dependencies that the build does not need. Without this filter, npm would install them into its clone. */
 const UNBUILT = /^(@biomejs\/|@grpc\/|@libp2p\/tls|@types\/mocha|axe-core|s3rver|mocha|playwright-core)/
 
-/** The node of its own lock file is the one that runs here. */
+/** The repository's lock file specifies the Node that is running this test. */
 function makeRepository(directory: string): void {
   copySources(directory, ({ devDependencies }) => ({
     devDependencies: Object.fromEntries(Object.entries(devDependencies).filter(([name]) => !UNBUILT.test(name)))
@@ -23,7 +23,7 @@ function makeRepository(directory: string): void {
   git('commit', '--quiet', '--message', 'all')
 }
 
-/** With the addresses of all packages npm takes them from its cache; without, it asks the registry about each. */
+/** If the lock file has all download URLs, npm uses its cache. Otherwise it queries the registry for each package. */
 function lockWithAddresses(): Lock {
   const lock = lockOf(ROOT)
   const registry = execFileSync('npm', ['config', 'get', 'registry'], { encoding: 'utf8' }).trim()

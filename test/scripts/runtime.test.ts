@@ -9,20 +9,20 @@ const SHELL = '/usr/bin:/bin:/usr/sbin:/sbin'
 const FIX =
   /^upstart-peer: node needs the library libatomic\.so\.1, which this machine lacks; install it: .*apt-get install libatomic1/
 
-describe('programs where a library that node needs is missing', () => {
+describe('the programs when a library that Node needs is missing', () => {
   let directory: string
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'upstart-runtime-'))
   })
   afterEach(() => rmSync(directory, { recursive: true, force: true }))
 
-  /** What `check-node` says of a node that writes this and fails. */
+  /** Runs `check-node` on a fake Node that prints this text and fails. */
   const check = (said: string) => {
     writeFileSync(join(directory, 'node'), `#!/bin/sh\necho '${said}' >&2; exit 127`, { mode: 0o755 })
     return spawnSync('/bin/sh', [join(ROOT, 'node/bin/check-node')], { encoding: 'utf8', env: { PATH: directory } })
   }
 
-  it('the library is named, with the command that installs it', () => {
+  it('the error names the library and the command that installs it', () => {
     const loader = (library: string) =>
       check(`node: error while loading shared libraries: ${library}: cannot open shared object file: No such file`)
     const { status, stderr } = loader('libatomic.so.1')
@@ -42,8 +42,8 @@ describe('programs where a library that node needs is missing', () => {
     assert.match(none.stderr, /there is none on the PATH/)
   })
 
-  it('scripts/setup and the programs of a checkout and of the package say so', function () {
-    // The library's directory without it, for one process.
+  it('scripts/setup and the programs in a checkout and in the package report it', function () {
+    // Hide the library from one process.
     const libraries = readdirSync('/usr/lib').map((name) => join('/usr/lib', name))
     const place = libraries.find((one) => spawnSync('test', ['-e', join(one, 'libatomic.so.1')]).status === 0)
     const [upper, work] = [join(directory, 'upper'), join(directory, 'work')]

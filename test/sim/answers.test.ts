@@ -1,4 +1,7 @@
-/** Questions of planners, asked of small fleets: labels that no peer has, bad versions, traffic and what it costs, devices that are rarely on. */
+/**
+ * Runs typical planning questions on small fleets: labels that no peer has, bad versions, traffic and its cost, and rarely
+ * online devices.
+ */
 import assert from 'node:assert/strict'
 import { run, type Simulator } from '../../sim/fleet/simulator.ts'
 import { SigningWorld } from '../../sim/machine/simulated-signatures.ts'
@@ -26,8 +29,8 @@ async function play(fields: Record<string, unknown>): Promise<Outcome> {
   return perform({ variant: {}, seed: 1, commit: '', scenario: 'x', document, enclosed }).outcome
 }
 
-describe('answers of the simulator', () => {
-  it('M28: a share of failing peers falls on others with each seed', () => {
+describe('the results of the simulator', () => {
+  it('M28: each seed picks different peers for a share of failures', () => {
     const failing = (seed: number): string => {
       const world = new SigningWorld(seed, false)
       world.efforts.set(2, { fails: [{ share: 0.02, where: {} }] })
@@ -39,7 +42,7 @@ describe('answers of the simulator', () => {
     for (const one of drawn) assert.ok(Math.abs(one.split(',').length - 20) < 14, one)
   })
 
-  it('S47: canaries by a label that no peer has hold the upgrade, and so does a schedule for nobody; the run comes to rest @long', async () => {
+  it('S47: a run halts if the canaries have a label that no peer has, or if the schedule applies to no peer @long', async () => {
     const labels = { ring: { early: 1, late: 3 } }
     const schedules = [
       { canary: { where: { ring: 'erly' }, soak: '1m' } },
@@ -55,7 +58,7 @@ describe('answers of the simulator', () => {
     }
   })
 
-  it('M18: a fleet has converged as soon as the last peer has upgraded, whenever their records say so', async () => {
+  it('M18: a fleet has converged as soon as the last peer has upgraded, even if the records lag behind', async () => {
     const slow = { 'upgrades.0.schedule': { gradual: { over: '30m' } }, 'limits.view': 16 }
     const outcome = await play({ peers: 40, ...slow })
     const { converged, endedAtMs, upgraded } = outcome
@@ -65,16 +68,17 @@ describe('answers of the simulator', () => {
       minutes?.slice(1).map(Number),
       [upgraded.p50, upgraded.max].map((ms) => Math.floor(ms / 60_000))
     )
-    // It is checked once a second.
+    // Convergence is checked once per second.
     assert.ok(converged && lateMs >= 0 && lateMs <= 1100, `${lateMs}`)
   })
 
-  it('M18: a fleet that canaries hold comes to rest while clients call its future SOs @long', async () => {
+  it('M18: a fleet that is blocked by canaries converges while clients call its future simulation objects @long', async () => {
     const outcome = await play({
       peers: 80,
       'upgrades.0.fails': '50%',
       'upgrades.0.schedule': { canary: { count: 8, soak: '1m' } },
-      // Each peer starts its future SO at the first call at version 2: that goes on for more than half an hour.
+      // Each peer starts its future simulation object at its first call at version 2. That continues for more than half an
+      // hour.
       'calls.perSecond': 0.1
     })
     const { ran, failed } = outcome.versions[1]!
@@ -82,7 +86,7 @@ describe('answers of the simulator', () => {
     assert.ok(outcome.endedAtMs < 15 * 60_000, `${outcome.endedAtMs}`)
   })
 
-  it('M74: a bad version is caught by canaries; without any it reaches everybody', async () => {
+  it('M74: canaries catch a bad version, and without canaries it reaches all peers', async () => {
     const bad = { peers: 20, 'upgrades.0.fails': '100%' }
     const careful = await play({ ...bad, 'upgrades.0.schedule': { canary: { count: 3, soak: '1m' } } })
     const { tried, canaries, failed, ran } = careful.versions[1]!
@@ -100,7 +104,7 @@ describe('answers of the simulator', () => {
     )
   })
 
-  it('M73: traffic by kind of line, and its cost: what one peer sends another receives', async () => {
+  it('M73: traffic and its cost are reported by kind of link, and the bytes sent equal the bytes received', async () => {
     const bandwidth = [{ where: { line: 'thin' }, price: { sent: 2, received: 8 } }]
     const { lines, cost } = await play({ peers: 12, labels: { line: { thick: 3, thin: 1 } }, bandwidth, price: 0.5 })
     const [thin, others] = lines
@@ -115,10 +119,10 @@ describe('answers of the simulator', () => {
     assert.ok(!('cost' in regions))
   })
 
-  it('M32: peers that come back after all their neighbours have gone find the fleet by their contacts @long', () => {
+  it('M32: peers that return after all their neighbours have gone rejoin through their contacts @long', () => {
     const [peers, minute] = [16, 60_000]
     const upgrade = { what: 'upgrade', pieces: 2, future: true, past: true, schedule: immediateSchedule } as const
-    // All but one go at once, and come back for ten minutes each, one after the other.
+    // All peers except one go down at once, and then come back in turn for ten minutes each.
     const faults = Array.from({ length: peers - 1 }, (_, index) => {
       const downMs = (index + 1) * 10 * minute
       const common = { what: 'crash', node: index + 1 } as const

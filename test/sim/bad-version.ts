@@ -1,4 +1,4 @@
-/** How many peers of a simulated fleet try a version that fails on each of them, or on some. */
+/** Counts the peers of a simulated fleet that try a version which fails on some or all of them. */
 import { Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { hash53 } from '../../sim/names.ts'
@@ -6,25 +6,25 @@ import { type Action, type Fault, type Scenario, scenario } from '../../sim/scen
 import type { Schedule } from '../../src/schedule/schedule.ts'
 
 const MINUTE_MS = 60_000
-/** After the first failure every peer knows of it within a minute: what the others do then, they do for good. */
+/** Every peer knows of the first failure within a minute, so the peers' decisions are final after this time. */
 const SETTLED_MS = 5 * MINUTE_MS
 
 export interface BadVersion {
   peers: number
   schedule: Schedule
-  /** Decides on which peers it fails, and who is first. @default 5 */
+  /** Determines on which peers the version fails, and which peer goes first. @default 5 */
   seed?: number
-  /** Share of the peers on which it fails. @default 1 */
+  /** The fraction of peers on which the version fails. @default 1 */
   share?: number
-  /** The lowest by place, and all below 0.1 %, are off when it comes, and stay so. */
+  /** Whether the peer with the lowest place, and all peers with a place below 0.1%, stay offline during the upgrade. */
   areFirstOff?: boolean
-  /** The bundle of 20 MB travels for longer than ten minutes. */
+  /** Whether the bundle has 20 MB and takes more than ten minutes to spread. */
   isSlow?: boolean
 }
 
 /**
- * @returns the number of peers that stopped their object for it, or were about to, within an hour; where it fails on all of them, until some
- * minutes after the first one
+ * @returns the number of peers that stopped their object for the upgrade, or were about to, within an hour. If the version
+ * fails everywhere, the count ends a few minutes after the first failure.
  */
 export function countTries({ seed = 5, peers, schedule, ...version }: BadVersion): number {
   const { share = 1, areFirstOff = false, isSlow = false } = version
@@ -65,7 +65,7 @@ function triesIn(bad: Scenario, endsEarly: boolean): number {
   return tried.size
 }
 
-/** Places follow from the entry, which the signer makes alike in each run. */
+/** Places are derived from the entry, which is the same in each run. */
 function firstOff(bad: Scenario): Fault[] {
   const simulator = new Simulator(bad, {})
   simulator.advance(MINUTE_MS + 1)

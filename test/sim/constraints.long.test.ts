@@ -1,4 +1,4 @@
-/** Constraints, and what a node measures of itself, on a simulated fleet of sixty (SPEC S20 to S27). */
+/** Tests constraints and local conditions on a simulated fleet of sixty (SPEC S20 to S27). */
 import assert from 'node:assert/strict'
 import { run } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
@@ -23,7 +23,7 @@ const INJECTED_MS = 30_000
 const MINUTE = 60_000
 
 interface Outcome {
-  /** When each node served version 2, ms of virtual time, by node. */
+  /** The virtual time at which each node first served version 2, in milliseconds. */
   served: Map<number, number>
   machines: readonly Machine[]
   reasons: string[]
@@ -32,7 +32,7 @@ interface Outcome {
   stuck: number
 }
 
-/** Version 2 with this schedule on a calm fleet that runs version 1. */
+/** Rolls out version 2 with this schedule to a fault-free fleet that runs version 1. */
 function rollOut(
   schedule: Schedule,
   fields: Partial<Scenario> & { broken?: number; errors?: { before: number; after: number }; injectedMs?: number } = {}
@@ -85,14 +85,14 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(outcome.stuck, 0, 'who is halted is at rest, and M18 names nobody')
   })
 
-  it('S22: a guard lets a version go on that fails on fewer nodes than it allows', () => {
+  it('S22: a guard does not halt a version that fails on fewer nodes than its limit', () => {
     const schedule = { when: gradual({ over: '10m' }), constraints: [guard({ failedAbove: 0.6 })] }
     const outcome = rollOut(schedule, { broken: 0.15 })
     assert.ok(failedOn(outcome) >= 2, `it failed on ${failedOn(outcome)}`)
     assert.equal(outcome.served.size, PEERS - failedOn(outcome))
   })
 
-  it('S22: in a fleet larger than the view it lets a version go on that fails on few, and halts one that fails on many', () => {
+  it('S22: in a fleet larger than the view, a guard allows a version that fails on few peers, and halts one that fails on many', () => {
     const schedule = { when: gradual({ over: '1h' }), constraints: [guard({ failedAbove: 0.25 })] }
     const fields = { peers: 240, limits: { view: 64 }, start: 'formed', durationMs: 90 * MINUTE } as const
     const few = rollOut(schedule, { ...fields, broken: 0.08 })
@@ -103,7 +103,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.ok(tried <= 40, `${tried} tried it, ${failedOn(many)} of them in vain`)
   })
 
-  it('S21: notWhile keeps everybody waiting though any, hasten and approval say go', () => {
+  it('S21: notWhile blocks all peers despite any, hasten and an approval', () => {
     const start = new Date(EPOCH_MS)
     const busy = window({ cron: `${start.getUTCMinutes()} ${start.getUTCHours()} * * *`, duration: '12m' })
     const ends = 12 * MINUTE - start.getUTCSeconds() * 1000
@@ -112,12 +112,12 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.ok(Math.min(...served.values()) >= ends && Math.max(...served.values()) < ends + 5_000)
   })
 
-  it('S20: minimumAlive: no group begins while one of its members is away, all others go on', () => {
+  it('S20: with minimumAlive, a group waits while one of its members is down, and the other groups continue', () => {
     const schedule = {
       when: immediately(),
       constraints: [rolling({ by: 'group', unavailable: 2, minimumAlive: 3 })]
     }
-    // Groups of five: two may be down in all. Of group 0 one is away for good, and two more might stop.
+    // In groups of five, two members may be down in total. One member of group 0 is permanently gone, and two more might stop.
     const faults = [{ atMs: 25_000, what: 'depart' as const, node: 1 }]
     const outcome = rollOut(schedule, { groupSize: 5, unavailable: 2, faults, durationMs: 5 * MINUTE })
     const groupOf = (node: number) => Math.floor(node / 5)
@@ -140,7 +140,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(most.served.size, PEERS - 5)
   })
 
-  it('S23: a guard halts a version at which more calls fail than before, while few run it', () => {
+  it('S23: a guard halts a version that fails more calls than before, while few peers run it', () => {
     const schedule = { when: gradual({ over: '60m' }), constraints: [guard({ worseThanBaseline: true })] }
     const fields = { writesPerSecond: 60, injectedMs: 10 * MINUTE, durationMs: 80 * MINUTE }
     const worse = rollOut(schedule, { ...fields, errors: { before: 0.02, after: 0.3 } })
@@ -152,7 +152,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(same.served.size, PEERS)
   })
 
-  it('S25: quiet: a busy node goes only when its load has been low for the time, all others at once', () => {
+  it('S25: with quiet, a busy node upgrades only after its load has been low for long enough, and the others upgrade immediately', () => {
     const schedule = { when: quiet({ loadBelow: 10, for: '2m' }), constraints: [] }
     const load = (atMs: number, node: number, perSecond: number) => ({ atMs, what: 'load' as const, node, perSecond })
     const faults = [
@@ -164,12 +164,12 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     ]
     const { served, kinds } = rollOut(schedule, { faults, durationMs: 10 * MINUTE })
     assert.equal(within(served.values(), INJECTED_MS + 2 * MINUTE, INJECTED_MS + 2 * MINUTE + 10_000), PEERS - 2)
-    // Nine calls a second are below the threshold, and still too near to it after fifty.
+    // Nine calls per second are below the threshold, but too close to it to count as quiet after a load of fifty.
     assert.ok(served.get(7)! >= 7 * MINUTE && served.get(7)! < 7 * MINUTE + 10_000)
     assert.equal(kinds[9], 'quiet')
   })
 
-  it('S26: lock: a node whose programs hold one waits until they release it, or for the timeout', () => {
+  it('S26: with lock, a node waits until its programs release their locks or the timeout expires', () => {
     const schedule = { when: lock({ timeout: '6m' }), constraints: [] }
     const hold = (node: number, forMs: number) => ({ atMs: 20_000, what: 'lock' as const, node, forMs })
     const faults = [
@@ -177,7 +177,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
       hold(4, 60 * MINUTE),
       hold(5, 4 * MINUTE),
       { atMs: 2 * MINUTE, what: 'unlock' as const, node: 3 },
-      // The lock is durable: a crash does not let the node go.
+      // The lock is durable, so a crash does not release it.
       { atMs: MINUTE, what: 'crash' as const, node: 4, downMs: 5_000 }
     ]
     const { served } = rollOut(schedule, { faults, durationMs: 10 * MINUTE })
@@ -185,12 +185,12 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     const near = (node: number, ms: number) =>
       assert.ok(Math.abs(served.get(node)! - ms) < 40_000, `${served.get(node)}`)
     near(3, 2 * MINUTE)
-    // What was counted lately is lost with the crash, a minute at most.
+    // The crash loses at most one minute of the accumulated time.
     near(4, INJECTED_MS + 6.5 * MINUTE)
     near(5, 20_000 + 4 * MINUTE)
   })
 
-  it('S27: a node whose clock is far off waits with its window, and goes when the clock is right again', () => {
+  it('S27: a node with a wrong clock ignores its window until the clock is corrected', () => {
     const start = new Date(EPOCH_MS)
     const night = window({ cron: `${start.getUTCMinutes()} ${start.getUTCHours()} * * *`, duration: '15m' })
     const skew = (atMs: number, node: number, skewMs: number) => ({ atMs, what: 'skew' as const, node, skewMs })

@@ -1,4 +1,4 @@
-/** Code as a schedule, on a simulated fleet of sixty (SPEC S60 to S63): the core asks, a function of the scenario answers. */
+/** Tests custom schedules on a simulated fleet of sixty (SPEC S60 to S63). A function in the scenario responds to the core. */
 import assert from 'node:assert/strict'
 import { run } from '../../sim/fleet/simulator.ts'
 import type { ScheduleCode } from '../../sim/scenario.ts'
@@ -42,10 +42,10 @@ function upgraded(code: ScheduleCode[string], peers = PEERS) {
   return { result, served, asked: () => asked }
 }
 
-describe('code as a schedule, on a simulated fleet of sixty (SPEC S60 to S63)', function () {
+describe('custom schedules on a simulated fleet of sixty (SPEC S60 to S63)', function () {
   this.timeout(60_000)
 
-  it('S60: a cascade: a node goes when a third of its neighbours have gone; the first ones go by their place @long', () => {
+  it('S60: in a cascade, a few nodes start, and each other node upgrades once a third of its neighbours have @long', () => {
     const { result, served } = upgraded(({ place, neighbours, version }) => {
       const gone = neighbours.filter((one) => one.version >= version).length
       return place < 0.2 || 3 * gone >= neighbours.length ? { go: true } : { wait: `${gone} of ${neighbours.length}` }
@@ -53,18 +53,18 @@ describe('code as a schedule, on a simulated fleet of sixty (SPEC S60 to S63)', 
     assert.ok(result.converged)
     const times = [...served.values()].sort((a, b) => a - b)
     assert.equal(times.length, PEERS)
-    // Rolling by group stays over it: nobody overrides a constraint.
+    // The rolling constraint still applies, because custom code cannot override a constraint.
     assert.equal(result.groupDownMax, 1)
     assert.ok(times.at(-1)! - times[0]! > 5_000, 'it took rounds')
   })
 
-  it('S61: nobody is asked again while nothing changes, over a quarter of an hour', () => {
+  it('S61: the code is not called again for a quarter of an hour while nothing changes', () => {
     const { served, asked } = upgraded(() => ({ wait: 'for something that never comes' }))
     assert.equal(served.size, 0)
     assert.ok(asked() <= 8 * PEERS, `${asked()} questions`)
   })
 
-  it('S62: code that throws one time of three delays the roll-out, and nothing else @long', () => {
+  it('S62: code that throws in a third of its calls only delays the roll-out @long', () => {
     const { result, served } = upgraded(({ random }) => {
       if (random() < 1 / 3) throw new Error('an outage of what it asks')
       return { go: true }

@@ -6,7 +6,7 @@ import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { countTries } from './bad-version.ts'
 
 for (const peers of [1_000, 10_000])
-  describe(`a version that fails everywhere, by the default schedule, in a fleet of ${peers}`, function () {
+  describe(`a version that fails everywhere, with the default schedule, in a fleet of ${peers}`, function () {
     this.timeout(3_600_000)
     const fleet = { peers, schedule: defaultSchedule() }
 
@@ -14,16 +14,16 @@ for (const peers of [1_000, 10_000])
       assert.equal(countTries(fleet), 1)
     })
 
-    it('0.3 % do at most if the first are off: the others go one by one, and a failure is known after half a minute', () => {
+    it('at most 0.3% of the peers try it if the canaries are offline', () => {
       assert.ok(countTries({ ...fleet, areFirstOff: true }) <= 0.003 * peers)
     })
 
-    it('0.1 % do, or one, if its bundle travels for longer than the deadline', () => {
+    it('at most 0.1% of the peers, or a single peer, try it if the bundle takes longer than the deadline to spread', () => {
       assert.ok(countTries({ ...fleet, isSlow: true }) <= peers / 1_000)
     })
   })
 
-describe('a version that fails on one peer in a hundred, by waves, in a fleet of 1,000', function () {
+describe('a version that fails on one peer in a hundred, with waves, in a fleet of 1,000', function () {
   this.timeout(3_600_000)
   const growing: Schedule = { when: waves([0.01, 0.1, 0.5, 1], { every: '10m' }), constraints: [] }
 

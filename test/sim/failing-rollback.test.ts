@@ -5,7 +5,7 @@ import { defaultSchedule } from '../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
 
-/** The members of a group of three on which a rollback that cannot start is tried. */
+/** Counts the members of a group of three that try a rollback which cannot start. */
 function countTries(schedule: Schedule): number {
   const calm = scenario({ seed: 1, peers: 3, strict: false, history: 0, writesPerSecond: 0 })
   const replaces = calm.actions.length - 1

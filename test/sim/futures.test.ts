@@ -1,4 +1,4 @@
-/** When the future SOs of a fleet of sixty start by themselves (SPEC L21). */
+/** Tests when the scheduled future simulation objects of a fleet of sixty start (SPEC L21). */
 import assert from 'node:assert/strict'
 import { run, Simulator } from '../../sim/fleet/simulator.ts'
 import { type Action, type Scenario, scenario } from '../../sim/scenario.ts'
@@ -9,7 +9,7 @@ const PEERS = 60
 const INJECTED_MS = 30_000
 const MINUTE = 60_000
 
-/** When the future SO of version 2, whose upgrade waits for an approval, served at each node, ms of virtual time. */
+/** Returns the virtual time at which each node started the future simulation object of version 2, whose upgrade waits for an approval. */
 function started(simulate: Condition | undefined, fields: Partial<Scenario> = {}): Map<number, number> {
   const calm = scenario({
     seed: 5,
@@ -42,13 +42,13 @@ function started(simulate: Condition | undefined, fields: Partial<Scenario> = {}
   return times
 }
 
-describe('future SOs that are started by themselves, on a simulated fleet of sixty (SPEC L21)', function () {
+describe('scheduled future simulation objects, on a simulated fleet of sixty (SPEC L21)', function () {
   this.timeout(60_000)
 
-  it('none is, where the upgrade does not say so', () =>
+  it('none starts unless the upgrade schedules it', () =>
     assert.equal(started(undefined, { durationMs: 3 * MINUTE }).size, 0))
 
-  it('each node starts its own at its share of the time, long before anybody upgrades', () => {
+  it('each node starts its simulation object at its own time, long before any node upgrades', () => {
     const times = [...started(gradual({ over: '10m' })).values()]
     assert.equal(times.length, PEERS)
     for (const half of [0, 1]) {
@@ -58,7 +58,7 @@ describe('future SOs that are started by themselves, on a simulated fleet of six
     }
   })
 
-  it('a part of the fleet only; a node that loses power goes on counting from what it had kept', () => {
+  it('a schedule can select part of the fleet, and a node resumes its timer after a power cut', () => {
     const condition = byLabel('region', { eu: after({ delay: '18m' }) }, never())
     const faults = Array.from({ length: 5 }, (_, index) => ({
       atMs: INJECTED_MS + 15.5 * MINUTE,
@@ -71,7 +71,7 @@ describe('future SOs that are started by themselves, on a simulated fleet of six
       [...times.keys()].sort((a, b) => a - b),
       Array.from({ length: PEERS / 3 }, (_, index) => index * 3)
     )
-    // S3: the time off does not count, and a restart costs what was counted since it was kept last, at fifteen minutes.
+    // Downtime does not count, and a restart loses the time since the progress was last stored, at fifteen minutes (S3).
     const least = INJECTED_MS + 18 * MINUTE + 30_000
     const most = least + MINUTE + 10_000
     for (const { node } of faults) {
@@ -82,7 +82,7 @@ describe('future SOs that are started by themselves, on a simulated fleet of six
 })
 
 describe('a simulated operator (SPEC M45)', () => {
-  it('L15: gives up the future SOs that missed calls when faults stop', () => {
+  it('L15: discards the future simulation objects that missed calls when faults stop', () => {
     const calm = scenario({ seed: 7, peers: 6, groupSize: 0 })
     const [install] = calm.actions
     const schedule = { when: after({ delay: 2 * MINUTE }), constraints: [] }

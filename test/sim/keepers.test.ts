@@ -6,7 +6,7 @@ import { type Action, immediateSchedule, type Scenario, scenario } from '../../s
 const VERSIONS = 4
 const LATE = 5
 
-/** Four versions without past SOs; one peer is off from version 1 on, and comes back long after. */
+/** Four versions without past simulation objects. One peer goes down at version 1, and comes back much later. */
 function fleet(peers: number, fields: Partial<Scenario> = {}): Scenario {
   const calm = scenario({ seed: 21, peers, groupSize: 0, strict: false, history: 6, writesPerSecond: 2 })
   const upgrade = { what: 'upgrade', pieces: 2, future: false, past: false, schedule: immediateSchedule } as const
@@ -43,13 +43,13 @@ const holders = ({ machines, world }: Simulator): number[] =>
   world.entries.map(({ manifest }) => machines.filter((one) => one.disk.hasBundle(manifest.bundle.sha256)).length)
 
 describe('keepers in simulated fleets', () => {
-  it('B2, B5: of twelve, three keep each bundle that nobody needs, and everybody what it runs', () => {
+  it('B2, B5: three of twelve peers keep each unneeded bundle, and every peer keeps the bundle that it runs', () => {
     const { simulator, result } = watch({ ...fleet(12), idleMs: 1_000_000 })
     assert.ok(result.converged)
     assert.deepEqual(holders(simulator), [3, 3, 3, 12])
   })
 
-  it('B4: a peer three versions behind finds, step by step, what all others removed long ago', () => {
+  it('B4: a peer that is three versions behind finds each bundle, although most peers removed it long ago', () => {
     const seen: number[][] = []
     const { simulator, result } = watch(fleet(12), ({ kernel, machines, world }) => {
       const late = machines[LATE]!
@@ -65,7 +65,7 @@ describe('keepers in simulated fleets', () => {
       }
     })
     assert.ok(result.converged)
-    // Besides the late one, which still holds version 1.
+    // This excludes the late peer, which still holds version 1.
     assert.equal(seen.length, 1)
     for (const [index, count] of seen[0]!.entries()) {
       if (index === VERSIONS - 1) assert.equal(count, 11)
@@ -74,7 +74,7 @@ describe('keepers in simulated fleets', () => {
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)
   })
 
-  it('B4: also in a fleet of which its view holds an eighth, where its neighbours keep nothing @long', () => {
+  it('B4: it also finds them if its view holds an eighth of the fleet and its neighbours keep no bundles @long', () => {
     const { simulator, result } = watch(fleet(150, { limits: { view: 20, degree: 6, degreeMax: 8 } }))
     assert.ok(result.converged)
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)
@@ -82,7 +82,7 @@ describe('keepers in simulated fleets', () => {
     assert.ok(second! >= 3 && second! < 60, `${second} keep version 2`)
   })
 
-  it('B1: one that joins empty later fetches only the newest', () => {
+  it('B1: a new peer that joins later fetches only the newest bundle', () => {
     const late = { faults: [{ atMs: 1_300_000, what: 'stop' as const }], lateShare: 0.2, lateMs: 1_200_000 }
     const { simulator } = watch({ ...fleet(12), ...late })
     assert.ok(simulator.machines.every((one) => one.host.servedVersion('Thingv1') === VERSIONS))

@@ -1,4 +1,4 @@
-/** When peers are switched on (SPEC M65): by the clock of their time zone, and upgrades wait for those that are off. */
+/** Tests that peers are online by the clock of their time zone, and that upgrades wait for offline peers (SPEC M65). */
 import assert from 'node:assert/strict'
 import type { OnlineTimes } from '../../sim/environment.ts'
 import { run } from '../../sim/fleet/simulator.ts'
@@ -14,7 +14,7 @@ function fleet(startsAt: string, times: OnlineTimes, fields: Partial<Scenario> =
   return scenario({ seed: 2, peers: 4, groupSize: 0, startsAtMs, online: [{ where: {}, times }], ...fields })
 }
 
-/** Beginnings and ends of the first sessions of peer 0, in UTC. */
+/** Returns the start and end times of the first sessions of peer 0, in UTC. */
 function sessions(of: Scenario, count: number): string[] {
   const all = new OnlineSessions(of)
   const text = (ms: number) => new Date(of.startsAtMs + ms).toISOString().slice(5, 16)
@@ -25,14 +25,14 @@ function sessions(of: Scenario, count: number): string[] {
 }
 
 describe('sim/online-times', () => {
-  it('M65: times of the day are those of the time zone, on both sides of a change to summer time, and not at weekends', () => {
+  it('M65: online hours follow the time zone across a change to summer time, and skip weekends', () => {
     const timezones = { label: null, zones: {}, otherwise: 'Europe/Berlin' }
     // In Berlin clocks change on Sunday, 2027-03-28.
     const found = sessions(fleet('2027-03-26T12:00Z', shop, { timezones }), 3)
     assert.deepEqual(found, ['03-26T07:00 03-26T17:00', '03-29T06:00 03-29T16:00', '03-30T06:00 03-30T16:00'])
   })
 
-  it('M65: a time may last over midnight, and over the night in which an hour is left out', () => {
+  it('M65: online hours may span midnight, including the night in which the clocks skip an hour', () => {
     const night = { ...shop, fromMinute: 22 * 60, toMinute: 6 * 60, days: [6] }
     const timezones = { label: null, zones: {}, otherwise: 'Europe/Berlin' }
     assert.deepEqual(sessions(fleet('2027-03-28T00:30Z', night, { timezones }), 2), [
@@ -41,7 +41,7 @@ describe('sim/online-times', () => {
     ])
   })
 
-  it('M65: a session lies within its time, each day at another moment, and follows from the seed', () => {
+  it('M65: a session lies within the online hours, starts at a different time each day, and is derived from the seed', () => {
     const brief = { ...shop, sessionMs: 20 * 60_000 }
     const found = sessions(fleet('2027-01-11T00:00Z', brief), 5)
     assert.deepEqual(found, sessions(fleet('2027-01-11T00:00Z', brief), 5))
@@ -49,7 +49,7 @@ describe('sim/online-times', () => {
     for (const one of found) assert.ok(one.slice(6, 11) >= '08:00' && one.slice(18, 23) <= '18:00', one)
   })
 
-  it('M65: as many peers are on at any hour, and they come as the closed formula says, however long they stay', () => {
+  it('M65: equally many peers are online at any hour, and their arrivals match the formula for any session length', () => {
     const [DAY, peers] = [24 * HOUR, 4_000]
     for (const sessionMs of [HOUR / 3, 0.4 * DAY, 0.9 * DAY])
       for (const startsAt of ['2027-01-11T00:00Z', '2027-01-11T12:00Z']) {
@@ -57,7 +57,7 @@ describe('sim/online-times', () => {
         const all = new OnlineSessions(fleet(startsAt, times, { peers }))
         const waits = Array.from({ length: peers }, (_, node) => Math.max(0, all.after(node, 0)!.fromMs))
         const off = DAY - sessionMs
-        /** Share of the peers that have not been on after this time. */
+        /** The fraction of peers that have not been online by this time. */
         const expected = (ms: number) =>
           (ms <= off ? off - ms + ms ** 3 / (6 * off ** 2) : (2 * off - ms) ** 3 / (6 * off ** 2)) / DAY
         for (const part of [0, 0.2, 0.5, 1, 1.5, 1.9]) {
@@ -68,7 +68,7 @@ describe('sim/online-times', () => {
       }
   })
 
-  it('M65: peers that are off get the upgrade when they come back, and nothing else starts them before @long', () => {
+  it('M65: offline peers get the upgrade when they come back, and nothing starts them earlier @long', () => {
     const zones = { here: 'UTC', there: 'Asia/Tokyo' }
     const of = fleet('2027-01-11T10:00Z', shop, {
       peers: 12,
@@ -83,7 +83,8 @@ describe('sim/online-times', () => {
     assert.deepEqual(result.violations, [])
     assert.equal(result.upgraded.peers, 12)
     assert.ok(result.upgraded.p50 < HOUR, 'in Europe it is day')
-    // Tokyo opens in 13 hours, when those that have the upgrade are off: it hears of it when Europe opens, 9 hours later.
+    // Tokyo opens in 13 hours, when the peers with the upgrade are offline. It learns of the upgrade when Europe opens, 9 hours
+    // later.
     assert.equal(Math.round(result.upgraded.max / HOUR), 22)
   })
 })

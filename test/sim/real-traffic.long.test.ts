@@ -69,7 +69,7 @@ describe('the default schedule with real traffic', function () {
       )
     })
 
-  it('S52: steady traffic costs a fleet hardly more records than no traffic', () => {
+  it('S52: steady traffic causes hardly more records than no traffic', () => {
     const recordsInAnHour = (perSecond: number): number => {
       const simulator = fleetWithTraffic({ peers: 3, perSecond, errors: [0.01, 0.01] })
       const count = () => simulator.machines.reduce((sum, { record }) => sum + record!.counter, 0)

@@ -1,4 +1,4 @@
-/** A roll-out of version 2 in a simulated fleet whose peers answer requests, and the halts that its peers see meanwhile. */
+/** Rolls out version 2 in a simulated fleet that serves requests, and records the halts that its peers see. */
 import { Simulator } from '../../sim/fleet/simulator.ts'
 import { type Action, type RequestOptions, type Scenario, scenario } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'

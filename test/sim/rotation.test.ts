@@ -1,4 +1,4 @@
-/** How a root spreads: by anti-entropy alone, from neighbour to neighbour (SPEC O27). */
+/** Tests that a root spreads from neighbour to neighbour by anti-entropy alone (SPEC O27). */
 import assert from 'node:assert/strict'
 import { run, type Simulator } from '../../sim/fleet/simulator.ts'
 import { scenario } from '../../sim/scenario.ts'
@@ -22,7 +22,7 @@ function rotated(peers: number): { heardMs: number[]; violations: unknown[]; stu
     seed: 1,
     peers,
     groupSize: 0,
-    // Long after the last upgrade: rounds are as rare as they get.
+    // The rotation comes long after the last upgrade, when rounds are at their longest interval.
     actions: [
       { atMs: 1500, ...upgrade, schedule },
       { atMs: ROTATED_MS, what: 'rotate' },
@@ -43,7 +43,7 @@ function rotated(peers: number): { heardMs: number[]; violations: unknown[]; stu
 }
 
 describe('sim: a rotation of the root', () => {
-  it('O27: reaches every peer of an idle fleet within a second, and what new keys sign comes after it', () => {
+  it('O27: reaches every peer of an idle fleet within a second, followed by what the new keys sign', () => {
     const { heardMs, violations, stuck } = rotated(80)
     assert.deepEqual([violations, stuck], [[], []])
     assert.equal(heardMs.length, 80)

@@ -1,4 +1,4 @@
-/** Every ready scenario runs, at a size that a test can pay for, and shows what it is there to show (SPEC M28). */
+/** Runs every built-in scenario with a small fleet, and checks that it demonstrates what it describes (SPEC M28). */
 import assert from 'node:assert/strict'
 import { type Outcome, perform } from '../../sim/runs/outcome.ts'
 import { summarize } from '../../sim/runs/statistics.ts'
@@ -19,7 +19,7 @@ async function play(name: string, fields: Record<string, unknown>): Promise<Outc
 }
 
 describe('sim/scenarios', () => {
-  it('M28: each of them fits together at its own size', async () => {
+  it('M28: each built-in scenario compiles at its own size', async () => {
     const ready = await builtInScenarios()
     assert.deepEqual(
       ready.map((one) => one.name),
@@ -47,7 +47,7 @@ describe('sim/scenarios', () => {
     for (const { name } of ready) {
       const { document, enclosed } = await loadScenario(name, [])
       assert.ok(document.description.length > 20, name)
-      // A plan for a million peers takes seconds by its churn alone.
+      // Generating the churn for a million peers would take several seconds.
       if (document.peers <= 10_000) assert.equal(compile(document, enclosed, 1).peers, document.peers)
     }
   })
@@ -57,7 +57,7 @@ describe('sim/scenarios', () => {
     assert.deepEqual([peers, availability.groupDownMax], [12, 1])
   })
 
-  it('datacentre-10000: canaries, a gradual roll-out, a second upgrade, calls at every version answered throughout @long', async () => {
+  it('datacentre-10000: calls at every version succeed during canaries, a gradual roll-out and a second upgrade @long', async () => {
     const { availability, peers } = await play('datacentre-10000', { peers: 12, 'calls.perSecond': 10 })
     assert.equal(peers, 12)
     assert.ok(
@@ -66,19 +66,19 @@ describe('sim/scenarios', () => {
     )
   })
 
-  it('global-1000000: peers come and go, and all that are there reach the version within the hour', async () => {
+  it('global-1000000: despite churn, all peers that are online reach the version within the hour', async () => {
     const { upgraded, availability } = await play('global-1000000', { peers: 12, 'calls.perSecond': 5 })
     assert.ok(upgraded.max < 70 * 60_000, `${upgraded.max}`)
     assert.ok(availability.simulated > 0)
   })
 
-  it('bad-version: the canaries find out, nobody else tries it, and the third version comes to all', async () => {
+  it('bad-version: only the canaries try the version, and the third version reaches all peers', async () => {
     const { alarms, upgraded, peers } = await play('bad-version', { peers: 40 })
     assert.ok(alarms['UpgradeFailed']! >= 1 && alarms['UpgradeFailed']! <= 6, JSON.stringify(alarms))
     assert.equal(upgraded.peers, peers)
   })
 
-  it('M18: a canary that fails holds the others: the run tells how many got there, and what the rest waits for', async () => {
+  it('M18: if a failed canary blocks the others, the run reports how many peers upgraded and why the rest wait', async () => {
     const fields = { peers: 20, 'groups.size': 0, 'upgrades.0.fails': '100%' }
     const outcome = await play('lan-30', { ...fields, 'upgrades.0.schedule': { canary: { count: 2, soak: '1m' } } })
     assert.equal(outcome.upgraded.peers, 0)
@@ -91,7 +91,7 @@ describe('sim/scenarios', () => {
     assert.ok(!('upgraded.max' in summary!.measures), 'nobody upgraded in no time')
   })
 
-  it('partition: the roll-out waits where a group is cut, and goes on when it heals', async () => {
+  it('partition: the roll-out waits while a group is split, and continues when the partition heals', async () => {
     const { endedAtMs, availability, census } = await play('partition', { peers: 12, 'calls.perSecond': 5, idle: '5m' })
     assert.ok(endedAtMs > 15 * 60_000, 'not before the partition has healed')
     assert.equal(availability.groupDownMax, 1)
@@ -100,16 +100,16 @@ describe('sim/scenarios', () => {
     assert.ok(census !== undefined && census.readings === 12 && census.rmsError < 0.2, JSON.stringify(census))
   })
 
-  it('late-joiners: who comes late installs the newest version directly', async () => {
+  it('late-joiners: late peers install the newest version directly', async () => {
     const { upgraded, versions, changed, endedAtMs } = await play('late-joiners', { peers: 20 })
     const skipped = versions[1]!.skipped
     assert.ok(skipped > 2 && skipped < 15, `${skipped} of 20 come late`)
     assert.deepEqual([upgraded.peers, changed], [20, { 0: skipped, 2: 20 - skipped }])
-    // They come after five minutes, and need only seconds.
+    // The late peers join after five minutes, and need only seconds.
     assert.ok(endedAtMs >= 5 * 60_000 && endedAtMs < 5.5 * 60_000, `${endedAtMs}`)
   })
 
-  it('schedules: of each the peers upgrade when it says @long', async () => {
+  it('schedules: the peers upgrade at the times that each schedule specifies @long', async () => {
     const names = ['rolling', 'gradual', 'waves', 'canary']
     const last: number[] = []
     for (const name of names) {

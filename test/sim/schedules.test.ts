@@ -22,7 +22,7 @@ const INJECTED_MS = 30_000
 const MINUTE = 60_000
 const timeAt = (ms: number): string => new Date(EPOCH_MS + ms).toISOString().replace(/\.\d+Z$/, 'Z')
 
-/** When each node served version 2, ms of virtual time, by node; those that did not within the time are left out. */
+/** Returns the virtual time at which each node first served version 2. Nodes that did not upgrade in time are omitted. */
 function upgraded(when: Condition, durationMs = 60 * MINUTE): Map<number, number> {
   const calm = scenario({
     seed: 3,
@@ -59,13 +59,13 @@ const within = (times: Iterable<number>, from: number, to: number): number =>
 describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
   this.timeout(60_000)
 
-  it('at: nobody before the time, everybody within seconds of it', () => {
+  it('at: no peer upgrades before the time, and all upgrade within seconds of it', () => {
     const times = upgraded(at(timeAt(10 * MINUTE)))
     assert.equal(times.size, PEERS)
     assert.equal(within(times.values(), 10 * MINUTE, 10 * MINUTE + 5_000), PEERS)
   })
 
-  it('gradual: evenly over the time, or few at first @long', () => {
+  it('gradual: upgrades are spread evenly over the period, or start slowly @long', () => {
     const even = upgraded(gradual({ over: '20m' }))
     assert.equal(even.size, PEERS)
     for (const quarter of [0, 1, 2, 3]) {
@@ -78,8 +78,8 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.ok(early <= 12 && late >= 24, `${early} early, ${late} late`)
   })
 
-  it('window: only while it is open, and not in the meantime', () => {
-    // The epoch of the simulator is 08:00 UTC: the window opens five minutes later, for two, every quarter of an hour.
+  it('window: peers upgrade only while the window is open', () => {
+    // A run starts at 08:00 UTC. The window opens five minutes later for two minutes, and repeats every quarter of an hour.
     const start = new Date(EPOCH_MS)
     const minutes = [5, 20, 35, 50].map((one) => (start.getUTCMinutes() + one) % 60).sort((a, b) => a - b)
     const times = upgraded(window({ cron: `${minutes.join()} * * * *`, duration: '2m' }))
@@ -88,7 +88,7 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.equal(within(times.values(), opened, opened + 2 * MINUTE), PEERS)
   })
 
-  it('where and byLabel: follow the sun; the others wait for theirs @long', () => {
+  it('where and byLabel: each region upgrades at its own time @long', () => {
     const eu = upgraded(where({ region: 'eu' }), 10 * MINUTE)
     assert.deepEqual(
       [...eu.keys()].sort((a, b) => a - b),
@@ -102,7 +102,7 @@ describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
     assert.deepEqual(of(2), [])
   })
 
-  it('not, any and deadline: outside of a busy time; the first of two; at the latest then @long', () => {
+  it('not, any and deadline: peers avoid a busy time, take the first alternative, and meet a deadline @long', () => {
     const start = new Date(EPOCH_MS)
     const busy = window({ cron: `${start.getUTCMinutes()} ${start.getUTCHours()} * * *`, duration: '15m' })
     const quiet = upgraded(not(busy))

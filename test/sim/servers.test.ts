@@ -18,7 +18,7 @@ async function cluster(fields: Record<string, unknown> = {}) {
 }
 
 describe('sim: clusters of servers', () => {
-  it('X5, X9: a version that costs the quorum is undone, the next one is finished, and the data stays in place', async () => {
+  it('X5, X9: a version that breaks the quorum is undone, the next version is finished, and the data stays in place', async () => {
     const simulator = new Simulator(await cluster(), {})
     const shown = () =>
       simulator.machines.map(({ objects }) => [objects['Thingv1']!.version, objects['Thingv1']!.serving])
@@ -42,7 +42,7 @@ describe('sim: clusters of servers', () => {
     assert.deepEqual([violations, halted?.peers], [[], 3])
   })
 
-  it('M28: fields of servers that cannot work are refused', async () => {
+  it('M28: invalid server settings are rejected', async () => {
     await assert.rejects(cluster({ start: 'formed' }))
     await assert.rejects(cluster({ upgrades: [{ server: { downgrades: true } }], operator: [] }))
   })

@@ -15,7 +15,7 @@ function fleetAt(bytesPerMs: number): Simulator {
   return fleetOf({ seed: 1, peers: PEERS + 1, bandwidth, ...bundle, network: { delayMs: 1 } })
 }
 
-/** Calls this for each message once the bundle spreads; false: it is lost. */
+/** Passes each message to a callback once the bundle is spreading. The message is lost if the callback returns false. */
 function watch({ network, kernel }: Simulator, onMessage: (from: number, message: Message) => boolean): void {
   const { send } = network
   network.send = (from, to, message, ...others) =>
@@ -27,7 +27,7 @@ describe('how a bundle spreads (SPEC O7)', () => {
     ['256 kbit/s', 32],
     ['100 Mbit/s', 12_500]
   ] as const)
-    it(`${line}: the source sends little more than one copy, each piece travels once, and uploads hardly idle`, () => {
+    it(`${line}: the source sends little more than one copy, each piece is sent once, and uplinks are rarely idle`, () => {
       const simulator = fleetAt(bytesPerMs)
       const sent = new Map<number, number>()
       watch(simulator, (from, { kind }) => {
@@ -45,7 +45,7 @@ describe('how a bundle spreads (SPEC O7)', () => {
       assert.ok(quantile(times, 1) <= 1.15 * least, `${quantile(times, 1) / least} of the least time`)
     })
 
-  it('peers that promise pieces and never send them delay the others little', () => {
+  it('peers that offer pieces but never send them cause little delay', () => {
     const honest = quantile(timesUntilAll(fleetAt(1250), 'fetched', HOUR_MS), 1)
     const simulator = fleetAt(1250)
     const { machines } = simulator
@@ -53,7 +53,7 @@ describe('how a bundle spreads (SPEC O7)', () => {
     watch(simulator, (from, message) => !liars.includes(from) || message.kind !== 'piece')
     for (const liar of liars) {
       const { step } = machines[liar]!
-      // It holds all from the first moment on, by its own word.
+      // This peer claims to have all pieces from the start.
       machines[liar]!.step = function (event) {
         if (event.type === 'message' && event.message.kind === 'want') {
           const { bundle, index } = event.message

@@ -8,7 +8,7 @@ import { Peer } from '../../src/overlay/peer.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 
-/** The real peer; `alter` may replace the effects of each step, `hears` the event that it is given (none: it is kept back). */
+/** Wraps the real peer. `alter` may replace the effects of each step. `hears` may replace an event, or drop it by returning undefined. */
 export function defective(plant: {
   alter?: (effects: Effect[], event: Event, init: PeerInit) => Effect[]
   hears?: (event: Event) => Event | undefined
@@ -36,7 +36,7 @@ export function runDefective(plant: Parameters<typeof defective>[0], changes: Pa
   return run(small, { makePeer: defective(plant) })
 }
 
-/** A peer that only says what it heard, and does what it is told for an event. */
+/** A peer that records its events, and returns the scripted effects for each event. */
 export class Script implements SimulatedPeer {
   readonly view = { size: 0 }
   readonly heard: Event[] = []

@@ -1,4 +1,4 @@
-/** Canaries and waves in fleets that no peer knows the whole of (SPEC S7 to S9, S40, O9). */
+/** Tests canaries and waves in fleets that are larger than any peer's view (SPEC S7 to S9, S40, O9). */
 import assert from 'node:assert/strict'
 import { type Result, run, type Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
@@ -11,7 +11,7 @@ import type { Condition } from '../../src/schedule/schedule.ts'
 const PEERS = 120
 const SOAK_MS = 60_000
 
-/** A fleet far larger than its peers' views; version 2 with this condition. */
+/** Returns a fleet that is much larger than a view, and that upgrades to version 2 under this condition. */
 function fleet(when: Condition, broken: boolean, fields: Partial<Scenario> = {}): Scenario {
   const calm = scenario({ seed: 12, peers: PEERS, groupSize: 0, strict: false, history: 8, ...fields })
   const [install] = calm.actions
@@ -23,7 +23,7 @@ function fleet(when: Condition, broken: boolean, fields: Partial<Scenario> = {})
 interface Watched {
   result: Result
   simulator: Simulator
-  /** By node: when it first served version 2, and when it first set out for it, ms. */
+  /** The times at which each node first served version 2, and at which it first started that upgrade, in milliseconds. */
   served: Map<number, number>
   begun: Map<number, number>
   /** Machines by place, ascending. */
@@ -64,7 +64,7 @@ function watch(one: Scenario, prepare: (simulator: Simulator) => void = () => un
 const placeOf = (entry: string, peer: string) => hash53(`${entry}/${peer}`) / 2 ** 53
 
 describe('canaries in a simulated fleet of 120 with views of 24', () => {
-  it('S7, S8: those below the fraction go first; everybody else when they all have run for the soak', () => {
+  it('S7, S8: the canaries upgrade first, and the other peers follow after all canaries have soaked', () => {
     const { result, simulator, served, begun, order } = watch(fleet(canary({ fraction: 0.04, soak: SOAK_MS }), false))
     assert.ok(result.converged)
     const { hash } = simulator.world.entries[1]!
@@ -80,13 +80,13 @@ describe('canaries in a simulated fleet of 120 with views of 24', () => {
     ['a fraction', canary({ fraction: 0.04, soak: 0 }), 0.04],
     ['a count', canary({ count: 3, soak: 0 }), 3]
   ] as const) {
-    it(`O9, S8: a version that fails stops at the canaries, by ${title}; nobody else ever sets out`, () => {
+    it(`O9, S8: a failing version stops at the canaries (by ${title}), and no other peer starts the upgrade`, () => {
       const { result, simulator, begun, order } = watch(fleet(condition, true, { seed: 13, idleMs: 100_000 }))
       const { hash } = simulator.world.entries[1]!
       const canaries = most < 1 ? order.filter((one) => placeOf(hash, one.id) < most) : order.slice(0, most)
       assert.deepEqual([...begun.keys()].sort(), canaries.map((one) => one.index).sort())
       assert.ok(result.converged, JSON.stringify(result.stuck.slice(0, 3)))
-      // Everybody knows why, through views that hold a fifth of the fleet.
+      // All peers know the reason, although each view holds only a fifth of the fleet.
       const waiting = order.slice(canaries.length).map((one) => Object.values(one.objects)[0]!)
       for (const { why, reason } of waiting) {
         assert.equal(why?.kind, 'canary')
@@ -99,7 +99,7 @@ describe('canaries in a simulated fleet of 120 with views of 24', () => {
 describe('canaries by label in a simulated fleet of 120 with views of 24', () => {
   const labels = { ring: { early: 0.03, late: 0.97 } }
 
-  it('S47, O9: the few that have the label become known to all, and nobody else sets out before them', () => {
+  it('S47, O9: all peers learn of the few peers with the label, and no other peer starts before them', () => {
     const when = canary({ where: { ring: 'early' }, soak: SOAK_MS })
     const { result, simulator, served, begun } = watch(fleet(when, false, { labels }))
     const isEarly = ({ index }: Machine): boolean => labelsOf(simulator.scenario, index)['ring'] === 'early'
@@ -111,7 +111,7 @@ describe('canaries by label in a simulated fleet of 120 with views of 24', () =>
     assert.ok(result.converged)
   })
 
-  it('S47: where nobody has it nobody sets out, also after restarts, and all say so', () => {
+  it('S47: if no peer has the label, no peer starts, even after restarts, and all report the reason', () => {
     const crashes = Array.from({ length: 12 }, (_, node) => ({
       atMs: 100_000 + node * 50_000,
       what: 'crash' as const,
@@ -129,7 +129,7 @@ describe('canaries by label in a simulated fleet of 120 with views of 24', () =>
   })
 })
 
-describe('the schedule that an upgrade has without one, in groups of three', () => {
+describe('the default schedule, in groups of three', () => {
   const groups = (broken: boolean) => {
     const calm = scenario({ seed: 5, peers: 30, groupSize: 3, writesPerSecond: 0, durationMs: 3_600_000 })
     const actions = calm.actions.map((one) =>
@@ -140,7 +140,7 @@ describe('the schedule that an upgrade has without one, in groups of three', () 
     return { ...calm, actions }
   }
 
-  it('U1: a few run the version for a minute, then all take it, one member of a group at a time', () => {
+  it('U1: a few peers run the version for a minute, and then all upgrade, one member of a group at a time', () => {
     const { result, served } = watch(groups(false))
     assert.ok(result.converged)
     assert.equal(served.size, 30)
@@ -149,7 +149,7 @@ describe('the schedule that an upgrade has without one, in groups of three', () 
     assert.ok(first >= 1 && first <= 6, `${first} go first: ${times}`)
   })
 
-  it('U1: a version that fails stops at the first', () => {
+  it('U1: a failing version stops at the canary', () => {
     const { begun } = watch(groups(true))
     assert.ok(begun.size >= 1 && begun.size <= 6, `${begun.size} began`)
   })
@@ -160,7 +160,7 @@ describe('waves in a simulated fleet of 120 with views of 24', function () {
   const SHARES = [0.03, 0.2, 1]
   const waveOf = (hash: string, { id }: Machine) => SHARES.findIndex((end) => placeOf(hash, id) < end)
 
-  it('S40: each wave sets out when the one before has run for the time, and not before', () => {
+  it('S40: each wave starts only after the previous wave has soaked', () => {
     const { result, simulator, served, begun, order } = watch(fleet(waves(SHARES, { every: SOAK_MS }), false))
     assert.ok(result.converged)
     assert.equal(served.size, PEERS)
@@ -168,21 +168,21 @@ describe('waves in a simulated fleet of 120 with views of 24', function () {
     for (const wave of [1, 2]) {
       const [before, own] = [wave - 1, wave].map((one) => order.filter((machine) => waveOf(hash, machine) === one))
       assert.ok(before!.length >= 2 && own!.length >= 10, `${before!.length} before ${own!.length}`)
-      // Who is judged are the lowest of the wave: those have run for the time when anybody of the next one sets out.
+      // Peers evaluate the members of a wave with the lowest places, so those members have soaked before the next wave starts.
       const judged = before!.slice(0, 5).map((one) => served.get(one.index)!)
       const first = Math.min(...own!.map((one) => begun.get(one.index)!))
       assert.ok(first >= Math.max(...judged) + SOAK_MS, `wave ${wave + 1} at ${first}, the judged at ${judged.join()}`)
     }
   })
 
-  it('O9, S40: a version that fails in the second wave stops there: the third never sets out, and says who failed', () => {
+  it('O9, S40: if a version fails in the second wave, the third wave never starts, and reports which peer failed', () => {
     let failing: Machine | undefined
     const one = fleet(waves(SHARES, { every: 0 }), false, { idleMs: 100_000 })
     const { simulator, begun, order } = watch(one, (made) => {
       for (const machine of made.machines)
         machine.isBroken = (version) => {
           if (version !== 2) return false
-          // The lowest of the second wave: one of those that everybody knows.
+          // Pick the peer with the lowest place in the second wave, which all peers know.
           failing ??= [...made.machines]
             .sort((a, b) => placeOf(made.world.entries[1]!.hash, a.id) - placeOf(made.world.entries[1]!.hash, b.id))
             .find((other) => waveOf(made.world.entries[1]!.hash, other) === 1)

@@ -1,4 +1,4 @@
-/** The census of a simulated fleet that no peer knows the whole of (SPEC O21 to O24, M17). */
+/** Tests the census in a simulated fleet that is larger than any peer's view (SPEC O21 to O24, M17). */
 import assert from 'node:assert/strict'
 import { type RunOptions, run, type Simulator } from '../../../sim/fleet/simulator.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
@@ -12,9 +12,9 @@ const rms = (errors: readonly number[]): number =>
   Math.sqrt(errors.reduce((total, error) => total + error ** 2, 0) / errors.length)
 
 describe('the census of a simulated fleet (SPEC O21 to O24)', () => {
-  it('120 peers with views of 24: each comes within 5 % of who runs what, and some minutes behind while they go on', () => {
+  it('each of 120 peers with views of 24 estimates the versions within 5%, and lags by a few minutes during a roll-out', () => {
     let fleet: Simulator | undefined
-    // All times a quarter of what they are by default.
+    // All periods are a quarter of their defaults.
     const limits = { view: 24, censusMs: 15_000, censusLargeMs: 5 * MINUTE, epochMs: 22.5 * MINUTE }
     const base = { seed: 5, peers: PEERS, groupSize: 0, strict: false, history: 4, limits, writesPerSecond: 0 }
     const calm = scenario({ ...base, durationMs: 180 * MINUTE, idleMs: 60 * MINUTE })
@@ -24,7 +24,7 @@ describe('the census of a simulated fleet (SPEC O21 to O24)', () => {
       install!,
       { ...install!, atMs: 5 * MINUTE, schedule: { ...immediateSchedule, when } } as typeof install & object
     ]
-    /** Mean error over peers and versions, of those that read anything, at some moments. */
+    /** Samples of the mean error over all versions, and over the peers that have an estimate. */
     const looks: { at: number; whole: number; error: number }[] = []
     const look = () => {
       const { machines, kernel, world } = fleet!
@@ -60,7 +60,7 @@ describe('the census of a simulated fleet (SPEC O21 to O24)', () => {
     look()
     const said = JSON.stringify(looks)
     assert.ok(looks.length > 6 && looks.every(({ whole }) => whole >= PEERS * 0.99), said)
-    // While nodes go on, what is heard is some minutes old, in each of which four percent of them went on.
+    // During the roll-out the counts are a few minutes old, and four percent of the nodes upgrade in each minute.
     assert.ok(Math.max(...looks.map(({ error }) => error)) <= 0.2, said)
     const settled = looks.filter(({ at }) => at >= 40 * MINUTE)
     assert.ok(settled.length > 1 && settled.every(({ error }) => error <= 0.05), said)

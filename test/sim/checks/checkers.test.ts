@@ -8,7 +8,7 @@ import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import { canary } from '../../../src/schedule/dsl.ts'
 import { runDefective } from '../standin.ts'
 
-/** The defect is found, by the rule meant for it, and the report names what an engineer needs. */
+/** Asserts that the expected rule finds the defect, and that the violation has a peer and a history. */
 function found(result: Result, rule: string, text: RegExp): void {
   const violation = result.violations.find((one) => one.rule === rule && text.test(one.text))
   const all = result.violations.map((one) => `${one.rule} ${one.text}`).join('\n')
@@ -22,7 +22,7 @@ const runs = (effects: Effect[], change: (command: HostCommand) => HostCommand[]
     effect.type === 'run' ? change(effect.command).map((command): Effect => ({ type: 'run', command })) : [effect]
   )
 
-describe('sim/checks/checkers: each one finds a defect planted in the real peer', () => {
+describe('sim/checks/checkers: each checker finds a defect that is planted in the real peer', () => {
   it('the peer without a defect violates nothing', () => {
     assert.deepEqual(runDefective({}).violations, [])
   })
@@ -58,7 +58,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M12', /version 99.*signed/)
   })
 
-  it('M12: passes on what it has not verified', () => {
+  it('M12: forwards data that it has not verified', () => {
     const forged = new Uint8Array(9)
     const result = runDefective({
       alter: (effects) =>
@@ -134,7 +134,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M13', /deletes the only complete state|incomplete/)
   })
 
-  it('M14: begins with an empty state where writes exist', () => {
+  it('M14: starts with empty state although writes exist', () => {
     const result = runDefective(
       {
         alter: (effects) =>
@@ -159,15 +159,15 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
       action.what === 'upgrade' ? { ...action, schedule: immediateSchedule } : action
     )
     const crashes = [1, 2].map((node) => ({ atMs: 22_000, what: 'crash' as const, node, downMs: 10_000 }))
-    // So long that all three are at it when two of them crash.
+    // The migration is long enough for all three members to be migrating when two of them crash.
     const durationsMs = { ...calmHost.durationsMs, transform: [5000, 5000] as const }
     const result = runDefective({}, { actions: hasty, faults: crashes, host: { ...calmHost, durationsMs } })
     assert.equal(result.groupDownMax, 3)
   })
 
-  it('M15: a member whose disk forgot its upgrade, and that a roster leaves out, is down for none', () => {
+  it('M15: a member that was restored from a backup and is omitted from the roster does not count as down', () => {
     const { actions } = scenario({ seed: 1, peers: 3 })
-    // One after the other is at it for 20 s, so at this moment one is.
+    // The members migrate in turn for 20 s each, so one of them is migrating at this time.
     const [atMs, durationsMs] = [30_000, { ...calmHost.durationsMs, transform: [20_000, 20_000] as const }]
     for (const node of [0, 1, 2]) {
       const others = [0, 1, 2].filter((one) => one !== node)
@@ -192,7 +192,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(runDefective({ viewSize: 257 }), 'M16', /\b257\b.*\b256\b/)
   })
 
-  it('M17: goes on talking when there is nothing to say', () => {
+  it('M17: keeps sending messages when the fleet is idle', () => {
     const summary = {
       kind: 'summary',
       head: { version: 0, hash: '0'.repeat(64) },
@@ -212,7 +212,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M17', /\d+ messages/)
   })
 
-  it('M18: what is stuck is named with its reason', () => {
+  it('M18: stuck peers are listed with their reasons', () => {
     const result = runDefective({ hears: (event) => (event.type === 'unpacked' ? undefined : event) })
     assert.equal(result.converged, false)
     found(result, 'M18', /Thingv1 is fetching .*\d of 4 pieces/)
@@ -229,7 +229,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M19', /a defect of ours/)
   })
 
-  it('M23: sends what is no message', () => {
+  it('M23: sends a malformed message', () => {
     const result = runDefective({
       alter: (effects) =>
         effects.map((effect) =>
@@ -250,7 +250,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M22', /\bpermit\b/)
   })
 
-  it('M13: a failure that the host did not report is no failure', () => {
+  it('M13: claims a failure that the host did not report', () => {
     const result = runDefective({
       hears: (event) =>
         event.type === 'done' && event.command === 'prove' && event.version === 2
@@ -260,7 +260,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     found(result, 'M13', /version 2 .*imagined/)
   })
 
-  it('no check of a run goes through all statements: there is a roster for each group', () => {
+  it('no check iterates over all statements, because there is a roster for each group', () => {
     const fleet = scenario({ seed: 1, peers: 9, host: calmHost, strict: false })
     const [install, ...others] = fleet.actions
     const when = canary({ count: 2, soak: '1m' })
@@ -283,7 +283,7 @@ describe('sim/checks/checkers: each one finds a defect planted in the real peer'
     assert.deepEqual([result.violations, result.converged, readings], [[], true, 0])
   })
 
-  it('L: durable phases may pass only through phases that ask nothing of the host', () => {
+  it('L: a step may skip only the phases that need no host command', () => {
     assert.ok(mayLead('idle', 'warming'))
     assert.ok(mayLead('waiting', 'waiting'))
     assert.ok(mayLead('returning', 'fetching'))

@@ -1,24 +1,24 @@
-/** More kinds of changes than forgotten-marks.test.ts plants. */
+/** Plants more kinds of missed notifications than forgotten-marks.test.ts does. */
 import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
-/** Other rules may be broken first, and then the search does not run. */
+/** A run may violate another rule first, in which case it is not searched for missed notifications. */
 function isFound(): boolean {
   for (let seed = 1; seed <= 12; seed++)
     if (run(drawScenario(seed, 6).scenario, { rechecks: 10 }).violations[0]?.rule === 'M76') return true
   return false
 }
 
-describe('planted forgotten marks (SPEC M76)', function () {
+describe('planted missed notifications (SPEC M76)', function () {
   this.timeout(300_000)
   const { report } = PeerContext.prototype
   afterEach(() => {
     PeerContext.prototype.report = report
   })
 
-  it('finds nothing in the core as it is', () => assert.equal(isFound(), false))
+  it('finds nothing in the unmodified core', () => assert.equal(isFound(), false))
 
   const KINDS = ['signed', 'conditions', 'objectEvent', 'isolation', 'view', 'judgedPeers', 'nextRound', 'transfer']
   for (const forgotten of KINDS)

@@ -3,7 +3,7 @@ import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
-/** The first violation in small drawn fleets. */
+/** Returns the first violation in a series of small random fleets. */
 function firstFound(seeds: number) {
   for (let seed = 1; seed <= seeds; seed++) {
     const [first] = run(drawScenario(seed, 6).scenario, { rechecks: 10 }).violations
@@ -18,7 +18,7 @@ describe('sim/checks/forgotten-marks (SPEC M76)', () => {
     PeerContext.prototype.report = report
   })
 
-  it('finds nothing in the core as it is @long', () => assert.equal(firstFound(1), undefined))
+  it('finds nothing in the unmodified core @long', () => assert.equal(firstFound(1), undefined))
 
   for (const [forgotten, component] of [
     ['contacts', 'membership|grantReports|objects'],

@@ -1,4 +1,4 @@
-/** What planners ask on the command line: sites, requirements, plots, ten lines, sizes side by side (SPEC M30, M31, M73, M75). */
+/** Tests the command-line features for planning: sites, requirements, plots, --brief, and merged fleet sizes (SPEC M30, M31, M73, M75). */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { simulate } from '../../../sim/cli/command-line.ts'
 import type { Outcome } from '../../../sim/runs/outcome.ts'
 
-describe('answers for planners', function () {
+describe('reports for planning a roll-out', function () {
   this.timeout(60_000)
   let folder: string
   before(async () => {
@@ -40,25 +40,25 @@ describe('answers for planners', function () {
     return JSON.parse((await say(file, '--json', '--seed', String(seed))).out)
   }
 
-  it('M73: the peers of a site share its line, and the site where the upgrade was injected is named @long', async () => {
+  it('M73: the peers of a site share its link, and the report names the site of the injection @long', async () => {
     const { sites } = await shops('sites: shop\n')
     assert.deepEqual([sites!.sites, sites!.source!.site], [3, 'ulm'])
     // 2.5 Mbit/s are 312,500 bytes a second.
     for (const { site, peakSent } of sites!.busiest) assert.ok(peakSent.bytesPerSecond <= 312_500, site)
     const alone = await shops('')
     assert.equal(alone.sites, undefined)
-    // A single run depends on who meets whom.
+    // A single run depends on which peers become neighbours.
     let [sharedMs, aloneMs] = [0, 0]
     for (const seed of [1, 2, 3, 4, 5]) {
       sharedMs += (await shops('sites: shop\n', seed)).fetched.max
       aloneMs += (await shops('', seed)).fetched.max
     }
     assert.ok(sharedMs > 1.5 * aloneMs, `${sharedMs} ${aloneMs}`)
-    // The others fetch it at least once each over the line.
+    // The other sites fetch the bundle over the source's link at least once.
     assert.ok(sites!.source!.sentBytes > 4 * 2 ** 20)
   })
 
-  it('M75: what is required decides the exit code, and says what it is instead', async () => {
+  it('M75: --require decides the exit code, and reports the actual value', async () => {
     const required = ['--require', 'upgraded.max <= 1h', '--require', 'served >= 99%']
     assert.deepEqual((await say('--peers', '4', ...CALM, ...required)).error, '')
     const { code, error } = await say(
@@ -87,7 +87,7 @@ describe('answers for planners', function () {
     }
   })
 
-  it('M31: a measure is drawn over the swept field', async () => {
+  it('M31: a measure is plotted against the swept field', async () => {
     const swept = ['--sweep', 'upgrades.last.transform=1s,20s', '--plot', 'upgraded.max', '--out', folder]
     const { out } = await say('--peers', '3', ...CALM, ...swept)
     const file = join(folder, 'swept-upgraded.max.svg')
@@ -100,7 +100,7 @@ describe('answers for planners', function () {
     assert.match(unpriced.error, /Usage: --plot cost: no run/)
   })
 
-  it('M75: ten lines tell what happens, when, and at what risk', async () => {
+  it('M75: --brief says in ten lines what happens, when, and at what risk', async () => {
     const { out } = await say('--peers', '20', '--groups', '0', '--set', 'writes=0', '--brief')
     const lines = out.trim().split('\n')
     assert.ok(lines.length <= 10)
@@ -110,7 +110,7 @@ describe('answers for planners', function () {
     assert.match(out, /\nRisk if a bug affects 1% of the peers: the first peer misses it with a probability of 99%\./)
   })
 
-  it('M75: they tell on how many peers the version failed', async () => {
+  it('M75: --brief says on how many peers the version failed', async () => {
     const { out } = await say('--peers', '3', ...CALM, '--set', 'upgrades.last.fails=100%', '--brief')
     assert.match(out, /\nResult: finished; 0 of 3 peers run it, and it failed on 3\.\n/)
   })
@@ -128,7 +128,7 @@ describe('answers for planners', function () {
     assert.match(out, /peers=3 +peers=5\n/)
   })
 
-  it('the default schedule is the default, and has a name', async () => {
+  it('the default schedule is used by default, and can be selected by name', async () => {
     const { out } = await say(
       '--peers',
       '12',

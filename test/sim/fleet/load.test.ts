@@ -1,4 +1,4 @@
-/** The load of peers over the day, against closed forms (SPEC M71). */
+/** Compares the load of peers over the day with calculated values (SPEC M71). */
 import assert from 'node:assert/strict'
 import { Downtime } from '../../../sim/fleet/downtime.ts'
 import { Load } from '../../../sim/fleet/load.ts'
@@ -21,7 +21,7 @@ function group(calls: Partial<CallOptions>, more: Partial<Scenario> = {}) {
 }
 
 describe('sim/fleet/load', () => {
-  it('M71: between two times of the day the load changes evenly, past midnight as well', () => {
+  it('M71: the load is interpolated linearly between two times of day, also across midnight', () => {
     const { load } = group({
       overDay: [
         [6 * HOUR, 1],
@@ -34,14 +34,14 @@ describe('sim/fleet/load', () => {
     assert.deepEqual([9, 12, 17, 22, 26, 30, 33, 36].map(at), [180, 270, 135, 0, 45, 90, 180, 270])
   })
 
-  it('M71: a peer that is away loads the others, who refuse what is above their capacity', () => {
+  it('M71: a peer that is down adds load to the others, which reject calls above their capacity', () => {
     const { load, downtime, at } = group({ capacity: 40 })
     assert.equal(load.of(0), 30)
     at(MINUTE)
     downtime.onStopped(2)
     assert.deepEqual([load.of(0), load.of(2)], [45, 0])
     at(MINUTE + 4000)
-    // 10 calls a second too many for 4 s, at 80 answers a second.
+    // There are 10 excess calls per second for 4 s, and 80 calls are served per second.
     assert.equal(load.waitOf(0, 0.5), 500)
     at(2 * MINUTE)
     assert.equal(load.waitOf(0, 0.8), 5000)
@@ -53,7 +53,7 @@ describe('sim/fleet/load', () => {
     assert.deepEqual(load.end(), { highest: 45, atMs: MINUTE, ofCapacity: 1.125, aboveMs: 2 * MINUTE })
   })
 
-  it('M71, M64: peers share the calls of their service by their capacities', () => {
+  it('M71, M64: peers share the calls of their service in proportion to their capacities', () => {
     const row = {
       name: null,
       group: null,
@@ -80,7 +80,7 @@ describe('sim/fleet/load', () => {
     assert.equal(load.end().ofCapacity, 0.818)
   })
 
-  it('M71: calls refused for the load, in a run: a triangle over the day above the capacity', async () => {
+  it('M71: a run rejects the part of a triangular daily load that exceeds the capacity', async () => {
     const calls = { perSecond: 100, capacity: 50, overDay: { '08:00': 1, '08:10': 2, '08:20': 1 } }
     const fields = { peers: 3, start: 'formed', writes: 0.1, calls, faults: [{ at: '20m', what: 'stop' }] }
     const overrides = Object.entries(fields).map(([path, value]) => ({ option: path, path, value }))
@@ -91,7 +91,8 @@ describe('sim/fleet/load', () => {
     const { outcome } = perform({ variant: {}, seed: 1, commit: '', scenario: 'x', document, enclosed })
     const { availability, load, violations } = outcome
     assert.deepEqual(violations, [])
-    // 150 of up to 200 calls a second are answered: above that for ten minutes, by 50 at the highest point; 5 s of it wait.
+    // The capacity is 150 calls per second. The load exceeds it for ten minutes, by up to 50, and 5 s worth of calls are
+    // queued.
     const refused = (50 * 600) / 2 - 5 * 150
     assert.ok(Math.abs(availability.refused / refused - 1) < 0.05, `${availability.refused} of ${refused}`)
     assert.ok(Math.abs(load.aboveMs! - 10 * MINUTE) < 2000, `${load.aboveMs}`)

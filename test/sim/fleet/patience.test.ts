@@ -1,4 +1,4 @@
-/** When a run is given up, and what it says then (SPEC M72). */
+/** Tests when a run is abandoned, and what it reports (SPEC M72). */
 import assert from 'node:assert/strict'
 import { patienceMs } from '../../../sim/fleet/patience.ts'
 import { type Outcome, perform } from '../../../sim/runs/outcome.ts'
@@ -31,13 +31,13 @@ async function play(fields: Record<string, unknown>): Promise<Outcome> {
 }
 
 describe('sim/fleet/patience', () => {
-  it('M72: three members that transform for half an hour each, one after another, are waited for', async () => {
+  it('M72: a run waits for three members that migrate in turn for half an hour each', async () => {
     const { converged, upgraded, endedAtMs } = await play({ 'upgrades.0.transform': '30m' })
     assert.deepEqual([converged, upgraded.peers], [true, 3])
     assert.ok(endedAtMs > 91 * MINUTE && endedAtMs < 92 * MINUTE, `${endedAtMs}`)
   })
 
-  it('M72: a run whose duration is over says so, how long it has not gone on, and which flag gives it longer', async () => {
+  it('M72: a run that reaches its time limit reports the time since the last progress, and the flag that extends it', async () => {
     const outcome = await play({ 'upgrades.0.transform': '30m', duration: '40m' })
     assert.deepEqual([outcome.converged, outcome.gaveUp?.because, outcome.stuck.peers], [false, 'duration', 2])
     const [line, ...more] = formatSummary(outcome).split('\n')
@@ -49,7 +49,7 @@ describe('sim/fleet/patience', () => {
     assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })
 
-  it('M72, M71: a peer that waits for a low load is given up at last, and the load is told as the cause', async () => {
+  it('M72, M71: a run in which a peer waits for a low load is eventually abandoned, with the load as the reason', async () => {
     const schedule = { quiet: { loadBelow: 5, for: '1m' } }
     const calls = { perSecond: 30, overDay: { '08:00': 1 } }
     const fields = { 'upgrades.0.schedule': schedule, 'calls.perSecond': undefined, calls }
@@ -57,13 +57,13 @@ describe('sim/fleet/patience', () => {
     assert.deepEqual([busy.converged, busy.gaveUp?.because, busy.stuck.peers], [false, 'no progress', 3])
     assert.match(busy.stuck.first[0]!.why, /Thingv1 is waiting .*\b5 calls/)
     assert.ok(busy.endedAtMs > 2 * HOUR && busy.endedAtMs < 3 * HOUR, `${busy.endedAtMs}`)
-    // 10 calls a second for each at 08:00, 4 from 08:36 on.
+    // Each peer gets 10 calls per second at 08:00, and 4 from 08:36 on.
     const later = await play({ ...fields, calls: { perSecond: 30, overDay: { '08:00': 1, '09:00': 0 } } })
     assert.equal(later.converged, true)
     assert.ok(later.endedAtMs > 31 * MINUTE && later.endedAtMs < 40 * MINUTE, `${later.endedAtMs}`)
   })
 
-  it('M72: patience follows from the longest time that a scenario makes peers wait', async () => {
+  it('M72: the time until a run is abandoned follows from the longest wait in the scenario', async () => {
     const of = async (fields: Record<string, unknown>) => {
       const { document, enclosed } = await read(fields)
       return patienceMs(compile(document, enclosed, 1))
@@ -73,7 +73,7 @@ describe('sim/fleet/patience', () => {
     const more = async (schedule: unknown) => (await of({ 'upgrades.0.schedule': schedule })) - usual
     assert.equal(await more({ gradual: { over: '3d' } }), 3 * DAY)
     assert.equal(await more({ waves: [[0.1, 0.5, 1], { every: '6h' }] }), 18 * HOUR)
-    // The load may be low once a day, and machines on for one day a week.
+    // The load may be low only once a day, and machines may be online on only one day a week.
     const evening = { perSecond: 30, overDay: { '08:00': 1, '20:00': 0 } }
     const quiet = { quiet: { loadBelow: 5, for: '1m' } }
     const hours = (await of({ 'upgrades.0.schedule': quiet, 'calls.perSecond': undefined, calls: evening })) / HOUR

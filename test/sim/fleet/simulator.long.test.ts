@@ -1,11 +1,11 @@
-/** More of the random fleets that `simulator.test.ts` runs a few of, and those in which a defect was once found. */
+/** Runs more random fleets than `simulator.test.ts` does, including the seeds that once revealed a defect. */
 import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 
 describe('sim/fleet/simulator, many seeds', () => {
-  it('M76: seeds that showed forgotten marks hold', function () {
+  it('M76: seeds that once revealed missed notifications pass', function () {
     this.timeout(300_000)
     for (const seed of [20_261_656, 20_261_665, 20_261_859, 20_261_879])
       assert.deepEqual(run(drawScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
@@ -34,7 +34,7 @@ describe('sim/fleet/simulator, many seeds', () => {
     }
   }).timeout(480_000)
 
-  it('M7: a month at rest, and clocks that are a year off, change nothing', () => {
+  it('M7: an idle month, and clocks that are a year off, change nothing', () => {
     const DAY_MS = 24 * 3_600_000
     const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true, schedule: immediateSchedule } as const
     const actions = [
@@ -51,8 +51,8 @@ describe('sim/fleet/simulator, many seeds', () => {
     assert.ok(result.upgraded.max < 60_000)
   }).timeout(240_000)
 
-  it('O2: of 200 peers whose neighbours fill up none is left on an island', () => {
-    // Seed 1 once left two peers with each other alone: everyone else refused them.
+  it('O2: none of 200 peers is left isolated when the other peers have no room for more neighbours', () => {
+    // Seed 1 once left two peers connected only to each other, because all other peers refused them.
     const result = run(scenario({ seed: 1, peers: 200, groupSize: 0, strict: false, history: 4, durationMs: 120_000 }))
     assert.deepEqual(result.violations, [])
   })

@@ -6,7 +6,7 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import { Generator } from '../../../src/prng.ts'
 import { after, byClass, gradual, immediately } from '../../../src/schedule/dsl.ts'
 
-/** One line for each violation: what a person needs to run it again. */
+/** Returns one line for each violation, with the command that reproduces it. */
 const report = (results: readonly Result[]): string[] =>
   results.flatMap(({ seed, violations, stuck }) =>
     violations.map((one) =>
@@ -18,7 +18,7 @@ const report = (results: readonly Result[]): string[] =>
     )
   )
 
-/** Runs of seeds with faults, by their seed: several tests look at the same ones. */
+/** Caches the runs of random scenarios by seed, because several tests use the same runs. */
 const drawn = new Map<number, Result>()
 function runDrawn(seed: number): Result {
   const known = drawn.get(seed) ?? run(drawScenario(seed).scenario)
@@ -27,18 +27,18 @@ function runDrawn(seed: number): Result {
 }
 
 describe('sim/fleet/simulator', () => {
-  it('M1: one scenario gives one trace, another seed another', () => {
+  it('M1: the same scenario gives the same trace, and another seed gives a different trace', () => {
     const first = runDrawn(3)
     assert.deepEqual(run(drawScenario(3).scenario), first)
     assert.notEqual(runDrawn(4).trace, first.trace)
   })
 
-  it('M1: copying and remembering are only watched, never felt', () => {
+  it('M1: strict mode and event histories do not affect the run', () => {
     const fast = run(scenario({ seed: 5, peers: 12, strict: false, history: 0 }))
     assert.equal(run(scenario({ seed: 5, peers: 12 })).trace, fast.trace)
   })
 
-  it('a calm fleet of 30 in groups of 3 upgrades, one of each group at a time', () => {
+  it('a fault-free fleet of 30 in groups of 3 upgrades one member of each group at a time', () => {
     const result = run(scenario({ seed: 1, peers: 30 }))
     assert.deepEqual(report([result]), [])
     assert.equal(result.converged, true)
@@ -60,16 +60,16 @@ describe('sim/fleet/simulator', () => {
     assert.deepEqual(Object.values(waiting), [3])
   })
 
-  it('M41: a canary that is down and ordered to leave gives its place to the next: no violation @long', () => {
+  it('M41: it is not a violation if the next peer replaces a canary that is down and was told to leave @long', () => {
     assert.deepEqual(report([runDrawn(798_766_777)]), [])
   })
 
-  it('M41: so does one that is revoked: the next passes the step for good @long', () => {
+  it('M41: it is not a violation if the next peer replaces a revoked canary and passes the step permanently @long', () => {
     assert.deepEqual(report([runDrawn(798_933_999)]), [])
   })
 
-  it('M17: an idle fleet of 30 backs off to about a message a peer and minute @long', () => {
-    // Nobody calls: a steady object's calls are told twice or thrice (S24), whenever it has had so many.
+  it('M17: an idle fleet of 30 backs off to about one message per peer per minute @long', () => {
+    // There are no calls, because an object publishes its call counts a few times as they grow (S24).
     const result = run(
       scenario({
         seed: 2,
@@ -86,7 +86,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(Math.max(...idle) < busy! / 20 && Math.max(...idle) < 4 * 30, `${result.messagesPerMinute}`)
   })
 
-  it('M17: so does one of twelve, whose peers never have many contacts, in each minute of an hour @long', () => {
+  it('M17: an idle fleet of twelve, whose peers have few contacts, stays backed off in every minute of an hour @long', () => {
     const quiet = { writesPerSecond: 0, idleMs: 3_600_000, durationMs: 4_800_000, limits: { keepMs: 30_000 } }
     const most = [1, 3, 4, 6].map((seed) => {
       const { messagesPerMinute } = run(scenario({ seed, peers: 12, groupSize: 0, ...quiet }))
@@ -95,7 +95,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(Math.max(...most) < 4 * 12, `${most}`)
   })
 
-  it('O2: halves of a fleet that filled up while a partition lasted find each other again @long', () => {
+  it('O2: the halves of a fleet reconnect after a partition, even if their neighbour sets are full @long', () => {
     const cells = Array.from({ length: 60 }, (_, index) => index % 2)
     const calm = scenario({ seed: 5, peers: 60, groupSize: 0, strict: false, history: 4, durationMs: 4 * 3_600_000 })
     const [install] = calm.actions
@@ -110,7 +110,7 @@ describe('sim/fleet/simulator', () => {
     assert.equal(result.converged, true)
   })
 
-  it('O10, O11, M21: a fleet larger than its views stays one through churn and a long partition, and forgets who went @long', () => {
+  it('O10, O11, M21: a fleet larger than its views stays connected through churn and a long partition, and forgets departed peers @long', () => {
     const [peers, hourMs] = [100, 3_600_000]
     const seed = 11
     const random = new Generator(seed, 9)
@@ -136,12 +136,12 @@ describe('sim/fleet/simulator', () => {
     const actions = [install!, { ...install!, atMs: 4_002_000 }]
     let fleet: Simulator | undefined
     const result = run({ ...calm, actions, faults }, { prepare: (simulator) => (fleet = simulator) })
-    // M17, M18 and M21 are among the violations: quiet, whole, symmetric.
+    // The checks include M17, M18 and M21, so the fleet is idle, converged, and connected by mutual neighbours.
     assert.deepEqual(report([result]), [])
     const { known, neighbours } = result.overlay
     const shape = JSON.stringify(result.overlay)
     assert.ok(neighbours.least >= 4 && neighbours.most <= 14, shape)
-    // As even as if each contact were drawn by chance: a deviation of about the root of the mean.
+    // If contacts are uniformly random, the deviation is about the square root of the mean.
     assert.ok(known.least >= 1 && known.deviation < 2 * Math.sqrt(known.mean), shape)
     const departed = new Set(gone.map((node) => fleet!.machines[node]!.id))
     const remembered = fleet!.machines.flatMap(({ up, peer }) =>
@@ -160,7 +160,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(result.endedAtMs > 60_000)
   })
 
-  it('M24: who is there from the start knows another one that is, and does not wait for those that come late', () => {
+  it('M24: each initial peer knows another initial peer, and does not wait for late peers', () => {
     const late = { lateShare: 0.6, lateMs: 600_000, bootstrap: 1, start: 'empty', startMs: 0 } as const
     const simulator = new Simulator(scenario({ seed: 2, peers: 40, groupSize: 0, writesPerSecond: 0, ...late }), {})
     simulator.advance(300_000)
@@ -172,7 +172,7 @@ describe('sim/fleet/simulator', () => {
     )
   })
 
-  it('M26: a peer that is gone for good waits for nothing', () => {
+  it('M26: a permanently lost peer does not count as waiting', () => {
     const calm = scenario({ seed: 7, peers: 6, start: 'formed', groupSize: 0 })
     const actions = calm.actions.map((one) =>
       one.what === 'upgrade' && one.atMs > 0
@@ -185,7 +185,7 @@ describe('sim/fleet/simulator', () => {
   })
 
   it('M11: six seeds with faults: safe at every event, and everything converges once faults stop', () => {
-    // Among the quickest of the first ones; in them upgrades fail, and two of a group may be down.
+    // These seeds run quickly. They include failed upgrades, and groups in which two members may be down.
     const results = [3, 4, 6, 7, 10, 38].map(runDrawn)
     assert.deepEqual(report(results), [])
     assert.ok(results.some((result) => (result.alarms['UpgradeFailed'] ?? 0) > 0))

@@ -10,7 +10,7 @@ const MINUTE = 60_000
 const HOUR = 60 * MINUTE
 const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true } as const
 
-/** Wakes and messages of one peer, on the average, up to a moment and since the last call. */
+/** Returns a function that advances the run, and gives the mean wake-ups and messages per peer since the previous call. */
 function counter(simulator: Simulator) {
   const { kernel, network } = simulator
   let [wakes, sent] = [0, 0]
@@ -28,8 +28,8 @@ function counter(simulator: Simulator) {
   }
 }
 
-describe('what a peer of a fleet larger than its view has to do (SPEC O4, O5, O10, O21)', () => {
-  it('a roll-out over an hour, and hours without anything new, take few wakes and messages @long', () => {
+describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O10, O21)', () => {
+  it('a one-hour roll-out and several idle hours need few wake-ups and messages @long', () => {
     const plan = scenario({
       seed: 1,
       peers: PEERS,
@@ -68,7 +68,7 @@ describe('what a peer of a fleet larger than its view has to do (SPEC O4, O5, O1
     )
   })
 
-  it('M28: what planner and operator see of a peer is as of now, not as it was last signed or when it last acted', () => {
+  it('M28: reports show the current state of a peer, not the state at its last signature or action', () => {
     const waiting = { when: signalled({ fraction: 1 }), constraints: [] }
     const plan = scenario({
       ...{ seed: 1, peers: 60, start: 'formed', groupSize: 0, strict: false, history: 0, writesPerSecond: 0 },

@@ -9,7 +9,7 @@ import { Generator } from '../../../src/prng.ts'
 const upgrade = { what: 'upgrade', pieces: 2, future: true, past: true } as const
 const immediately = { when: { kind: 'immediately' }, constraints: [] } as const
 
-/** Without groups: version 1 from former times, version 2 after a minute. */
+/** A fleet without groups that already runs version 1, and gets version 2 after a minute. */
 const formed = (peers: number) =>
   scenario({
     seed: 5,
@@ -41,7 +41,7 @@ function factsOf({ machines, world }: Simulator) {
 }
 
 describe('sim/fleet/warm-start', () => {
-  it('M32: the graph of a formed fleet is connected, and everybody has as many neighbours', () => {
+  it('M32: the graph of a formed fleet is connected, and all peers have the same number of neighbours', () => {
     for (const [count, degree] of [
       [1000, 8],
       [30, 8],
@@ -63,7 +63,7 @@ describe('sim/fleet/warm-start', () => {
     }
   })
 
-  it('M32: everybody serves version 1, has its neighbours, and knows that the fleet is large, after a few events', () => {
+  it('M32: after a few events, every peer serves version 1, has its neighbours, and knows that the fleet is large', () => {
     const simulator = new Simulator(formed(200), {})
     simulator.advance(1000)
     assert.ok(simulator.kernel.events < 200 * 40, `${simulator.kernel.events / 200} events a peer`)
@@ -84,7 +84,7 @@ describe('sim/fleet/warm-start', () => {
     assert.equal(lacking().length, 0)
   })
 
-  it('M32: from then on it is a fleet as any other: it upgrades, stays whole, comes to rest', () => {
+  it('M32: a formed fleet upgrades, stays connected and becomes idle like any other fleet', () => {
     const { violations, converged, overlay, upgraded } = new Simulator({ ...formed(60), idleMs: 180_000 }, {}).run()
     assert.deepEqual(violations, [])
     assert.equal(converged, true)
@@ -92,13 +92,13 @@ describe('sim/fleet/warm-start', () => {
     assert.deepEqual([overlay.components, overlay.oneSided], [1, 0])
   })
 
-  it('M32, M18: groups hold their rosters from former times, and who comes late joins', () => {
+  it('M32, M18: groups start with their rosters, and late peers can join', () => {
     const calm = scenario({ seed: 2, peers: 21, start: 'formed', lateShare: 0.3, lateMs: 30_000 })
     const { violations, converged, groupDownMax } = new Simulator(calm, {}).run()
     assert.deepEqual([violations, converged, groupDownMax], [[], true, 1])
   })
 
-  it('O4: who comes late has the log and the records of its neighbours before its first round is due', () => {
+  it("O4: a late peer has the upgrade log and its neighbours' records before its first round is due", () => {
     const simulator = new Simulator({ ...formed(100), lateShare: 0.2, lateMs: 240_000 }, {})
     simulator.advance(120_000)
     const late = simulator.machines.filter(({ up }) => !up)
@@ -122,7 +122,7 @@ describe('sim/fleet/warm-start', () => {
     assert.equal(lacking.size, 0)
   })
 
-  it('M32: peers that begin as idle ones are like those that took every step until then @long', () => {
+  it('M32: peers that start in the idle state match peers that went through every step @long', () => {
     const times = {
       fromMinute: 0,
       toMinute: 720,

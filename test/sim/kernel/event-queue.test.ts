@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { EventKind, Kernel } from '../../../sim/kernel/event-queue.ts'
 
 describe('sim/kernel/event-queue', () => {
-  it('M3: events come in order of time, and of scheduling where times are equal', () => {
+  it('M3: events are ordered by time, and then by the order in which they were scheduled', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(50), { maxLength: 3000 }), (times) => {
         const kernel = new Kernel()
@@ -19,7 +19,7 @@ describe('sim/kernel/event-queue', () => {
     )
   })
 
-  it('M3: a mixture of scheduling and taking keeps order, and slots are used again', () => {
+  it('M3: interleaved scheduling and dispatching keeps the order, and slots are reused', () => {
     const kernel = new Kernel()
     let last = 0
     for (let index = 0; index < 5000; index++) {
@@ -34,7 +34,7 @@ describe('sim/kernel/event-queue', () => {
     assert.equal(kernel.pending, 5000 - 1667)
   })
 
-  it('M3: what is cancelled does not come, wherever it waits; all else comes in order, days later too @long', () => {
+  it('M3: a cancelled event is never dispatched, and all other events stay in order, even days later @long', () => {
     const near = fc.double({ min: 0, max: 20, noNaN: true })
     const far = fc.double({ min: 0, max: 40 * 3_600_000, noNaN: true })
     fc.assert(
@@ -73,7 +73,7 @@ describe('sim/kernel/event-queue', () => {
     assert.equal(kernel.now, 10)
   })
 
-  it('M1: the trace tells apart what happened from what else could have', () => {
+  it('M1: different events give different traces', () => {
     const traceOf = (time: number, node: number, kind: EventKind) => {
       const kernel = new Kernel()
       kernel.at(time, kind, node)

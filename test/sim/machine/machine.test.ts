@@ -10,7 +10,7 @@ const MESSAGE = { kind: 'want', bundle: '0'.repeat(64), index: 0 } as const
 const send = (to: number): Effect => ({ type: 'send', to: peerName(to), message: MESSAGE })
 const put = (key: string, value: unknown): Effect => ({ type: 'persist', put: [[key, value]], delete: [] })
 
-/** Two scripted peers; the first life of each begins at once, and 0 dials 1. */
+/** Runs two scripted peers. Both start immediately, and peer 0 dials peer 1. */
 function play(
   answers: (event: Event, now: number, node: number, snapshot: ReadonlyMap<string, unknown>) => Effect[],
   changes: Partial<Scenario> = {}
@@ -51,7 +51,7 @@ const heard = (script: Script | undefined, type: Event['type']): number =>
   script?.heard.filter((event) => event.type === type).length ?? 0
 
 describe('sim/machine/machine', () => {
-  it('M7, E1: nothing of a step leaves before its persist is durable', () => {
+  it('M7, E1: no effect of a step is performed before its write is durable', () => {
     const slow = { disk: { syncMs: [5000, 5000] as const, storeMs: [1, 1] as const } }
     const sends = (event: Event, node: number) => event.type === 'connected' && node === 0
     const at: number[] = []
@@ -63,7 +63,7 @@ describe('sim/machine/machine', () => {
     assert.ok(at[0]! >= 5000, `${at}`)
   })
 
-  /** Peer 0 persists and sends at each of three locks, which come during the first one's sync. */
+  /** Peer 0 persists and sends for each of three locks. The later locks arrive while the first lock is being synced. */
   function playLocks(changes: Partial<Scenario> = {}) {
     const [steps, arrivals, disks]: [number[], number[], string[]] = [[], [], []]
     const faults = [1000, 1100, 1200].map((atMs) => ({ atMs, what: 'lock' as const, node: 0, forMs: 1 }))
@@ -102,7 +102,7 @@ describe('sim/machine/machine', () => {
     )
   })
 
-  it('M7, E2: a crash before the sync loses the persist and what waited for it', () => {
+  it('M7, E2: a crash before the sync loses the write and the effects that waited for it', () => {
     const snapshots: string[] = []
     let messages = 0
     for (let seed = 1; seed <= 20; seed++) {
@@ -128,7 +128,7 @@ describe('sim/machine/machine', () => {
     )
   })
 
-  it('M9: a new life has the durable snapshot, a new seed, and hears nothing meant for the last one', () => {
+  it('M9: a new process gets the durable snapshot and a new seed, and no events of the previous process', () => {
     const { scripts } = play(
       (event, now, node) => {
         if (event.type === 'boot' && node === 0) return [put('a', { list: [1] }), { type: 'wake', at: now + 5000 }]
@@ -162,7 +162,7 @@ describe('sim/machine/machine', () => {
     assert.equal(simulator.machines[0]!.departed, true)
   })
 
-  it('M9: what a process began does not end on the restored copy that replaces its disk', () => {
+  it('M9: an operation of the old process does not complete on a disk that was restored from a backup', () => {
     const bundles: number[] = []
     play(
       (event, now, node) => {
@@ -182,7 +182,7 @@ describe('sim/machine/machine', () => {
     assert.deepEqual(bundles, [0, 0])
   })
 
-  it('M9: what is persisted is a copy: later changes of the peer do not reach the disk', () => {
+  it('M9: persisted values are copied, so later changes by the peer do not reach the disk', () => {
     const value = { list: [1] }
     let restored: unknown
     play(
@@ -198,7 +198,7 @@ describe('sim/machine/machine', () => {
     assert.deepEqual(restored, { list: [1] })
   })
 
-  it('M7: the last wake counts, and comes at its time of the peer’s own clock', () => {
+  it('M7: only the latest wake-up request counts, and it fires by the peer’s own clock', () => {
     const at: number[] = []
     play(
       (event, now, node) => {

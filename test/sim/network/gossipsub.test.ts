@@ -6,7 +6,7 @@ import { Generator } from '../../../src/prng.ts'
 
 const WAY_MS = 10
 
-/** Connections that are told to open, and lose what a test says. */
+/** A transport whose connections and losses the test controls. */
 class Connected implements GossipTransport {
   readonly kernel = new Kernel()
   readonly gossip: SimulatedGossipsub
@@ -45,13 +45,13 @@ class Connected implements GossipTransport {
     this.gossip.closed(other, node)
   }
 
-  /** Opens all pairs there are, in the order of chance. */
+  /** Connects all pairs, in random order. */
   openAll(): void {
     const pairs = this.#partners.flatMap((_, a) => this.#partners.flatMap((_, b) => (a < b ? [[a, b] as const] : [])))
     for (const [a, b] of this.random.shuffle(pairs)) this.open(a, b)
   }
 
-  /** Each peer dials so many others. */
+  /** Makes each peer dial `each` other peers. */
   openSome(each: number): void {
     const all = [...this.#partners.keys()]
     for (const node of all) for (const other of this.random.sample(all, each)) this.open(node, other)
@@ -96,7 +96,7 @@ const sizesOf = ({ gossip }: Connected, peers: number) =>
   Array.from({ length: peers }, (_, node) => gossip.mesh.size(node))
 
 describe('sim/network/gossipsub', () => {
-  it('M33: meshes are between Dlo and Dhi, of partners, and the same on both sides', () => {
+  it('M33: meshes have Dlo to Dhi links, contain only connected peers, and are symmetric', () => {
     for (const peers of [5, 12, 60]) {
       const fleet = new Connected(peers)
       fleet.openAll()
@@ -108,7 +108,7 @@ describe('sim/network/gossipsub', () => {
     }
   })
 
-  it('M33: a mesh that lost links is mended at the next heartbeat, and a fleet at rest has no event', () => {
+  it('M33: a mesh that lost links is repaired at the next heartbeat, and an idle fleet has no events', () => {
     const fleet = new Connected(40)
     fleet.openAll()
     fleet.run(5_000)
@@ -121,8 +121,9 @@ describe('sim/network/gossipsub', () => {
     assert.equal(fleet.kernel.pending, 0)
   })
 
-  it('M33: beyond Dhi a mesh is cut to D, and what was cut is not grafted again at once', () => {
-    // The newcomers dial nobody else, so each takes the one in; it dialled them itself, which is why it may go above Dhi.
+  it('M33: a mesh above Dhi is pruned to D, and pruned links are not grafted again immediately', () => {
+    // The new peers have no other connections, so each of them grafts this peer. This peer dialled them, so its mesh may exceed
+    // Dhi.
     const fleet = new Connected(30, { D: 4, Dlo: 2, Dhi: 6, Dscore: 2 })
     for (let other = 1; other <= 12; other++) fleet.open(0, other)
     assert.ok(fleet.gossip.mesh.size(0) > 6)
@@ -133,7 +134,7 @@ describe('sim/network/gossipsub', () => {
     assert.deepEqual(fleet.gossip.mesh.of(0), kept)
   })
 
-  it('M6, M33: everybody connected hears once, at a distance of few hops, by as many copies as meshes have links', () => {
+  it('M6, M33: every connected peer receives a message once, within a few hops, with one copy per mesh link', () => {
     const peers = 300
     const fleet = new Connected(peers)
     fleet.openSome(6)
@@ -144,13 +145,13 @@ describe('sim/network/gossipsub', () => {
     const lastMs = Math.max(...fleet.heardAtMs.values()) - 5_000
     assert.ok(lastMs <= 5 * WAY_MS, `${lastMs} ms`)
     const links = sizesOf(fleet, peers).reduce((sum, size) => sum + size, 0)
-    // Nobody sends back to whom it has it from, and the publisher to all its neighbours.
+    // No peer sends a copy back to its sender, and the publisher sends to all its neighbours.
     const most = links - (peers - 1) + fleet.partnersOf(0).length
     assert.ok(fleet.sent.gossip <= most && fleet.sent.gossip > 0.9 * most, `${fleet.sent.gossip} of ${most}`)
     assert.equal(fleet.gossip.duplicates, fleet.sent.gossip - (peers - 1))
   })
 
-  it('M33: of a long message fewer copies come, since whoever has it says so', () => {
+  it('M33: a long message causes fewer copies, because peers that have it send IDONTWANT', () => {
     const copies = [100, 1000].map((length) => {
       const fleet = new Connected(300)
       fleet.openSome(6)
@@ -163,13 +164,13 @@ describe('sim/network/gossipsub', () => {
     assert.ok(copies[1]! < 0.9 * copies[0]!, copies.join(' '))
   })
 
-  it('M33: who was missed by all copies asks the first neighbour that tells it at a heartbeat', () => {
+  it('M33: a peer that missed all copies requests the message from the first neighbour that announces it', () => {
     const peers = 40
     const fleet = new Connected(peers)
     fleet.openAll()
     fleet.run(5_000)
     let lost = 0
-    // Copies that anybody sends by itself do not come to 7; those that it asks for do.
+    // Peer 7 receives only the copies that it requests.
     fleet.loses = (_, to, kind) => {
       const isLost = to === 7 && kind === 'gossip' && fleet.kernel.now < 5_100
       if (isLost) lost += 1
@@ -180,14 +181,14 @@ describe('sim/network/gossipsub', () => {
     assert.ok(lost > 0 && !fleet.heardAtMs.has(7))
     fleet.run(7_000)
     const atMs = fleet.heardAtMs.get(7)!
-    // It has a dozen neighbours outside of its mesh, whose heartbeats are spread over the second.
+    // The peer has a dozen neighbours outside its mesh, and their heartbeats are spread over a second.
     assert.ok(atMs > 5_000 + 3 * WAY_MS && atMs <= 6_000 + 3 * WAY_MS, `${atMs} ms`)
   })
 
-  it('M33: where a copy was on its way, and its connection broke, neighbours tell at their next heartbeat', () => {
+  it('M33: if a connection breaks with a copy in flight, the neighbours announce the message at their next heartbeat', () => {
     const last = 39
     const fleet = new Connected(last + 1)
-    // In this order the last one's copy arrives after those of all others, which have relied on it by then.
+    // In this order, the last peer's copy arrives after all other copies, and the other peers are relying on it by then.
     for (let a = 0; a <= last; a++) for (let b = a + 1; b <= last; b++) fleet.open(a, b)
     fleet.run(5_000)
     fleet.gossip.publish(0, 'entry', new Uint8Array(100))
@@ -199,7 +200,7 @@ describe('sim/network/gossipsub', () => {
     assert.ok(fleet.heardAtMs.get(last)! <= 6_000 + 4 * WAY_MS, `${fleet.heardAtMs.get(last)} ms`)
   })
 
-  it('M33: neighbours tell for ten heartbeats, then no more', () => {
+  it('M33: neighbours announce a message for only ten heartbeats', () => {
     for (const [afterMs, hears] of [
       [5_000, true],
       [20_000, false]
@@ -217,7 +218,7 @@ describe('sim/network/gossipsub', () => {
     }
   })
 
-  it('N5, M33: what is published while nobody listens waits until somebody does', () => {
+  it('N5, M33: a message that is published without any connection waits for the first connection', () => {
     const fleet = new Connected(3)
     fleet.gossip.publish(0, 'entry', new Uint8Array(100))
     fleet.run(60_000)
@@ -227,7 +228,7 @@ describe('sim/network/gossipsub', () => {
     assert.deepEqual([...fleet.heardAtMs.keys()], [1])
   })
 
-  it('M33: a process that is started again remembers nothing, and hears it again', () => {
+  it('M33: a restarted process has forgotten a message, and receives it again', () => {
     const fleet = new Connected(30)
     fleet.openAll()
     fleet.run(5_000)

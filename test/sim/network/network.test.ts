@@ -7,7 +7,7 @@ import { scenario } from '../../../sim/scenario.ts'
 import type { Message } from '../../../src/overlay/protocol/messages.ts'
 import { Generator } from '../../../src/prng.ts'
 
-/** Nodes that only write down what they are told. */
+/** Nodes that only record the events that they receive. */
 class Fleet {
   readonly kernel = new Kernel()
   readonly up: boolean[]
@@ -106,7 +106,7 @@ describe('sim/network/network', () => {
     )
   })
 
-  it('M5: loss breaks the connection, and each side hears of it once', () => {
+  it('M5: loss breaks the connection, and each side is notified once', () => {
     const fleet = new Fleet(2, { loss: 1 })
     fleet.connect(0, 1)
     fleet.network.send(0, 1, fleet.say(1))
@@ -114,7 +114,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.run(60_000).sort(), ['0 lost 1', '1 lost 0'])
   })
 
-  it('M5: what a process sent before it died arrives; what was on the way to it does not', () => {
+  it('M5: messages that a process sent before it died arrive, but messages in flight to it do not', () => {
     const fleet = new Fleet(2)
     fleet.connect(0, 1)
     fleet.network.send(0, 1, fleet.say(1))
@@ -123,7 +123,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.run(60_000), ['1 from 0: 1', '1 lost 0'])
   })
 
-  it('M5: a peer that comes back before its death was noticed is lost first, then there', () => {
+  it('M5: a peer that restarts before its crash was noticed is reported as disconnected, and then as connected', () => {
     const fleet = new Fleet(2, { detectionMs: 20_000, detectionMaxMs: 30_000 })
     fleet.connect(0, 1)
     fleet.crash(0)
@@ -134,7 +134,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.run(1000), ['0 from 1: 7'])
   })
 
-  it('M5: two that dial each other at once have one connection, of which each hears once', () => {
+  it('M5: two peers that dial each other at the same time share one connection, and each is notified once', () => {
     for (let seed = 1; seed < 30; seed++) {
       const fleet = new Fleet(2, {}, seed)
       fleet.network.dial(0, 1, true)
@@ -146,7 +146,7 @@ describe('sim/network/network', () => {
     }
   })
 
-  it('M5: a dial of a dead, parted or unknown address fails', () => {
+  it('M5: dialling a dead, partitioned or unknown address fails', () => {
     const fleet = new Fleet(3)
     fleet.crash(1)
     fleet.network.dial(0, 1, true)
@@ -156,7 +156,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.run(10_000).sort(), ['0 failed 1', '0 failed 2', '2 failed 0'])
   })
 
-  it('M5: a partition breaks what crosses it, and healing lets dials through', () => {
+  it('M5: a partition breaks the connections across it, and dials succeed again after it heals', () => {
     const fleet = new Fleet(3)
     fleet.connect(0, 1)
     fleet.connect(1, 2)
@@ -166,7 +166,7 @@ describe('sim/network/network', () => {
     fleet.connect(2, 1)
   })
 
-  it('M5: a close in good order delivers what was sent before it', () => {
+  it('M5: an orderly close delivers the messages that were sent before it', () => {
     const fleet = new Fleet(2)
     fleet.connect(0, 1)
     fleet.network.send(0, 1, fleet.say(1))
@@ -175,7 +175,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.run(60_000), ['0 lost 1', '1 from 0: 1', '1 lost 0'])
   })
 
-  it('M5: raw mode loses, doubles and reorders single messages and keeps the connection', () => {
+  it('M5: raw mode loses, duplicates and reorders individual messages, and keeps the connection', () => {
     const fleet = new Fleet(2, { raw: true, loss: 0.2, duplication: 0.2, jitterMs: 20 })
     fleet.connect(0, 1)
     for (let index = 0; index < 500; index++) fleet.network.send(0, 1, fleet.say(index))
@@ -190,7 +190,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.network.neighbours(0), [1])
   })
 
-  it('M6: gossip reaches each node of a connected fleet once, a parted one not, and survives some loss', () => {
+  it('M6: gossip reaches each connected node once, does not cross a partition, and survives some loss', () => {
     const fleet = new Fleet(20, { loss: 0 })
     for (let node = 1; node < 20; node++) fleet.connect(node, Math.floor(node / 2))
     fleet.network.partition(Int32Array.from({ length: 20 }, (_, node) => (node === 19 ? 1 : 0)))

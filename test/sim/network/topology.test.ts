@@ -6,7 +6,7 @@ import { scenario } from '../../../sim/scenario.ts'
 
 const GROUPS = 1_000
 
-/** By group: the places of its members. */
+/** Returns the places of the members of each group. */
 function groupsIn(shares: number[], groupsTogether: boolean): number[][] {
   const names = shares.map((_, place) => `region-${place}`)
   const delaysMs = shares.map(() => shares.map(() => 1))
@@ -39,7 +39,7 @@ describe('sim/network/topology', () => {
     }
   })
 
-  it('M24: or all are in one region', () => {
+  it('M24: the members of a group can be kept in one region', () => {
     assert.ok(groupsIn([0.6, 0.4], true).every((one) => new Set(one).size === 1))
   })
 })

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
 
 describe('sim/random/scenario', () => {
-  it('a fleet of a given size has whole groups: a last member alone would wait for others that there are not', () => {
+  it('a fleet of a given size has only complete groups, because a single leftover member would wait forever', () => {
     for (let seed = 1; seed <= 20; seed++) {
       for (const [asked, peers] of [
         [36, [36]],

@@ -10,7 +10,7 @@ const INJECTED_MS = 30_000
 const MINUTE = 60_000
 
 interface Roll {
-  /** By object: when each node set out for version 2, and when it served it, ms of virtual time. */
+  /** For each object, the virtual times at which each node started the upgrade to version 2, and at which it served that version. */
   begun: Map<string, Map<number, number>>
   served: Map<string, Map<number, number>>
   reasons: string[]
@@ -71,7 +71,7 @@ const regionOf = (node: number): string => ['eu', 'us', 'asia'][node % 3]!
 describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S44)', function () {
   this.timeout(120_000)
 
-  it('S41: one region after another; nobody sets out before all of the one before have served for the time', () => {
+  it('S41: regions upgrade in turn, each after all peers of the previous region have served for the soak time', () => {
     const order = ['asia', 'eu', 'us']
     const rolled = roll(domains({ by: 'region', order, every: '2m' }))
     assert.equal(rolled.served.get('Thingv1')?.size, PEERS)
@@ -86,7 +86,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S41: a big flip, half the fleet and then the other; one that fails in the first half stops the second @long', () => {
+  it('S41: one half of the fleet upgrades before the other, and a failure in the first half stops the second @long', () => {
     const halves = domains({ by: 'region', order: [['eu', 'us'], 'asia'] })
     const flip = roll(halves)
     const [first, second] = [true, false].map((isFirst) =>
@@ -101,7 +101,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.equal(told.length, 20)
   })
 
-  it('S41: a domain is waited for that has a peer which is down and has not heard of it, for an hour @long', () => {
+  it('S41: peers wait an hour for a domain with a peer that is down and does not know of the upgrade @long', () => {
     const faults: Fault[] = [{ atMs: INJECTED_MS - 5_000, what: 'crash', node: 0, downMs: 100 * MINUTE }]
     const condition = domains({ by: 'region', order: ['eu', 'us', 'asia'] })
     const before = roll(condition, { faults, durationMs: 110 * MINUTE })
@@ -111,7 +111,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(first >= 60 * MINUTE && first < 63 * MINUTE, `${first}`)
   })
 
-  it('S42, S44: servers before clients, by one schedule for both classes @long', () => {
+  it('S42, S44: one schedule for both classes upgrades servers before clients @long', () => {
     const clients = after({ class: 'Serverv1', version: 2, fraction: 0.9 })
     const when = byClass({ Serverv2: gradual({ over: '10m' }) }, clients)
     const rolled = roll(when, { lineages: ['Client', 'Server'] })
@@ -123,7 +123,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(done < PEERS, 'and does not wait for all')
   })
 
-  it('S43: nobody sets out before so many hold it ready, then all do, though some are gone again @long', () => {
+  it('S43: no peer starts until enough peers are ready, and then all start, even if some are no longer ready @long', () => {
     const faults: Fault[] = []
     for (let node = 0; node < 24; node++)
       faults.push({ atMs: INJECTED_MS - 5_000, what: 'crash', node, downMs: 10 * MINUTE + node * 5_000 })
@@ -136,7 +136,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S44: random spreads over the time, otherwise each time, and is kept by who restarts @long', () => {
+  it('S44: random spreads the starts over the period, differs between runs, and survives a restart @long', () => {
     const faults: Fault[] = Array.from({ length: PEERS }, (_, node) => ({
       atMs: 2 * MINUTE,
       what: 'crash',

@@ -34,7 +34,7 @@ describe('sim/report', () => {
   })
   after(() => rm(folder, { recursive: true }))
 
-  it('M31: the page needs nothing but itself', () => {
+  it('M31: the page is self-contained', () => {
     const html = files['report.html']!
     assert.match(html, /default-src 'none'/)
     assert.doesNotMatch(html, /<script|<link(?! rel="icon" href="data:,")|<img|<iframe|@import|url\(|\bsrc=/)
@@ -68,7 +68,7 @@ describe('sim/report', () => {
     assert.doesNotMatch(html, /NaN|undefined|Infinity/)
   })
 
-  it('M31: the series tell how the fleet came from one version to the next', () => {
+  it('M31: the time series show how the fleet moved from one version to the next', () => {
     const [head, ...rows] = files['series.csv']!.trim()
       .split('\n')
       .map((row) => row.split(','))
@@ -85,14 +85,14 @@ describe('sim/report', () => {
     assert.equal(files['runs.csv']!.trim().split('\n').length, 5)
   })
 
-  it('M30, M31: what a shard wrote is merged into the same report', async () => {
+  it('M30, M31: merging the output of a shard gives the same report', async () => {
     const again = join(folder, 'again')
     assert.equal(await simulate(['merge', join(folder, 'runs.jsonl'), '--out', again], quiet), 0)
     for (const name of ['series.csv', 'runs.csv', 'compared-upgraded.svg', '1-spread.svg'])
       assert.equal(await readFile(join(again, name), 'utf8'), files[name], name)
   })
 
-  it('M31: a plot of times has ticks at times that people name, in its frame', () => {
+  it('M31: a time axis has ticks at round durations, within its frame', () => {
     const plot: Plot = {
       name: 'x',
       title: 'a < b',
@@ -116,7 +116,7 @@ describe('sim/report', () => {
     assert.match(svg, /aria-label="a &#60; b"/)
   })
 
-  it('M31: labels of a logarithmic axis do not lie on each other', () => {
+  it('M31: the labels of a logarithmic axis do not overlap', () => {
     const hours = renderSvg({
       name: 'a',
       title: 'a',
@@ -137,7 +137,7 @@ describe('sim/report', () => {
     assert.ok(!hours.includes('>15 min<'))
   })
 
-  it('M26: reasons are told apart by what they say, not by whom they name', () => {
+  it('M26: summaries of reasons ignore names and numbers', () => {
     assert.equal(summarizeReason('step 1 of 2: waits for canaries: 1 of 3 run version 2'), 'waits for canaries')
     assert.equal(
       summarizeReason('P0000012 of group G4 may not be down beside it'),
@@ -156,7 +156,7 @@ describe('sim/report', () => {
     assert.equal(summarizeReason(`any of these: ${other}; ${none}`), 'is for peers with region=eu')
   })
 
-  it('M31: CSV quotes what needs quotes', () => {
+  it('M31: CSV cells are quoted where necessary', () => {
     assert.equal(formatCsv([['a,b', 'say "x"', 3]]), '"a,b","say ""x""",3\n')
   })
 })

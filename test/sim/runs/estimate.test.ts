@@ -1,4 +1,4 @@
-/** What is told of long runs before they begin (SPEC M35). */
+/** Tests the estimates and warnings that precede long runs (SPEC M35). */
 import assert from 'node:assert/strict'
 import { checkResources, type Estimate, estimateRun } from '../../../sim/runs/estimate.ts'
 import type { Task } from '../../../sim/runs/outcome.ts'
@@ -20,7 +20,8 @@ describe('sim/runs/estimate', () => {
     'groups: { size: 0 }\nstart: formed\ncalls: { perSecond: 0 }\nlimits: { view: 20 }\nupgrades: [{ schedule: { gradual: { over: 1h } } }]'
 
   it('M35: is within a factor of two of what the benchmark measured', () => {
-    // docs/internals/benchmarks.md, "Simulated fleets": peers, processor time without what the benchmark leaves out, resident memory.
+    // The figures of docs/internals/benchmarks.md, "Simulated fleets": peers, CPU time without what the benchmark omits, and
+    // resident memory.
     for (const [peers, seconds, bytes] of [
       [10_000, 6.5, 0.43 * GB],
       [100_000, 63, 2.9 * GB]
@@ -31,8 +32,8 @@ describe('sim/runs/estimate', () => {
     }
   })
 
-  it('M35: the memory of ready scenarios, with churn, groups and schedules that judge others, within a half', async () => {
-    // Measured: the most that the process had, 2026-12-22.
+  it('M35: the memory estimate for built-in scenarios with churn, groups and cohorts is within 50%', async () => {
+    // These are the measured peaks of the process's memory.
     for (const [name, peers, bytes] of [
       ['global-1000000', 1000, 0.26 * GB],
       ['global-1000000', 10_000, 0.73 * GB],
@@ -48,8 +49,8 @@ describe('sim/runs/estimate', () => {
     }
   })
 
-  it('M35: the time of ready scenarios, with waves, large bundles and sessions, within a factor of 1.5', async () => {
-    // Processor time beside other programs. The formula was fitted to all but the last three.
+  it('M35: the time estimate for built-in scenarios with waves, large bundles and sessions is within a factor of 1.5', async () => {
+    // These CPU times were measured while other programs were running. The formula was fitted to all but the last three.
     for (const [name, peers, seconds] of [
       ['global-1000000', 30_000, 73],
       ['bad-version', 20_000, 144],
@@ -67,7 +68,7 @@ describe('sim/runs/estimate', () => {
     }
   })
 
-  it('M35: a window takes until it opens', () => {
+  it('M35: the estimate includes the wait until a window opens', () => {
     const at = (cron: string) =>
       `peers: 12\nstart: formed\nupgrades: [{ schedule: { window: { cron: "${cron}", duration: 1h } } }]`
     const [night, month] = [estimated(at('0 22 * * *')), estimated(at('0 2 1 * *'))]
@@ -75,10 +76,10 @@ describe('sim/runs/estimate', () => {
     assert.equal(checkResources([night], { jobs: 1, memoryBytes: 16 * GB }), undefined)
   })
 
-  it('M35: peers that are seldom on take until the last one has come back', () => {
+  it('M35: the estimate includes the wait until the last offline peer has come back', () => {
     const always = 'peers: 400\nstart: formed\nupgrades: [{ at: 1h, schedule: immediately }]'
     const seldom = `${always}\nonline: 20 minutes a day`
-    // One of 400 had its session just before, and has the next one late on its second day.
+    // One of the 400 peers has just had its session, and has its next session late on the second day.
     const endHours = expectedEndMs(compiled(seldom)) / HOUR_MS
     assert.ok(endHours > 36 && endHours < 49, `${endHours}`)
     const { onMs, sessions, allSeenMs } = presenceUntil(compiled(seldom), 10 * 24 * HOUR_MS)
@@ -99,7 +100,7 @@ describe('sim/runs/estimate', () => {
     assert.ok(ofBundle('40MiB') > 3 * ofBundle('1MiB'), `${ofBundle('40MiB')} s, ${ofBundle('1MiB')} s`)
   })
 
-  it('M35: short runs say nothing; long ones say how long, how much, and what would do', () => {
+  it('M35: short runs get no warning, and long runs get their time, their memory and a sufficient size', () => {
     const means = { jobs: 1, memoryBytes: 16 * GB }
     assert.equal(checkResources([estimated('')], means), undefined)
     assert.equal(checkResources([], means), undefined)
@@ -108,7 +109,7 @@ describe('sim/runs/estimate', () => {
       checkResources([long], means)!,
       /^100,000 peers take about \d\d\ds and 2\.9 GB of memory\n {2}--peers 10000 is enough/
     )
-    // A tenth fewer peers are no help.
+    // Using a tenth fewer peers would not help.
     assert.doesNotMatch(checkResources([estimated(`peers: 11000\n${hour.replace('1h', '30d')}`)], means)!, /10000/)
     assert.match(
       checkResources([long, long], { ...means, jobs: 2 })!,
@@ -117,7 +118,7 @@ describe('sim/runs/estimate', () => {
     assert.match(checkResources([estimated('peers: 2000\nstart: 1s')], means)!, /--set start=formed/)
   })
 
-  it('M35: where memory may not do the mend is told, and where it cannot do nothing begins', () => {
+  it('M35: a run that may lack memory gets a fix, and a run that cannot fit is refused', () => {
     const long = estimated(`peers: 100000\n${hour}`)
     assert.match(checkResources([long], { jobs: 1, memoryBytes: 2 * GB })!, /2\.0 GB.*lower --peers/)
     assert.throws(() => checkResources([long, long], { jobs: 2, memoryBytes: GB }), {
@@ -126,7 +127,7 @@ describe('sim/runs/estimate', () => {
     })
   })
 
-  it('M35: a small fleet of the scenario corrects the estimates of long runs, all by one factor', () => {
+  it('M35: a small pilot fleet corrects the estimates of all long runs by one factor', () => {
     const taskOf = (yaml: string): Task => {
       const document = new ScenarioText('x.yaml', yaml).document()
       return { variant: {}, seed: 1, commit: '', scenario: 'x', document, enclosed: { upgrades: {}, rehearsals: {} } }

@@ -1,4 +1,4 @@
-/** What a planner writes in a scenario, from the file to the result: several upgrades, deadlines, code of schedules. */
+/** Runs scenario files from the YAML to the result, with several upgrades, deadlines and custom schedules. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -23,7 +23,7 @@ describe('a planned roll-out', () => {
     return result
   }
 
-  it('M28: a scenario in UTF-16 or with the line ends of old Macs is the same, and one in a code page is refused', async () => {
+  it('M28: a scenario may use UTF-16 or old Mac line endings, but a legacy code page is rejected', async () => {
     const file = join(folder, 'text.yaml')
     const yaml = 'labels: { town: { Köln: 1 } }\npeers: 3\n'
     for (const text of [
@@ -39,7 +39,7 @@ describe('a planned roll-out', () => {
     await assert.rejects(loadScenario(file, []), { name: 'Malformed', message: /text\.yaml: line 1: .*UTF-8/ })
   })
 
-  it('M66: an upgrade that replaces another spares those that have not begun, and changes the others twice', async () => {
+  it('M66: after a replacement, peers that had not started skip the replaced version, and the others upgrade twice', async () => {
     const { versions, changed } = await play(`
 peers: 40
 upgrades:
@@ -48,20 +48,20 @@ upgrades:
 `)
     const [, first, last] = versions
     assert.equal(first!.ran + first!.skipped, 40)
-    // Each peer draws its moment within the hour: half of them have had it.
+    // Each peer upgrades at a random time within the hour, so half of them have upgraded.
     assert.ok(first!.ran > 10 && first!.ran < 30, `${first!.ran}`)
     assert.deepEqual([last!.version, last!.ran, last!.skipped], [3, 40, 0])
     assert.deepEqual(changed, { 1: first!.skipped, 2: first!.ran })
   })
 
-  it('M66: an upgrade that follows another changes all peers twice, in order', async () => {
+  it('M66: with two consecutive upgrades, all peers upgrade twice, in order', async () => {
     const { versions, changed } = await play(
       'peers: 6\nupgrades: [{ at: 1m, schedule: { gradual: { over: 1h } } }, { at: 2m }]'
     )
     assert.deepEqual([versions[1]!.ran, versions[2]!.ran, changed], [6, 6, { 2: 6 }])
   })
 
-  it('M28: a deadline ends what a schedule waits for, and a custom condition runs its code', async () => {
+  it("M28: a deadline ends a schedule's wait, and a custom condition runs its code", async () => {
     const late = await play('peers: 3\nupgrades: [{ at: 1m, schedule: { after: { delay: 9d } }, deadline: 2h }]')
     assert.equal(Math.round(late.upgraded.max / 60_000), 120)
     const code = `import { pause } from './pause.ts'

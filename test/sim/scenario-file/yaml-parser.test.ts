@@ -1,4 +1,4 @@
-/** Scenario files (SPEC M28): what is wrong is named with its place, and what is right becomes plain data. */
+/** Tests that errors in scenario files are reported with their position, and that valid files compile to plain data (SPEC M28). */
 import assert from 'node:assert/strict'
 import { labelsOf, placeOf } from '../../../sim/network/topology.ts'
 import type { Action, Scenario } from '../../../sim/scenario.ts'
@@ -20,7 +20,7 @@ function scenarioOf(yaml: string, enclosed = NOTHING, seed = 1): Scenario {
 const upgradesOf = ({ actions }: Scenario) =>
   actions.filter((one): one is Extract<Action, { what: 'upgrade' }> => one.what === 'upgrade')
 
-describe('sim/document', () => {
+describe('sim/scenario-file', () => {
   const wrong: [string, string, RegExp][] = [
     ['no YAML', 'a: [', /^x\.yaml: line 1, column 5: /],
     ['a field told twice', 'peers: 3\npeers: 4', /^x\.yaml: line 2, column 1: /],
@@ -207,7 +207,7 @@ describe('sim/document', () => {
     ]
   ]
   for (const [what, yaml, expected] of wrong) {
-    it(`M28: ${what} is refused with its place and what to write`, () => {
+    it(`M28: ${what} is rejected with its position and a fix`, () => {
       assert.throws(
         () => scenarioOf(yaml),
         (error: Error) => {
@@ -235,16 +235,16 @@ describe('sim/document', () => {
     assert.deepEqual(other!.schedule.when, canary({ fraction: 0.05, soak: '1h' }))
   })
 
-  it('M28: a fault of a small share strikes at least one peer of a small fleet', () => {
+  it('M28: a fault with a small share affects at least one peer of a small fleet', () => {
     assert.equal(scenarioOf('faults: [{ at: 1m, what: kill, share: 0.1% }]').faults.length, 1)
   })
 
-  it('M28: what a flag says is refused in its own words', () => {
+  it("M28: an error in a flag's value quotes the flag", () => {
     const text = new ScenarioText('x.yaml', 'peers: 4', [parseOverride('--set', 'network.loss', '3')])
     assert.throws(() => text.document(), /^Malformed: --set network\.loss=3: network\.loss: .*100%/)
   })
 
-  it('M28: an alias that unfolds to gigabytes is refused', () => {
+  it('M28: an alias that expands to gigabytes is rejected', () => {
     const bomb = [
       'a: &a [1,1,1,1,1,1,1,1,1,1]',
       ...'bcdefgh'.split('').map((name, index) => `${name}: &${name} [${`*${'abcdefg'[index]},`.repeat(10)}1]`)
@@ -252,7 +252,7 @@ describe('sim/document', () => {
     assert.throws(() => new ScenarioText('x.yaml', bomb.join('\n')), /alias/)
   })
 
-  it('M28: the empty file is a calm fleet of 30, and equal seeds give equal scenarios', () => {
+  it('M28: an empty file is a fault-free fleet of 30, and equal seeds give equal scenarios', () => {
     const calm = scenarioOf('')
     assert.deepEqual([calm.peers, calm.groupSize, calm.unavailable, upgradesOf(calm).length], [30, 3, 1, 2])
     assert.deepEqual(scenarioOf('churn: { stay: 1m, until: 9m }'), scenarioOf('churn: { stay: 1m, until: 9m }'))
@@ -267,12 +267,12 @@ describe('sim/document', () => {
     assert.deepEqual(faults, [{ atMs: 5000, what: 'hostile', node: 2, forMs: 300_000 }])
   })
 
-  it('M28: a fleet may have more faults than a function has room for arguments', () => {
+  it('M28: a fleet may have more faults than a function call can have arguments', () => {
     const { faults } = scenarioOf('peers: 1000\ngroups: { size: 0 }\nchurn: { stay: 1m, away: 1s, until: 4h }')
     assert.ok(faults.length > 200_000, `${faults.length}`)
   })
 
-  it('M28: a schedule in YAML is what its combinators make, whatever way it is written', () => {
+  it('M28: a schedule in YAML equals the result of its combinators, in every notation', () => {
     const wanted = sequence(
       canary({ fraction: 0.05, soak: '1h' }),
       waves([0.1, 1], { every: '10m' }),
@@ -371,7 +371,7 @@ describe('sim/document', () => {
     assert.deepEqual(made!.schedule.when, dsl.deadline(gradual({ over: '7d' }), { after: '2d' }))
   })
 
-  it('M15: what the schedules allow is what is held against the groups', () => {
+  it('M15: the limit that the schedules allow is the limit that is checked for the groups', () => {
     assert.equal(scenarioOf('groups: { size: 5, unavailable: 2 }').unavailable, 2)
     assert.equal(
       scenarioOf('upgrades: [{ schedule: { when: immediately, constraints: [] } }]').unavailable,
@@ -379,7 +379,7 @@ describe('sim/document', () => {
     )
   })
 
-  it('M28: quantities, regions, labels and lines arrive in the units of the simulator', () => {
+  it("M28: quantities, regions, labels and links are converted to the simulator's units", () => {
     const one = scenarioOf(`
 peers: 2000
 groups: { size: 0 }
@@ -414,7 +414,7 @@ upgrades: [{ bundle: 1.5MiB, transform: { least: 1s, p50: 2s, p95: 1m, most: 2m 
     assert.ok(Math.abs(web - 1500) < 100, `${web} of 2000 have a label of 3 in 4`)
   })
 
-  it('M60: processors arrive with what each thing takes of one; without them computing costs no time', () => {
+  it('M60: processors are compiled with their costs, and without them computation takes no time', () => {
     const written =
       'processors: { count: 2, receive: 0.5ms, storeKib: 0.01ms, steps: { message piece: 3ms }, host: { warm: 1s } }'
     const { processors } = scenarioOf(written)
@@ -479,7 +479,7 @@ faults:
     assert.ok(installed! < upgraded!, 'what is to be upgraded is installed before')
   })
 
-  it('M28: the operator speaks of versions, the scenario of actions', () => {
+  it('M28: the versions in operator commands are converted to action indexes', () => {
     const { actions } = scenarioOf(`
 upgrades: [{ broken: true }, { replaces: 2, at: 5m }]
 operator:

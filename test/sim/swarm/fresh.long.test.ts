@@ -3,16 +3,16 @@ import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
 import { drawServerScenario } from '../../../sim/random/servers.ts'
 
-/** Some twenty seconds' worth. Every fourth scenario has servers. */
+/** These seeds take about twenty seconds. Every fourth scenario has servers. */
 const SEEDS = 40
 
-describe('sim/swarm: seeds that nobody tried before', () => {
+describe('sim/swarm: new seeds', () => {
   const first = freshSeed(Date.now())
 
   for (let seed = first; seed < first + SEEDS; seed++) {
     const hasServers = seed % 4 === 0
     const again = `scripts/swarm --seed ${seed} --seeds 1${hasServers ? ' --servers' : ''}`
-    it(`M11, M18: seed ${seed}: safe at every event, and everything converges; again: ${again}`, () => {
+    it(`M11, M18: seed ${seed} is safe at every event and converges; to reproduce: ${again}`, () => {
       const { violations, stuck } = run((hasServers ? drawServerScenario : drawScenario)(seed).scenario)
       const said = violations.map(({ rule, peer, text, history }) => `${rule} ${peer}: ${text}\n${history.join('\n')}`)
       const waits = stuck.map(({ peer, why }) => `stuck: ${peer}: ${why}`)

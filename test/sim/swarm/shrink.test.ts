@@ -10,7 +10,7 @@ import { Generator } from '../../../src/prng.ts'
 const written = (scenario: Scenario) => formatReplay({ rule: 'M15', commit: 'none', scenario })
 
 describe('sim/swarm/shrink', () => {
-  it('M47: what matters stays, all else goes, in a bounded number of tries', () => {
+  it('M47: removes everything that the failure does not need, in a bounded number of runs', () => {
     const { scenario } = drawScenario(8)
     const crashed = scenario.faults.find((one) => one.what === 'crash')!
     const last = scenario.actions.findLastIndex((one) => one.what === 'upgrade')
@@ -35,7 +35,7 @@ describe('sim/swarm/shrink', () => {
     assert.equal(few.runs, 3)
   })
 
-  it('M47: a smaller plan asks for nothing that cannot be @long', () => {
+  it('M47: a shrunk scenario is still valid @long', () => {
     const random = new Generator(47)
     for (let seed = 1; seed <= 10; seed++) {
       const { scenario } = drawScenario(seed)
@@ -47,7 +47,7 @@ describe('sim/swarm/shrink', () => {
     }
   }).timeout(60_000)
 
-  it('M47: what is written runs again, code of schedules included', () => {
+  it('M47: a saved scenario replays identically, including its custom schedules', () => {
     const seeds = Array.from({ length: 40 }, (_, index) => drawScenario(index + 1).scenario)
     const coded = seeds.find(({ actions }) => actions.some((one) => 'code' in one && one.code !== undefined))!
     const { scenario } = parseReplay('it', written(coded))

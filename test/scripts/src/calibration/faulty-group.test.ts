@@ -6,20 +6,20 @@ import { simulateGroups } from '../../../../scripts/src/calibration/simulated-gr
 describe('a group with a fault for each member (SPEC M77)', function () {
   this.timeout(60_000)
 
-  it('simulated groups wait for the late member, repeat the transform that was killed, and wait for the end of the cut', () => {
+  it('simulated groups wait for the late member, retry the killed migration, and wait for the partition to heal', () => {
     const timelines = simulateGroups(6, 1, { start: [1000, 1000], stopped: [8000, 8000], between: [500, 500] })
     assert.equal(timelines.length, 2)
     for (const timeline of timelines) {
       const between = (from: string, to: string): number => timeline.get(to)! - timeline.get(from)!
       assert.ok(timeline.get('the first stops')! >= 11_500)
-      // Killed after 3 s, off for 5, started within 1, and the whole transform again.
+      // The member is killed after 3 s, is down for 5 s, starts within 1 s, and then reruns the whole migration.
       assert.ok(Math.abs(between('the first stops', 'the first serves') - 17_000) <= 700)
       assert.ok(Math.abs(between('the second stops', 'the second serves') - 8000) <= 200)
       assert.ok(between('the cut ends', 'the third stops') > 0)
     }
   })
 
-  it('another order, or a time beyond its bound, is no agreement', () => {
+  it('a different order, or a time outside its bound, counts as a disagreement', () => {
     const timelineOf = (events: Record<string, number>): Timeline => new Map(Object.entries(events))
     const real = [timelineOf({ stops: 1000, serves: 1100 })]
     const verdict = (events: Record<string, number>) => compareTimelines(real, [timelineOf(events)])

@@ -13,7 +13,7 @@ describe('demo --chaos', () => {
   it('K36: three peers are killed while they upgrade; all upgrade, no call fails, no write is lost', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-demo-test-'))
     try {
-      // An exit code other than 0 rejects.
+      // The promise rejects if the exit code is not 0.
       const env = { ...process.env, TMPDIR: directory }
       const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, ...ARGS], { env })
       const lines = stdout.trim().split('\n')

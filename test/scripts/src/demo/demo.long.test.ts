@@ -28,7 +28,7 @@ describe('demo', () => {
   })
 
   const start = (...args: string[]): ChildProcess => {
-    // Its own temporary directory: whatever it leaves there, it left behind.
+    // The demo gets its own temporary directory, so that leftover files can be detected.
     demo = spawn(process.execPath, [PROGRAM, ...args], {
       env: { ...process.env, TMPDIR: directory },
       stdio: ['ignore', 'pipe', 'pipe']
@@ -42,11 +42,11 @@ describe('demo', () => {
       .split('\n')
       .filter((line) => line.includes(directory))
 
-  it('K31, K35: three peers upgrade under load, everything holds; they go on until they are interrupted, and nothing stays behind', async () => {
+  it('K31, K35: three peers upgrade under load, pass all checks, run until interrupted, and leave nothing behind', async () => {
     const demo = start('--json', '--peers', '3', '--keys', '200')
     const lines: string[] = []
     for await (const line of createInterface(demo.stdout!)) if (lines.push(line) && line.startsWith('{')) break
-    // Each has a daemon and an object.
+    // Each peer has a daemon process and an object process.
     assert.ok(processes().length >= 6, lines.join('\n'))
     demo.kill('SIGINT')
     const [code] = await once(demo, 'exit')
@@ -63,7 +63,7 @@ describe('demo', () => {
     assert.deepEqual(processes(), [])
   }).timeout(240_000)
 
-  it('K31: an interruption before all is set up ends every process and removes every file', async () => {
+  it('K31: an interruption during setup stops every process and removes every file', async () => {
     const demo = start('--once', '--peers', '3')
     for await (const line of createInterface(demo.stdout!)) if (line.endsWith('  peers')) break
     await until('peers start', () => processes().length > 0)
@@ -74,7 +74,7 @@ describe('demo', () => {
     assert.deepEqual(processes(), [])
   }).timeout(120_000)
 
-  it('K31: what is wrong is refused in one line', async () => {
+  it('K31: an invalid option is rejected in one line', async () => {
     const demo = start('--peers', '4')
     const said: string[] = []
     createInterface(demo.stderr!).on('line', (line) => said.push(line))
@@ -95,5 +95,5 @@ describe('demo', () => {
     ['--schedule', 'manual', '--peers', '5'],
     ['--schedule', 'manual', '--chaos']
   ])
-    it(`K31: ${args.join(' ')}: refused, too`, () => assert.throws(() => readOptions(args), { message: /^.*--.*$/ }))
+    it(`K31: ${args.join(' ')} is rejected`, () => assert.throws(() => readOptions(args), { message: /^.*--.*$/ }))
 })

@@ -12,14 +12,14 @@ import { Generator } from '../../../../src/prng.ts'
 
 const PROGRAM = fileURLToPath(new URL('../../../../scripts/src/demo/main.ts', import.meta.url))
 /**
- * On one fleet, one after another: windows, two of the others that leave the fleet whole, drawn for each run, and the one
- * that fails. Each is an upgrade of the whole fleet; all: `scripts/demo --schedule all --peers 4`.
+ * Each schedule upgrades the whole fleet, so the test runs only a sample: the window, two random schedules, and the failing
+ * version. To run all of them, use `scripts/demo --schedule all --peers 4`.
  */
 const OTHERS = showsNamed('all').filter((name) => !['window', 'failing'].includes(name))
 const SHOWN = ['window', ...new Generator(freshSeed(Date.now())).sample(OTHERS, 2), 'failing']
 
 describe('demo, schedules (SPEC K37; real processes)', () => {
-  it('K37: each schedule does on four real peers what it says, the failing version stops at its canaries', async () => {
+  it('K37: each schedule behaves as described on four real peers, and the failing version stops at its canaries', async () => {
     console.log(`      drawn; again: scripts/demo --schedule ${SHOWN} --peers 4`)
     const directory = await mkdtemp(join(tmpdir(), 'upstart-demo-test-'))
     const args = [PROGRAM, '--schedule', SHOWN.join(), '--peers', '4', '--json']
@@ -48,7 +48,7 @@ describe('demo, schedules (SPEC K37; real processes)', () => {
     }
   }).timeout(300_000)
 
-  it('K37: an unknown one, and one after what fails, are refused with what there is', () => {
+  it('K37: an unknown schedule, or a schedule after the failing one, is rejected', () => {
     assert.deepEqual(showsNamed('manual,failing'), ['manual', 'failing'])
     assert.equal(showsNamed('all').at(-1), 'failing')
     assert.throws(() => showsNamed('manual,sometimes'), /--schedule sometimes: expected .* manual, /)

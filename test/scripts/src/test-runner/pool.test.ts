@@ -105,7 +105,7 @@ describe('the test runner', () => {
     assert.match(found['blocks']!.failures, /without progress in "suite blocks"/)
   })
 
-  it('measures the spare CPU time since the last look', () => {
+  it('measures the spare CPU time since the last measurement', () => {
     const looks = [
       { all: 100, spare: 50 },
       { all: 300, spare: 100 },
@@ -117,7 +117,7 @@ describe('the test runner', () => {
     assert.equal(new Spare(() => ({ all: 0, spare: 0 })).share(), 0)
   })
 
-  it('starts one more batch that waits when the CPUs have time for it', async () => {
+  it('starts another waiting batch when there is spare CPU time', async () => {
     const go = join(directory, 'go')
     const first = `import { existsSync } from 'node:fs'
       it('waits', async () => { while (!existsSync('${go}')) await new Promise((next) => setTimeout(next, 20)) })`

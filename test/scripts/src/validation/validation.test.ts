@@ -61,7 +61,7 @@ describe('validation: the simulated protocol', function () {
     assert.ok(ratio(0.99) >= 0.7 && ratio(0.99) <= 1.3, String(ratio(0.99)))
   })
 
-  it('M34: rounds of anti-entropy alone stay below log₂ N + ln N, and take some @long', () => {
+  it('M34: anti-entropy alone needs several rounds, but fewer than log₂ N + ln N @long', () => {
     const rounds = exchanged(1, PEERS).at(-1)! / 1000
     assert.ok(rounds < pushRounds(PEERS) && rounds > pushRounds(PEERS) / 4, `${rounds} rounds`)
   })
@@ -71,7 +71,7 @@ describe('validation: the simulated protocol', function () {
     assert.ok(last >= bound && last <= 5 * bound, `${last} uploads, ${bound} at least`)
   })
 
-  it('M34: sketches err as their size says, and a fleet counts what one sketch of it counts @long', () => {
+  it("M34: the error of a sketch matches its size, and a fleet's census matches a single sketch of the fleet @long", () => {
     const ratio = rmsError(10_000, 60) / sketchError(REGISTERS)
     assert.ok(ratio > 0.75 && ratio < 1.3, String(ratio))
     const { measured, ideal } = fleetError(1, 60)
@@ -97,7 +97,7 @@ describe('validation: the report', () => {
     }
   }
 
-  it('M34: a deviation beyond what was expected is marked; a row without an expectation is not', () => {
+  it('M34: a deviation outside the expected range is marked, and a row without an expectation is not', () => {
     assert.ok(Math.abs(deviationOf(row) - 0.2) < 1e-9)
     assert.ok(!holds(row) && holds({ ...row, measured: 10.5 }))
     const { expected: _, ...told } = row
@@ -105,7 +105,7 @@ describe('validation: the report', () => {
     assert.match(tableOf([law]), /\| all \| 100 \| 10\.0 \| 12\.0 \| \+20 % \| \+0 % to \+10 %: NOT SO \|/)
   })
 
-  it('M34: the page needs nothing but itself, and each plot stands alone', () => {
+  it('M34: the page is self-contained, and each plot is a standalone file', () => {
     const files = filesOf([law], 'scripts/validate')
     assert.deepEqual(Object.keys(files).sort(), ['some.svg', 'validation.html'])
     assert.match(files['validation.html']!, /default-src 'none'/)
