@@ -6,6 +6,8 @@
 /** Returns a peer's name. It goes through `JSON.parse`, which interns short strings and so makes comparisons several times faster. */
 export const peerName = (index: number): string => JSON.parse(`"P${String(index).padStart(7, '0')}"`)
 export const groupName = (group: number): string => `G${group}`
+/** Returns the name of a lineage's object. An object keeps the name of the class that was installed first, such as Thingv1. */
+export const objectName = (lineage: string): string => `${lineage}v1`
 export const addressOf = (index: number): string => `/sim/${index}`
 
 /** Returns the index of the peer with this name, or NaN if the string is not a peer name. */

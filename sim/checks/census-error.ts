@@ -2,6 +2,7 @@
 
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Machine } from '../machine/machine.ts'
+import { objectName } from '../names.ts'
 import { roundTo, sum } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
@@ -22,7 +23,7 @@ export function censusError(
   entry: Entry | undefined
 ): CensusError | undefined {
   if (entry === undefined) return undefined
-  const object = `${lineages[0]!}v1`
+  const object = objectName(lineages[0]!)
   const runs = ({ departed, objects }: Machine) => !departed && (objects[object]?.version ?? 0) >= entry.version
   const truth = machines.filter(runs).length
   const step = Math.ceil(machines.length / SAMPLE)

@@ -12,6 +12,7 @@ import { otherMembers } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hosts } from '../machine/reference-object.ts'
+import { objectName } from '../names.ts'
 import { roundTo } from '../numbers.ts'
 import type { CallOptions } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
@@ -100,7 +101,7 @@ export class Clients {
     this.#fleet = fleet
     this.#options = calls
     this.#random = random
-    this.#object = `${lineages[0]!}v1`
+    this.#object = objectName(lineages[0]!)
     this.#served = new Int32Array(peers)
     this.#wanted = new Int32Array(highest > 0 ? peers : 0)
     this.#weight = Math.max(1, Math.ceil(highest / MOST_SIMULATED))

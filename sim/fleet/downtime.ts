@@ -4,7 +4,7 @@
  * available as long as any member serves. A fleet without groups is a single service. Each update takes constant time.
  */
 import { groupCount, groupOf } from '../inventory.ts'
-import { groupName } from '../names.ts'
+import { groupName, objectName } from '../names.ts'
 import { roundTo } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
@@ -79,7 +79,7 @@ export class Downtime {
     const services = this.#groups + 1
     this.#now = now
     this.#scenario = scenario
-    this.#bits = new Map(lineages.map((name, index) => [`${name}v1`, 1 << index]))
+    this.#bits = new Map(lineages.map((name, index) => [objectName(name), 1 << index]))
     this.#allBits = (1 << lineages.length) - 1
     this.#objects = new Uint8Array(peers)
     this.#flags = new Uint8Array(peers)

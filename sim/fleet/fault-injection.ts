@@ -5,7 +5,7 @@ import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import { deltaWith, makeBytes } from '../machine/bytes.ts'
 import type { Machine } from '../machine/machine.ts'
-import { hash64, peerName } from '../names.ts'
+import { hash64, objectName, peerName } from '../names.ts'
 import { type Fault, immediateSchedule } from '../scenario.ts'
 import { ATTACK_MS, type ByzantinePeers } from './byzantine.ts'
 import type { Fleet } from './fleet.ts'
@@ -135,9 +135,9 @@ function call(fleet: FaultyFleet, node: number, from: number): void {
     head: ahead,
     statements: hash64('other').slice(0, 16)
   })
-  for (const object of fleet.scenario.lineages) {
-    if (ahead.version > 0) machines[node]!.step({ type: 'wanted', object, version: ahead.version })
-  }
+  if (ahead.version === 0) return
+  for (const lineage of fleet.scenario.lineages)
+    machines[node]!.step({ type: 'wanted', object: objectName(lineage), version: ahead.version })
 }
 
 function stop(fleet: FaultyFleet): void {

@@ -27,7 +27,7 @@ import type { MakePeer } from '../machine/peer-interface.ts'
 import { PowerCuts } from '../machine/power-loss.ts'
 import type { InFlight } from '../machine/simulated-object.ts'
 import { SigningWorld } from '../machine/simulated-signatures.ts'
-import { addressOf, groupName, indexOfPeer, peerName } from '../names.ts'
+import { addressOf, groupName, indexOfPeer, objectName, peerName } from '../names.ts'
 import { CpuContention } from '../network/cpu-contention.ts'
 import type { LineBytes } from '../network/line-traffic.ts'
 import { Links } from '../network/message-delay.ts'
@@ -493,7 +493,7 @@ export class Simulator implements Fleet {
   /** Returns whether all objects of a machine serve the newest version. Each object follows its own schedule. */
   #isUpgraded(node: number): boolean {
     const { host } = this.machines[node]!
-    return this.scenario.lineages.every((name) => host.servedVersion(`${name}v1`) === this.operator.lastVersion)
+    return this.scenario.lineages.every((name) => host.servedVersion(objectName(name)) === this.operator.lastVersion)
   }
 
   #schedule(): void {

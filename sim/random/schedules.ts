@@ -2,6 +2,7 @@
 import { Generator } from '../../src/prng.ts'
 import { type Condition, MILLION, type Schedule } from '../../src/schedule/schedule.ts'
 import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'
+import { objectName } from '../names.ts'
 import { type Action, immediateSchedule, isUpgrade, type UpgradeAction } from '../scenario.ts'
 
 /** The values of the label `region` in random scenarios. */
@@ -43,8 +44,8 @@ function drawCondition(random: Generator, when: Condition, lineages: readonly st
   const [before, later] = lineages
   if (before === undefined || later === undefined) return chosen
   // Version 0 is a placeholder for the upgrade's own version, which is not known until the upgrade is created.
-  const after = { kind: 'afterClass', class: `${before}v1`, version: 0, success } as const
-  return { kind: 'byClass', classes: { [`${later}v1`]: random.pick<Condition>([after, chosen]) }, otherwise: when }
+  const after = { kind: 'afterClass', class: objectName(before), version: 0, success } as const
+  return { kind: 'byClass', classes: { [objectName(later)]: random.pick<Condition>([after, chosen]) }, otherwise: when }
 }
 
 /** A region that has no peers. It simulates a misspelt name. */
