@@ -72,11 +72,14 @@ export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string }
     : undefined
 }
 
+/** @throws Refusal Oversize if there are more than `limit` bytes */
+export function checkSize({ byteLength }: Uint8Array, limit: number, what: string): void {
+  if (byteLength > limit) throw new Refusal('Oversize', `${what}: ${byteLength} bytes, the limit is ${limit}`)
+}
+
 /** Decodes JSON of at most `limit` bytes. The size is checked before parsing. */
 export function decode(bytes: Uint8Array, limit: number, what: string): unknown {
-  if (bytes.byteLength > limit) {
-    throw new Refusal('Oversize', `${what}: ${bytes.byteLength} bytes, the limit is ${limit}`)
-  }
+  checkSize(bytes, limit, what)
   try {
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
   } catch (cause) {
@@ -86,6 +89,13 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
     }
     throw new Refusal('Malformed', `${what}: ${problem}`, { fix, cause })
   }
+}
+
+/** Validates a decoded document. @throws Refusal Malformed, with a message that lists the first invalid fields */
+export function parseAs<T>(schema: z.ZodType<T>, value: unknown, what: string): T {
+  const parsed = schema.safeParse(value)
+  if (!parsed.success) throw new Refusal('Malformed', `${what}: ${explain(parsed.error)}`)
+  return parsed.data
 }
 
 /** Summarizes the first issues of a failed validation in one short line. */

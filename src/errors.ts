@@ -402,8 +402,7 @@ export function attempt<T>(action: () => T): T | Refusal {
   try {
     return action()
   } catch (error) {
-    if (error instanceof Refusal) return error
-    throw error
+    return toRefusal(error)
   }
 }
 

@@ -1,9 +1,10 @@
-/** Validation schemas for class and method names, hashes, paths, versions, peers and groups. */
+/** Validation schemas for class and method names, hashes, paths, versions, counters, labels, peers and groups. */
 import { z } from 'zod'
 
 export const MAX_VERSION = 1_000_000
 export const MAX_PATH_LENGTH = 200
 export const MAX_GROUP_MEMBERS = 64
+export const MAX_LABELS = 16
 
 const RESERVED = new Set(['constructor', 'prototype', 'then', 'toString', 'valueOf', 'hasOwnProperty'])
 
@@ -25,6 +26,12 @@ export const pathSchema = z
   )
 
 export const versionSchema = z.int().min(1).max(MAX_VERSION)
+
+export const countSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+
+export const labelsSchema = z
+  .record(z.string().max(64), z.string().max(64))
+  .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`)
 
 export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id is 8 to 64 letters and digits')
 export const groupSchema = z.string().regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group is 1 to 64 letters, digits, _ . -')

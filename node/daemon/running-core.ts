@@ -121,7 +121,7 @@ export function networkHandlers({ core, post }: RunningCore, relaysForAll: boole
     published: (from, topic, bytes) => post({ type: 'published', from, topic, bytes }),
     addresses: (addresses) => post({ type: 'addresses', addresses }),
     relays: (relays) => post({ type: 'annex', fields: { relays: relays.length === 0 ? undefined : relays } }),
-    addressesOf: (peer) => core.membership.addresses(peer),
+    addressesOf: (peer) => core.membership.book.addresses(peer),
     found: (peer, addresses) => post({ type: 'found', peer, addresses })
   }
 }

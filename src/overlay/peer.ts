@@ -23,7 +23,7 @@ import type { Membership } from './membership/membership.ts'
 import type { Neighbours } from './membership/neighbours.ts'
 import type { Admission } from './protocol/admission.ts'
 import { type AnnexFields, changedFields, NO_FIELDS } from './protocol/annex.ts'
-import type { Authority, Effect, Event, Topic } from './protocol/events.ts'
+import type { Authority, Effect, Event, EventOf, Topic } from './protocol/events.ts'
 import type { ObjectState } from './protocol/lifecycle.ts'
 import type { Message } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
@@ -37,12 +37,9 @@ import type { HostedObject } from './rollout/object-upgrade.ts'
 import type { PermitState } from './rollout/permits.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/upgrade-locks.ts'
-import { Submissions } from './submissions.ts'
+import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
-type ObjectEvent = Extract<
-  Event,
-  { type: 'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' | 'readiness' }
->
+type ObjectEvent = EventOf<'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' | 'readiness'>
 
 export class Peer {
   readonly #components: Components
@@ -122,7 +119,7 @@ export class Peer {
   }
   /** Returns the addresses at which to dial a peer: first its direct addresses, then those through its relays. */
   dialAddresses(peer: string): readonly string[] {
-    return this.membership.dialAddresses(peer)
+    return this.membership.book.dialAddresses(peer)
   }
   /** The state of the permit, for status output and invariant checks. */
   get permit(): Readonly<PermitState> {
@@ -182,8 +179,7 @@ export class Peer {
 
   /** Returns the newest roster of this peer's group, or an empty list. Objects compute majorities from it, so it is never guessed. */
   members(): { peer: string; self: boolean; reachable: boolean }[] {
-    const { group } = this.#context
-    const roster = group === null ? undefined : this.statements.roster(group, this.statements.newestRoster(group))
+    const roster = this.statements.currentRoster(this.#context.group)
     return (roster?.members ?? []).map((peer) => {
       const self = peer === this.id
       return { peer, self, reachable: self || this.neighbours.isConnected(peer) }
@@ -208,11 +204,7 @@ export class Peer {
 
   /** Checks whether an operator may inject this entry. The check needs no bundle and has no side effects. */
   checkEntry(bytes: Uint8Array): Entry | Refusal {
-    return this.#submissions.checkEntry(bytes)
-  }
-
-  get #submissions(): Submissions {
-    return new Submissions(this.#components, () => this.#onLogChange())
+    return checkSubmittedEntry(this.#components, bytes)
   }
 
   step(event: Event, now: number): Effect[] {
@@ -289,7 +281,7 @@ export class Peer {
       case 'published':
         return this.#onPublished(event)
       case 'inject':
-        return this.#submissions.accept(event, this.now)
+        return acceptSubmission(this.#components, event, () => this.#onLogChange())
       case 'head-seen':
         return this.#onHeadSeen(event)
       case 'called':
@@ -363,14 +355,17 @@ export class Peer {
     }
   }
 
-  #onPieceStored(event: Extract<Event, { type: 'piece-stored' }>): void {
+  #onPieceStored(event: EventOf<'piece-stored'>): void {
     const guilty = this.pieces.onStored(event, this.now)
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     if (guilty !== undefined)
-      this.#blame(guilty, `piece ${event.index} of bundle ${event.bundle.slice(0, 12)} does not match its hash`)
+      this.#context.outbox.blame(
+        guilty,
+        `piece ${event.index} of bundle ${event.bundle.slice(0, 12)} does not match its hash`
+      )
   }
 
-  #onClock(event: Extract<Event, { type: 'clock' }>): void {
+  #onClock(event: EventOf<'clock'>): void {
     this.#host.conditions.on(event, this.now)
     // Start a round soon, so that neighbours can compare the new time with their clocks.
     this.#gossip.antiEntropy.wake(this.now)
@@ -393,15 +388,15 @@ export class Peer {
     this.admission.forget(peer)
   }
 
-  #onUnpacked(event: Extract<Event, { type: 'unpacked' }>): void {
+  #onUnpacked(event: EventOf<'unpacked'>): void {
     this.pieces.onUnpacked(event, this.now)
     if (event.ok) return
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     const name = event.wrong === true ? 'WrongBundle' : 'UnpackFailed'
-    this.#context.outbox.send({ type: 'alarm', name, text: event.reason })
+    this.#context.outbox.alarm(name, event.reason)
   }
 
-  #boot(bundles: Extract<Event, { type: 'boot' }>['bundles']): void {
+  #boot(bundles: EventOf<'boot'>['bundles']): void {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
@@ -421,7 +416,7 @@ export class Peer {
     for (const object of objects) object.boot(this.now)
   }
 
-  #onPublished({ from, topic, bytes }: Extract<Event, { type: 'published' }>): void {
+  #onPublished({ from, topic, bytes }: EventOf<'published'>): void {
     const { ingest, roots, antiEntropy } = this.#gossip
     if (!this.admission.admits(from) && !this.admission.spend()) return
     const learned = topic === 'entry' ? ingest.receiveEntry(bytes) : ingest.receiveStatement(bytes)
@@ -480,7 +475,7 @@ export class Peer {
         return
       }
       case 'seek':
-        return this.membership.onSeek(from, message, this.now)
+        return this.neighbours.reversal.onSeek(from, message, this.now)
       case 'shuffle':
         return this.membership.onShuffle(from, message, this.now)
       default:
@@ -580,19 +575,14 @@ export class Peer {
   /** Returns false for a forgery. The only consequence of a forgery is that its sender is disconnected. */
   #isAcceptable(from: string, learned: Ingested): boolean {
     if (learned.what === 'forged') {
-      this.#blame(from, `${learned.refusal.name}: ${learned.refusal.message}`)
+      this.#context.outbox.blame(from, `${learned.refusal.name}: ${learned.refusal.message}`)
       return false
     }
-    if (learned.what === 'unfit')
-      this.#context.outbox.send({ type: 'alarm', name: learned.refusal.code, text: learned.refusal.message })
+    if (learned.what === 'unfit') this.#context.outbox.alarm(learned.refusal.code, learned.refusal.message)
     return true
   }
 
-  #blame(peer: string, reason: string): void {
-    this.#context.outbox.send({ type: 'disconnect', peer, reason, blame: true })
-  }
-
-  #onHeadSeen(event: Extract<Event, { type: 'head-seen' }>): void {
+  #onHeadSeen(event: EventOf<'head-seen'>): void {
     const behind =
       !this.log.has(event.head.hash) && event.head.version >= this.log.head.version && event.head.version > 0
     if (!behind && event.statements === this.statements.digest) return

@@ -1,6 +1,6 @@
 /**
  * Runs a peer's components after an event (SPEC O13). A component runs if a change has woken it or its timer is due. Components
- * run in the order of `COMPONENTS`, repeatedly, until none is due.
+ * run in the order of the table `BY_NAME`, repeatedly, until none is due.
  */
 
 import { announce } from './announce.ts'
@@ -14,7 +14,6 @@ const NEVER = Number.POSITIVE_INFINITY
 const NONE: readonly ComponentName[] = []
 
 interface Component {
-  readonly name: ComponentName
   readonly wokenBy: readonly Change[]
   /** Frequent changes that wake the component only if the given condition holds. */
   readonly wokenIf?: Partial<Record<Change, (peer: Components) => boolean>>
@@ -24,46 +23,26 @@ interface Component {
   readonly tick: (peer: Components, now: number) => number | undefined
 }
 
-export type ComponentName =
-  | 'refutation'
-  | 'admission'
-  | 'leavers'
-  | 'objects'
-  | 'conditions'
-  | 'retention'
-  | 'pieces'
-  | 'announcer'
-  | 'membership'
-  | 'grantReports'
-  | 'census'
-  | 'judged'
-  | 'rounds'
-  | 'roots'
-
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
  * affects the components that follow it in the list, so most events need only one pass.
  */
-const COMPONENTS: readonly Component[] = [
-  {
-    name: 'refutation',
+const BY_NAME = {
+  refutation: {
     wokenBy: ['foreignRecord'],
     tick: ({ gossip }, now) => gossip.ownRecord.tick(now)
   },
-  {
-    name: 'admission',
+  admission: {
     wokenBy: ['signed', 'root'],
     tick: ({ context }, now) => context.admission.tick(now)
   },
-  {
-    name: 'leavers',
+  leavers: {
     wokenBy: ['signed'],
     tick: ({ retention }) => void retention.pieces.announceToLeavers()
   },
-  {
-    name: 'objects',
+  objects: {
     wokenBy: ['signed', 'objectEvent', 'conditions', 'grants', 'bundles', 'stalledTransfer'],
     wokenIf: {
       view: readsOthers,
@@ -74,63 +53,55 @@ const COMPONENTS: readonly Component[] = [
     earliestAt: ({ host }) => host.conditions.dueAt,
     tick: ({ objects }, now) => objects.tick(now)
   },
-  {
-    name: 'conditions',
+  conditions: {
     wokenBy: ['objectStates'],
     tick: ({ host }, now) => host.conditions.tick(now)
   },
-  {
-    name: 'retention',
+  retention: {
     wokenBy: ['objectStates'],
     wokenIf: { view: ({ retention }) => retention.watchesView },
     earliestAt: (_, dueAt) => dueAt - PATIENCE_MS,
     tick: ({ retention }, now) => retention.tick(now)
   },
-  {
-    name: 'pieces',
+  pieces: {
     wokenBy: ['transfer', 'bundles', 'signed', 'conditions', 'isolation'],
     tick: ({ retention }, now) => retention.pieces.tick(now)
   },
-  {
-    name: 'announcer',
+  announcer: {
     wokenBy: ['objectStates', 'identity'],
     tick: (peer, now) => void announce(peer, now)
   },
-  {
-    name: 'membership',
+  membership: {
     wokenBy: ['signed', 'contacts', 'shuffles'],
     wokenIf: { view: ({ membership }) => membership.watchesView },
     earliestAt: ({ membership }) => membership.earliestAt,
     tick: ({ membership }, now) => membership.tick(now)
   },
-  {
-    name: 'grantReports',
+  grantReports: {
     wokenBy: ['objectStates', 'contacts'],
     tick: ({ host }, now) => host.permit.tick(now)
   },
-  {
-    name: 'census',
+  census: {
     wokenBy: ['epoch'],
     tick: ({ gossip }, now) => gossip.census.tick(now)
   },
-  {
-    name: 'judged',
+  judged: {
     wokenBy: ['judgedPeers'],
     tick: ({ gossip }, now) => void gossip.antiEntropy.wake(now, gossip.view.judged.takeChanged())
   },
-  {
-    name: 'rounds',
+  rounds: {
     wokenBy: ['nextRound', 'isolation'],
     tick: ({ gossip }, now) => gossip.antiEntropy.tick(now)
   },
-  {
-    name: 'roots',
+  roots: {
     wokenBy: ['root', 'conditions'],
     tick: ({ gossip }, now) => gossip.roots.tick(now)
   }
-]
+} satisfies Record<string, Component>
 
-export const COMPONENT_NAMES: readonly ComponentName[] = COMPONENTS.map(({ name }) => name)
+export type ComponentName = keyof typeof BY_NAME
+export const COMPONENT_NAMES = Object.keys(BY_NAME) as readonly ComponentName[]
+const COMPONENTS: readonly Component[] = Object.values(BY_NAME)
 
 /** The same table, indexed by change. */
 const READERS = Map.groupBy(
@@ -144,7 +115,7 @@ const READERS = Map.groupBy(
 export class Reconciler {
   readonly #peer: Components
   /** The next run of each component. At startup all are due except `judged`, which only forwards changes. */
-  readonly #dueAt = COMPONENTS.map(({ name }) => (name === 'judged' ? NEVER : 0))
+  readonly #dueAt = COMPONENT_NAMES.map((name) => (name === 'judged' ? NEVER : 0))
   /** The earliest time in `#dueAt`. */
   #nextAt = 0
 

@@ -7,72 +7,60 @@ import { PHRASES } from '../earlier-releases.ts'
 import { Refusal } from '../errors.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Components } from './components.ts'
-import type { Event } from './protocol/events.ts'
+import type { EventOf } from './protocol/events.ts'
 
-type Injection = Extract<Event, { type: 'inject' }>
+type Injection = EventOf<'inject'>
 
-export class Submissions {
-  readonly #components: Components
-  readonly #onLogChange: () => void
-
-  /** @param onLogChange called when the upgrade log has a new entry */
-  constructor(components: Components, onLogChange: () => void) {
-    this.#components = components
-    this.#onLogChange = onLogChange
+/** @param onLogChange called when the upgrade log has a new entry */
+export function acceptSubmission(peer: Components, event: Injection, onLogChange: () => void): void {
+  const text = inject(peer, event, onLogChange)
+  const { outbox, neighbours, time } = peer.context
+  const { antiEntropy } = peer.gossip
+  if (text instanceof Refusal) {
+    outbox.answer(event.request, text)
+    return
   }
+  if (event.topic !== 'root') outbox.send({ type: 'publish', topic: event.topic, bytes: event.bytes })
+  outbox.answer(event.request, text)
+  antiEntropy.wake(time)
+  for (const neighbour of neighbours) antiEntropy.sendSummary(neighbour)
+}
 
-  accept(event: Injection, now: number): void {
-    const text = this.#inject(event)
-    const { outbox, neighbours } = this.#components.context
-    const { antiEntropy } = this.#components.gossip
-    if (text instanceof Refusal) {
-      outbox.send({ type: 'answer', request: event.request, ok: false, refusal: text.code, text: text.message })
-      return
-    }
-    if (event.topic !== 'root') outbox.send({ type: 'publish', topic: event.topic, bytes: event.bytes })
-    outbox.send({ type: 'answer', request: event.request, ok: true, text })
-    antiEntropy.wake(now)
-    for (const peer of neighbours) antiEntropy.sendSummary(peer)
-  }
+/** Checks whether this peer would accept an entry once it has the bundle. The check has no side effects. */
+export function checkSubmittedEntry({ host, gossip }: Components, bytes: Uint8Array): Entry | Refusal {
+  return host.departure.isGone || host.departure.isOrdered ? leaves() : gossip.ingest.checkEntry(bytes)
+}
 
-  /** Checks whether this peer would accept an entry once it has the bundle. The check has no side effects. */
-  checkEntry(bytes: Uint8Array): Entry | Refusal {
-    const { host, gossip } = this.#components
-    return host.departure.isGone || host.departure.isOrdered ? leaves() : gossip.ingest.checkEntry(bytes)
+function inject(peer: Components, { topic, bytes }: Injection, onLogChange: () => void): string | Refusal {
+  if (peer.host.departure.isGone) return leaves()
+  switch (topic) {
+    case 'entry':
+      return injectEntry(peer, bytes, onLogChange)
+    case 'statement':
+      return injectStatement(peer, bytes)
+    case 'root':
+      return peer.gossip.roots.inject(bytes)
   }
+}
 
-  #inject(event: Injection): string | Refusal {
-    if (this.#components.host.departure.isGone) return leaves()
-    switch (event.topic) {
-      case 'entry':
-        return this.#entry(event.bytes)
-      case 'statement':
-        return this.#statement(event.bytes)
-      case 'root':
-        return this.#components.gossip.roots.inject(event.bytes)
-    }
-  }
+function injectEntry(peer: Components, bytes: Uint8Array, onLogChange: () => void): string | Refusal {
+  const { log } = peer.context
+  const { pieces } = peer.retention
+  if (peer.host.departure.isOrdered) return leaves()
+  const known = log.size
+  const result = peer.gossip.ingest.injectEntry(bytes)
+  if (result instanceof Refusal) return result
+  onLogChange()
+  pieces.register(result.manifest.bundle, result.version)
+  pieces.onUploaded(result.manifest.bundle.sha256)
+  return `version ${result.version} (${result.hash.slice(0, 12)}) ${becomes(log.size > known)}`
+}
 
-  #entry(bytes: Uint8Array): string | Refusal {
-    const { log } = this.#components.context
-    const { pieces } = this.#components.retention
-    if (this.#components.host.departure.isOrdered) return leaves()
-    const known = log.size
-    const result = this.#components.gossip.ingest.injectEntry(bytes)
-    if (result instanceof Refusal) return result
-    this.#onLogChange()
-    pieces.register(result.manifest.bundle, result.version)
-    pieces.onUploaded(result.manifest.bundle.sha256)
-    return `version ${result.version} (${result.hash.slice(0, 12)}) ${becomes(log.size > known)}`
-  }
-
-  #statement(bytes: Uint8Array): string | Refusal {
-    const { statements } = this.#components.context
-    const known = statements.size
-    const result = this.#components.gossip.ingest.injectStatement(bytes)
-    if (result instanceof Refusal) return result
-    return `${result.body.what} ${result.hash.slice(0, 12)} ${becomes(statements.size > known)}`
-  }
+function injectStatement({ context, gossip }: Components, bytes: Uint8Array): string | Refusal {
+  const known = context.statements.size
+  const result = gossip.ingest.injectStatement(bytes)
+  if (result instanceof Refusal) return result
+  return `${result.body.what} ${result.hash.slice(0, 12)} ${becomes(context.statements.size > known)}`
 }
 
 /** A repeated submission changes nothing, and the response says so. */

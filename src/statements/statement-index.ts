@@ -3,6 +3,8 @@
  * peers in one process, so they share this index. Each peer's `StatementSet` only records which of the statements that peer
  * has.
  */
+
+import { setBounded } from '../caches.ts'
 import { DenseSet } from '../dense-set.ts'
 import { SetDigest } from '../digest.ts'
 import type { Statement, StatementBody } from './statement.ts'
@@ -132,8 +134,7 @@ export class StatementIndex {
     const known = this.#firsts.get(size)
     if (known !== undefined) return known
     held.isShared = true
-    this.#firsts.set(size, held)
-    if (this.#firsts.size > SHARED) this.#firsts.delete(this.#firsts.keys().next().value!)
+    setBounded(this.#firsts, size, held, SHARED)
     return held
   }
 

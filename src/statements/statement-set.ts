@@ -4,6 +4,7 @@
  * index that all peers of a process share.
  */
 
+import { memoize } from '../caches.ts'
 import type { Statement, StatementBody } from './statement.ts'
 import { type Held, StatementIndex, type StatementKind, type StatementOf } from './statement-index.ts'
 
@@ -82,12 +83,19 @@ export class StatementSet {
   }
 
   roster(group: string, number: number): Roster | undefined {
-    return rostersOf(this.#about('roster', group)).byNumber.get(number)
+    return cachedRosters(this.#about('roster', group)).byNumber.get(number)
   }
 
   /** Returns the highest number N for which rosters 1 to N are all known, or 0 if roster 1 is unknown. */
   newestRoster(group: string): number {
-    return rostersOf(this.#about('roster', group)).newest
+    return cachedRosters(this.#about('roster', group)).newest
+  }
+
+  /** Returns the roster with the number `newestRoster(group)`, or undefined if the group is null or has no roster. */
+  currentRoster(group: string | null): Roster | undefined {
+    if (group === null) return undefined
+    const { byNumber, newest } = cachedRosters(this.#about('roster', group))
+    return byNumber.get(newest)
   }
 
   /** Whether any group has a roster. */
@@ -238,16 +246,7 @@ export interface Rosters {
 }
 
 /** Caches rosters by the array of statements that they were read from. This is safe because those arrays are never modified. */
-const cache = new WeakMap<readonly StatementOf<'roster'>[], Rosters>()
-
-function rostersOf(statements: readonly StatementOf<'roster'>[]): Rosters {
-  let rosters = cache.get(statements)
-  if (rosters === undefined) {
-    rosters = readRosters(statements)
-    cache.set(statements, rosters)
-  }
-  return rosters
-}
+const cachedRosters = memoize(readRosters)
 
 const sameMembers = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((m) => b.includes(m))

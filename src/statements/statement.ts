@@ -3,7 +3,7 @@
  * to T9). Statements form a set rather than a chain, so operators on two sides of a network partition cannot create a fork.
  */
 import { z } from 'zod'
-import { groupSchema, hashSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
+import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
 
@@ -42,10 +42,7 @@ export const statementBodySchema = z.discriminatedUnion('what', [
     of: z
       .strictObject({
         peer: peerIdSchema.optional(),
-        labels: z
-          .record(z.string().max(64), z.string().max(64))
-          .refine((labels) => Object.keys(labels).length <= 16, 'at most 16 labels')
-          .optional(),
+        labels: labelsSchema.optional(),
         class: nameSchema.optional()
       })
       .optional()

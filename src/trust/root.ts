@@ -5,13 +5,21 @@
  * and `admission` signs tickets. Roots form a chain: every root after the first names its parent, and must meet the signature
  * thresholds of both itself and its parent.
  */
-import { Metadata, MetadataKind, type Root, Signature } from '@tufjs/models'
+import { Metadata, MetadataKind, type Root } from '@tufjs/models'
 import { z } from 'zod'
-import { canonicalHash, decode, encode, explain } from '../canonical-json.ts'
+import { canonicalHash, decode, encode, parseAs } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { keyIdOf, type PublicKey, type Signer } from './keys.ts'
-import { expiresSchema, formatTime, MAX_SIGNATURES, SPECIFICATION, signaturesSchema } from './signed-metadata.ts'
+import {
+  byKeyId,
+  expiresSchema,
+  formatTime,
+  MAX_SIGNATURES,
+  SPECIFICATION,
+  signaturesSchema,
+  signedWith
+} from './signed-metadata.ts'
 
 export const MAX_ROOT_BYTES = 64 * 1024
 export const ROTATION_FIELD = 'x-upstart-rotation'
@@ -119,10 +127,9 @@ export function isRoot(bytes: Uint8Array): boolean {
 
 /** Validates the structure and encoding of a root, but not its signatures. */
 export function parseRoot(bytes: Uint8Array): ParsedRoot {
-  const parsed = rootSchema.safeParse(decode(bytes, MAX_ROOT_BYTES, 'root.json'))
-  if (!parsed.success) throw new Refusal('Malformed', `root.json: ${explain(parsed.error)}`)
-  const { signed } = parsed.data
-  const signatures = parsed.data.signatures.toSorted((a, b) => (a.keyid < b.keyid ? -1 : 1))
+  const document = parseAs(rootSchema, decode(bytes, MAX_ROOT_BYTES, 'root.json'), 'root.json')
+  const { signed } = document
+  const signatures = document.signatures.toSorted(byKeyId)
   const hash = canonicalHash(signed)
   const rotation = signed[ROTATION_FIELD]
   return {
@@ -137,6 +144,9 @@ export function parseRoot(bytes: Uint8Array): ParsedRoot {
   }
 }
 
+export const hasRole = (root: ParsedRoot, role: RoleName, keyid: string): boolean =>
+  root.metadata.signed.roles[role]?.keyIDs.includes(keyid) === true
+
 /** @throws Refusal if a signature is invalid, or if its key does not have the role in any of these roots. */
 export function checkSignatures(
   roots: readonly ParsedRoot[],
@@ -146,7 +156,7 @@ export function checkSignatures(
 ): void {
   for (const keyid of Object.keys(metadata.signatures)) {
     const short = `${keyid.slice(0, 16)}…`
-    const root = roots.find(({ metadata: { signed } }) => signed.roles[role]?.keyIDs.includes(keyid))
+    const root = roots.find((one) => hasRole(one, role, keyid))
     const key = root?.metadata.signed.keys[keyid]
     if (key === undefined) {
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
@@ -289,14 +299,8 @@ function rotationOf({ root, entries, statements }: NonNullable<RootInit['after']
 
 /** Adds signatures to a root, and keeps the existing ones. */
 export function addRootSignatures(bytes: Uint8Array, signers: readonly Signer[]): Uint8Array {
-  const { metadata } = parseRoot(bytes)
-  for (const signer of signers) {
-    metadata.sign(
-      (message) => new Signature({ keyID: signer.keyid, sig: Buffer.from(signer.sign(message)).toString('hex') })
-    )
-  }
   // Parsing the result again ensures that only a valid root is written.
-  return parseRoot(encode(metadata.toJSON())).bytes
+  return parseRoot(signedWith(parseRoot(bytes), signers)).bytes
 }
 
 /** Returns the keys and threshold of each role, in the form that `signRoot` accepts. */

@@ -5,9 +5,9 @@
  * Each document is TUF `targets` metadata with an empty target list and one custom field, so any TUF tool can display and
  * verify it. Unknown fields are rejected, so that a peer understands everything that it accepts as signed.
  */
-import { Metadata, MetadataKind, type Targets } from '@tufjs/models'
+import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
-import { decode, encode, explain, hashedText, sha256, signedText } from '../canonical-json.ts'
+import { decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { MAX_STATEMENT_BYTES, type StatementBody, statementBodySchema } from '../statements/statement.ts'
@@ -38,6 +38,8 @@ export const signaturesSchema = z
   )
   .max(MAX_SIGNATURES)
   .refine((list) => new Set(list.map((one) => one.keyid)).size === list.length, 'one signature per key')
+
+export const byKeyId = (a: { keyid: string }, b: { keyid: string }): number => (a.keyid < b.keyid ? -1 : 1)
 
 const targetsFields = {
   _type: z.literal(MetadataKind.Targets),
@@ -84,14 +86,9 @@ export interface Envelope<Content> {
   readonly bytes: Uint8Array
 }
 
-interface Signed {
-  version: number
-  expires: string
-  [field: string]: unknown
-}
 interface Shape {
   signatures: { keyid: string; sig: string }[]
-  signed: Signed
+  signed: { expires: string; [field: string]: unknown }
 }
 
 function envelope<Content>(shape: Shape, content: Content, limit: number, what: string): Envelope<Content> {
@@ -99,7 +96,7 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   const text = hashedText(signed)
   // All lone surrogates encode to the same UTF-8 bytes, so two different documents could get the same hash.
   if (!text.isWellFormed()) throw new Refusal('Malformed', `${what}: a string in it is not well-formed Unicode`)
-  const signatures = shape.signatures.toSorted((a, b) => (a.keyid < b.keyid ? -1 : 1))
+  const signatures = shape.signatures.toSorted(byKeyId)
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {
     throw new Refusal('Oversize', `${what}: it has ${bytes.byteLength} bytes, and the limit is ${limit}`, {
@@ -122,24 +119,21 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
  */
 export function parseEntry(bytes: Uint8Array): Envelope<Manifest> {
   const value = decode(bytes, MAX_ENTRY_BYTES, 'entry')
-  const parsed = entrySchema.safeParse(value)
-  if (!parsed.success) throw new Refusal('Malformed', `entry: ${explain(parsed.error)}`)
+  const document = parseAs(entrySchema, value, 'entry')
   // The hash must cover the value exactly as it was signed, including any parts of schedules that this release does not know.
-  return envelope(value as Shape, parsed.data.signed[UPGRADE_FIELD], MAX_ENTRY_BYTES, 'entry')
+  return envelope(value as Shape, document.signed[UPGRADE_FIELD], MAX_ENTRY_BYTES, 'entry')
 }
 
 /** Validates the structure and encoding of a statement, but not its signatures. */
 export function parseStatement(bytes: Uint8Array): Envelope<StatementBody> {
-  const parsed = statementSchema.safeParse(decode(bytes, MAX_STATEMENT_BYTES, 'statement'))
-  if (!parsed.success) throw new Refusal('Malformed', `statement: ${explain(parsed.error)}`)
-  return envelope(parsed.data, parsed.data.signed[STATEMENT_FIELD], MAX_STATEMENT_BYTES, 'statement')
+  const document = parseAs(statementSchema, decode(bytes, MAX_STATEMENT_BYTES, 'statement'), 'statement')
+  return envelope(document, document.signed[STATEMENT_FIELD], MAX_STATEMENT_BYTES, 'statement')
 }
 
 /** Validates the structure and encoding of a ticket, but not its signatures. */
 export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
-  const parsed = ticketSchema.safeParse(decode(bytes, MAX_TICKET_BYTES, 'ticket'))
-  if (!parsed.success) throw new Refusal('Malformed', `ticket: ${explain(parsed.error)}`)
-  return envelope(parsed.data, parsed.data.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
+  const document = parseAs(ticketSchema, decode(bytes, MAX_TICKET_BYTES, 'ticket'), 'ticket')
+  return envelope(document, document.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
 /** Parses an entry for signing. A release of upstart-peer signs an entry only if it understands the whole entry. */
@@ -150,13 +144,16 @@ function parseToSign(bytes: Uint8Array): Envelope<Manifest> {
 }
 
 /** Adds a signature for each signer, replacing any earlier signature by the same key. */
-function signedWith(found: Envelope<unknown>, signers: readonly Signer[]): Uint8Array {
+export function signedWith(
+  found: { readonly metadata: Metadata<Root> | Metadata<Targets> },
+  signers: readonly Signer[]
+): Uint8Array {
   const signed = found.metadata.signed.toJSON()
   const message = Buffer.from(signedText(signed))
   const signatures = new Map(Object.values(found.metadata.signatures).map(({ keyID, sig }) => [keyID, sig]))
   for (const signer of signers) signatures.set(signer.keyid, Buffer.from(signer.sign(message)).toString('hex'))
   const listed = [...signatures].map(([keyid, sig]) => ({ keyid, sig }))
-  return encode({ signatures: listed.sort((a, b) => (a.keyid < b.keyid ? -1 : 1)), signed })
+  return encode({ signatures: listed.sort(byKeyId), signed })
 }
 
 /** Formats a time as TUF requires, in whole seconds. */

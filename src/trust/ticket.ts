@@ -4,13 +4,12 @@
  */
 import { z } from 'zod'
 import { Refusal } from '../errors.ts'
-import { hashSchema, nameSchema, peerIdSchema } from '../names.ts'
+import { hashSchema, MAX_LABELS, nameSchema, peerIdSchema } from '../names.ts'
 
 export const MAX_TICKET_BYTES = 4 * 1024
 /** Peers start to warn about a ticket this long before it expires. */
 export const TICKET_WARNING_MS = 7 * 24 * 3_600_000
 const MAX_TICKET_CLASSES = 32
-const MAX_TICKET_LABELS = 16
 
 export const ticketBodySchema = z.strictObject({
   format: z.literal(1),
@@ -31,7 +30,7 @@ export const ticketBodySchema = z.strictObject({
   /** The labels that the peer may claim, or null if it may choose its own. */
   labels: z
     .record(z.string().min(1).max(64), z.string().max(64))
-    .refine((labels) => Object.keys(labels).length <= MAX_TICKET_LABELS, `at most ${MAX_TICKET_LABELS} labels`)
+    .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`)
     .nullable()
 })
 

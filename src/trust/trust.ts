@@ -4,8 +4,9 @@
  * unless a later root vouches for it by listing its hash.
  */
 
+import { setBounded } from '../caches.ts'
 import { decode, encode, sha256 } from '../canonical-json.ts'
-import { Refusal } from '../errors.ts'
+import { attempt, Refusal } from '../errors.ts'
 import type { Statement, StatementBody } from '../statements/statement.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import {
@@ -13,6 +14,7 @@ import {
   checkSignatures,
   checkThreshold,
   countSignatures,
+  hasRole,
   MAX_ROOT_BYTES,
   openRoot,
   type ParsedRoot,
@@ -76,7 +78,7 @@ export interface Trust {
  * Caches results by the identity of the byte array. It also caches a limited number by content hash, because several peers send
  * the same document.
  */
-function memoise<Result extends { bytes: Uint8Array }>(
+function cacheByContent<Result extends { bytes: Uint8Array }>(
   open: (bytes: Uint8Array) => Result
 ): (bytes: Uint8Array) => Result {
   const byIdentity = new WeakMap<Uint8Array, Result>()
@@ -86,8 +88,7 @@ function memoise<Result extends { bytes: Uint8Array }>(
     if (known !== undefined) return known
     const name = sha256(bytes)
     const result = byHash.get(name) ?? open(bytes)
-    if (byHash.size >= MAX_REMEMBERED) byHash.delete(byHash.keys().next().value!)
-    byHash.set(name, result)
+    setBounded(byHash, name, result, MAX_REMEMBERED)
     byIdentity.set(bytes, result)
     byIdentity.set(result.bytes, result)
     return result
@@ -96,18 +97,14 @@ function memoise<Result extends { bytes: Uint8Array }>(
 
 /** @param bytes The first root of a fleet, or all of its roots as written by `encodeRoots`. */
 export function openTrust(bytes: Uint8Array): Trust {
-  if (bytes[0] !== '['.charCodeAt(0)) return trustFrom(openRoot(bytes))
+  if (bytes[0] !== '['.charCodeAt(0)) return new RootChain([openRoot(bytes)])
   const [first, ...others] = decode(bytes, MAX_ROOTS_BYTES, 'roots') as unknown[]
-  const start = trustFrom(openRoot(encode(first ?? null)))
+  const start = new RootChain([openRoot(encode(first ?? null))])
   return others.reduce((trust: Trust, root) => trust.withRoot(encode(root)), start)
 }
 
 export function encodeRoots({ roots }: Pick<Trust, 'roots'>): Uint8Array {
   return encode(roots.map(({ bytes }) => JSON.parse(new TextDecoder().decode(bytes))))
-}
-
-export function trustFrom(root: ParsedRoot): Trust {
-  return new RootChain([root])
 }
 
 /**
@@ -130,8 +127,8 @@ class RootChain implements Trust {
     this.#vouched = new Set(
       roots.flatMap(({ rotation }) => [...(rotation?.entries ?? []), ...(rotation?.statements ?? [])])
     )
-    this.openEntry = memoise((bytes) => this.#entry(bytes))
-    this.openStatement = memoise((bytes) => this.#statement(bytes))
+    this.openEntry = cacheByContent((bytes) => this.#entry(bytes))
+    this.openStatement = cacheByContent((bytes) => this.#statement(bytes))
   }
 
   get fleet(): string {
@@ -171,8 +168,7 @@ class RootChain implements Trust {
       })
     checkThreshold(this.root, 'admission', found.metadata, 'ticket')
     const ticket = { ...found.content, expires: found.expires, text }
-    if (this.#tickets.size >= MAX_TICKETS) this.#tickets.delete(this.#tickets.keys().next().value!)
-    this.#tickets.set(text, ticket)
+    setBounded(this.#tickets, text, ticket, MAX_TICKETS)
     return ticket
   }
 
@@ -221,10 +217,6 @@ class RootChain implements Trust {
     return statement
   }
 
-  #held(role: RoleName): string[] {
-    return this.roots.flatMap((root) => root.metadata.signed.roles[role]?.keyIDs ?? [])
-  }
-
   /** Returns false if a document has lapsed. @throws The newest root's Refusal, if no root in the chain accepts the document. */
   #isCovered(roles: readonly RoleName[], { metadata, hash }: Envelope<unknown>, what: string): boolean {
     const refusal = refusalBy(this.root, roles, metadata, what)
@@ -232,7 +224,8 @@ class RootChain implements Trust {
     if (this.#vouched.has(hash)) {
       // The hash does not cover the signatures. They are checked here, so that invalid signatures do not spread with the
       // document.
-      const held = roles.find((role) => Object.keys(metadata.signatures).some((id) => this.#held(role).includes(id)))
+      const signers = Object.keys(metadata.signatures)
+      const held = roles.find((role) => signers.some((id) => this.roots.some((root) => hasRole(root, role, id))))
       checkSignatures(this.roots, held ?? roles[0]!, metadata, what)
       return true
     }
@@ -250,14 +243,7 @@ function refusalBy(
   what: string
 ): Refusal | undefined {
   const ids = Object.keys(metadata.signatures)
-  const held = (role: RoleName) => root.metadata.signed.roles[role]?.keyIDs ?? []
   // If no role holds all the signing keys, the error is reported for the first role.
-  const role = roles.find((one) => ids.length > 0 && ids.every((id) => held(one).includes(id))) ?? roles[0]!
-  try {
-    checkThreshold(root, role, metadata, what)
-    return undefined
-  } catch (error) {
-    if (error instanceof Refusal) return error
-    throw error
-  }
+  const role = roles.find((one) => ids.length > 0 && ids.every((id) => hasRole(root, one, id))) ?? roles[0]!
+  return attempt(() => void checkThreshold(root, role, metadata, what))
 }

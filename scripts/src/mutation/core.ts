@@ -24,11 +24,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     "this.#context.outbox.persist('peer', { format: SNAPSHOT_FORMAT, incarnation: this.#incarnation, notedAfter })",
     ''
   ],
-  [
-    'the TF starts while the object serves',
-    "this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })\n      return",
-    'this.#transform()\n      return'
-  ],
+  ['the TF starts while the object serves', 'this.#drain()\n      return', 'this.#transform()\n      return'],
   [
     'a batch writes only what its last step persists',
     'persists.length > 1 ? merged(persists) : persists[0]',

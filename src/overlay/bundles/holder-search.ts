@@ -49,11 +49,11 @@ function nextKeeper(searcher: Searcher, search: HolderSearch, sha256: string, no
   const { context, view, membership } = searcher
   const dialled = search.dialledKeeper
   search.dialledKeeper = undefined
-  if (dialled !== undefined && membership.connect(dialled)) return dialled
+  if (dialled !== undefined && membership.book.connect(dialled)) return dialled
   if (search.count % 2 === 0) return undefined
   const keepers = likelyKeepers(context, view, membership, sha256)
   const keeper = keepers[((search.count - 1) / 2) % Math.max(1, keepers.length)]
-  if (keeper === undefined || membership.connect(keeper)) return keeper
+  if (keeper === undefined || membership.book.connect(keeper)) return keeper
   search.dialledKeeper = keeper
   search.at = now + context.limits.pieceTimeoutMs
   return undefined

@@ -260,12 +260,12 @@ export class PieceRequests {
   #request({ requests, table }: Bundle, { index, from }: Choice, now: number): number {
     const deadline = now + this.#responses.patienceMs(from, this.#context.limits.pieceTimeoutMs)
     requests.set(index, createRequest(from, now, deadline))
-    this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'want', bundle: table.sha256, index } })
+    this.#context.outbox.sendMessage(from, { kind: 'want', bundle: table.sha256, index })
     return deadline
   }
 
   #withdraw({ table }: Bundle, index: number, from: string): void {
-    this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'withdraw', bundle: table.sha256, index } })
+    this.#context.outbox.sendMessage(from, { kind: 'withdraw', bundle: table.sha256, index })
   }
 
   /** Abandons the requests that have timed out, so that their pieces are requested elsewhere. Returns the next deadline. */

@@ -8,7 +8,7 @@ import { SmallMap } from '../../small-map.ts'
 import type { BundleTable } from '../../upgrade/manifest.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
-import type { Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { showsBundle } from '../protocol/version-status.ts'
@@ -41,8 +41,6 @@ const PROGRESS_MS = 1_000
  */
 const LATE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
-
-type EventOf<Type extends Event['type']> = Extract<Event, { type: Type }>
 
 /** Tracks which pieces of each bundle are on disk. A downloaded piece is announced only after it has been verified and stored. */
 export class PieceTransfer {
@@ -201,7 +199,7 @@ export class PieceTransfer {
       const message = createHaveMessage(bundle)
       for (const to of neighbours)
         if (this.#maySend(to, bundle) && needsNews(bundle, added, to, statements.leaveOrders(to).length > 0))
-          outbox.send({ type: 'send', to, message })
+          outbox.sendMessage(to, message)
       bundle.announced = bundle.held
       bundle.announcedAt = now
       bundle.isRemovalUnannounced = false
@@ -222,7 +220,7 @@ export class PieceTransfer {
       const hasAll = entry?.manifest.bundle.sha256 === bundle.table.sha256 && showsBundle(theirs, entry, log)
       if (hasAll) this.noteSeeder(peer, bundle.table.sha256)
       if (bundle.held.size === 0 || (hasAll && !isLeaving && showsBundle(own, entry, log))) continue
-      if (this.#maySend(peer, bundle)) outbox.send({ type: 'send', to: peer, message: createHaveMessage(bundle) })
+      if (this.#maySend(peer, bundle)) outbox.sendMessage(peer, createHaveMessage(bundle))
     }
   }
 
@@ -269,8 +267,7 @@ export class PieceTransfer {
     // An earlier timer is needed only if the piece is still queued after `ANSWER_MS`, and most pieces are sent long before
     // then.
     if (isQueued && this.#askAt > now + ANSWER_MS) this.#context.report('transfer')
-    if (!isQueued)
-      this.#context.outbox.send({ type: 'send', to: from, message: { kind: 'lack', bundle: sha256, index } })
+    if (!isQueued) this.#context.outbox.sendMessage(from, { kind: 'lack', bundle: sha256, index })
   }
 
   #uploadQueue(): UploadQueue {

@@ -199,11 +199,11 @@ export class UploadQueue {
   #answer(request: Request, waitMs: number, now: number): void {
     const { to, bundle, index } = request
     request.answerAt = now + waitMs
-    this.#outbox.send({ type: 'send', to, message: { kind: 'queued', bundle, index, waitMs } })
+    this.#outbox.sendMessage(to, { kind: 'queued', bundle, index, waitMs })
   }
 
   #lack({ to, bundle, index }: Piece): void {
-    this.#outbox.send({ type: 'send', to, message: { kind: 'lack', bundle, index } })
+    this.#outbox.sendMessage(to, { kind: 'lack', bundle, index })
   }
 
   /** Estimates how long `bytes` will take, at the measured rate or at the rate of the current transfer, whichever is lower. */

@@ -171,7 +171,7 @@ export class AntiEntropy {
     if (counts !== undefined) summary.counts = counts
     if (fresh.length > 0) summary.fresh = fresh
     if (isPull) summary.news = true
-    this.#send(peer, summary)
+    this.#context.outbox.sendMessage(peer, summary)
   }
 
   /** Responds with a digest, unless the peers agree or their difference does not require a full exchange. */
@@ -238,7 +238,7 @@ export class AntiEntropy {
   #sendDigest(to: string, scope: Scope, { answer }: { answer: boolean }): void {
     this.#ownRecord.seal()
     const records = this.#view.vector()
-    this.#send(to, {
+    this.#context.outbox.sendMessage(to, {
       kind: 'digest',
       ...this.#roots.headField,
       tips: this.#context.log.tips(),
@@ -311,12 +311,12 @@ export class AntiEntropy {
   push(peers: Iterable<string>, bytes: Uint8Array | undefined): void {
     if (bytes === undefined) return
     const message: Message = { kind: 'delta', entries: [], statements: [], records: [bytes], more: false }
-    for (const peer of peers) this.#send(peer, message)
+    for (const peer of peers) this.#context.outbox.sendMessage(peer, message)
   }
 
   #sendDelta(to: string, missing: Missing): void {
     const delta = buildDelta(missing)
-    if (delta !== undefined) this.#send(to, delta)
+    if (delta !== undefined) this.#context.outbox.sendMessage(to, delta)
   }
 
   #entriesMissingIn({ tips }: Digest): Uint8Array[] {
@@ -371,7 +371,7 @@ export class AntiEntropy {
     if (this.#agreesOnView(summary)) return
     if (isFirst) this.#exchanges.set(from, 'met')
     const records = this.#view.olderThan(theirs)
-    if (records.length > 0) this.#send(from, { kind: 'request', records })
+    if (records.length > 0) this.#context.outbox.sendMessage(from, { kind: 'request', records })
     const fresh = newerThan(theirs, this.#updatesFor(from))
     if (fresh.length > 0) this.sendSummary(from, undefined, fresh)
   }
@@ -398,10 +398,6 @@ export class AntiEntropy {
   #stopSpreading(): void {
     if (!this.#context.awaitsOthers()) this.#updates = undefined
     else if (this.#updates !== undefined) this.#updates.areNew = false
-  }
-
-  #send(to: string, message: Message): void {
-    this.#context.outbox.send({ type: 'send', to, message })
   }
 }
 

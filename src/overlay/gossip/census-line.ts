@@ -2,6 +2,8 @@
  * A line of the census holds HyperLogLog sketches of the peers that run, simulate or have failed one version of one object
  * (SPEC O21). Lines merge by union. They are immutable, so simulated peers with equal counts can share them.
  */
+
+import { memoize } from '../../caches.ts'
 import { shortHash } from '../../names.ts'
 import { listOf } from '../../small-map.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
@@ -65,12 +67,8 @@ export interface CountedVersions {
   readonly byObject: ReadonlyMap<string, readonly CountedVersion[]>
 }
 
-const COUNTED_BY = new WeakMap<Schema, CountedVersions>()
-
 /** Returns the versions that the census counts, which are the newest few of each object. */
-export function countedVersions(schema: Schema): CountedVersions {
-  const known = COUNTED_BY.get(schema)
-  if (known !== undefined) return known
+export const countedVersions = memoize((schema: Schema): CountedVersions => {
   const byObject = new Map<string, CountedVersion[]>()
   for (const [object, versions] of schema.lineages) {
     const counted = versions.slice(-MAX_COUNTED_VERSIONS).map(({ entry }): CountedVersion => {
@@ -80,10 +78,8 @@ export function countedVersions(schema: Schema): CountedVersions {
     byObject.set(object, counted)
   }
   const byKey = new Map([...byObject.values()].flat().map((one) => [one.key, one]))
-  const counted = { byKey, byObject }
-  COUNTED_BY.set(schema, counted)
-  return counted
-}
+  return { byKey, byObject }
+})
 
 /** Returns the sketches that a peer with this record belongs in. */
 export function countsOf(

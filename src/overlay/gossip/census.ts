@@ -376,7 +376,7 @@ export class Census {
 
   #send(to: string, answer: boolean, before: boolean): void {
     const message = { kind: 'census' as const, digest: this.digest, ...this.#countsToSend(before), answer }
-    this.#context.outbox.send({ type: 'send', to, message })
+    this.#context.outbox.sendMessage(to, message)
   }
 
   #countsToSend(before: boolean): Counts {

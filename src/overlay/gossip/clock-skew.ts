@@ -183,7 +183,7 @@ export class ClockSkew {
     const isSigned = this.hostTimeAt(now) < this.#context.signedAt
     const cause = isSigned ? 'it now shows a time before a known signature' : 'the neighbours do not agree'
     const text = `the host's clock went ${by}, and ${cause}: this peer ignores the change; correct the host's clock`
-    this.#context.outbox.send({ type: 'alarm', name: 'ClockJumped', text })
+    this.#context.outbox.alarm('ClockJumped', text)
   }
 }
 

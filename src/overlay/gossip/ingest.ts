@@ -208,7 +208,7 @@ export class Ingest {
     this.#history.addReceived(entry.hash)
     if (addition === 'fork') {
       const text = `two upgrades of version ${entry.version} have the same parent; peers that run neither of them wait until an upgrade replaces both`
-      this.#context.outbox.send({ type: 'alarm', name: 'Fork', text })
+      this.#context.outbox.alarm('Fork', text)
     }
     return { what: 'new' }
   }
@@ -226,7 +226,7 @@ export class Ingest {
     if (statement.body.what === 'leave' || statement.body.what === 'exclude') this.#view.onWrittenOff()
     if (addition === 'equivocation') {
       const text = `key ${statement.keys.join()} signed two different statements with sequence ${statement.body.sequence}; the more cautious statement applies`
-      this.#context.outbox.send({ type: 'alarm', name: 'Equivocation', text })
+      this.#context.outbox.alarm('Equivocation', text)
     }
     return { what: 'new' }
   }

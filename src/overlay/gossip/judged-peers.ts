@@ -2,6 +2,8 @@
  * Tracks the peers that schedules depend on, such as canaries (SPEC O9, O25, S8, S40 to S43). Their records are *pinned*: the
  * view stores and sends them before other records.
  */
+
+import { setAsNewest } from '../../caches.ts'
 import { type Candidate, MAX_JUDGED, type Panel, type PeerSample } from '../../schedule/peer-sample.ts'
 import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../schedule/schedule.ts'
 import { SmallMap } from '../../small-map.ts'
@@ -222,9 +224,7 @@ export class JudgedPeers implements PanelListener {
     const name = `${own.object} ${own.entry.hash} ${filterKey(filter)}`
     this.#unpinned ??= new SmallMap()
     const panel = this.#unpinned.get(name) ?? new PanelRanking(this.#context, this, own, filter)
-    this.#unpinned.delete(name)
-    this.#unpinned.set(name, panel)
-    if (this.#unpinned.size > MAX_UNPINNED) this.#unpinned.delete(this.#unpinned.keys().next().value!)
+    setAsNewest(this.#unpinned, name, panel, MAX_UNPINNED)
     panel.configure(own, MAX_JUDGED).search(this.#view)
     return panel
   }
@@ -262,8 +262,7 @@ export class JudgedPeers implements PanelListener {
   /** Counts the members of the newest roster that are neither excluded nor leaving. A member without a record counts as not ready. */
   #countMembers(group: string): number {
     const { statements } = this.#context
-    const number = statements.newestRoster(group)
-    const members = statements.roster(group, number)?.members ?? []
+    const { members = [], number = 0 } = statements.currentRoster(group) ?? {}
     return members.filter((peer) => {
       const record = this.#view.get(peer)
       return !statements.excluded(group, peer, number) && (record === undefined || !isLeaving(record, statements))

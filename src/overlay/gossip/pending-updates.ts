@@ -1,3 +1,4 @@
+import { setAsNewest } from '../../caches.ts'
 import { SmallMap } from '../../small-map.ts'
 
 const MAX_PENDING = 256
@@ -20,9 +21,7 @@ export class PendingUpdates {
   add(peer: string): void {
     this.areNew = true
     this.#count += 1
-    this.#changes.delete(peer)
-    this.#changes.set(peer, this.#count)
-    if (this.#changes.size > MAX_PENDING) this.#changes.delete(this.#changes.keys().next().value!)
+    setAsNewest(this.#changes, peer, this.#count, MAX_PENDING)
   }
 
   /** Returns the peers that changed since the last call for this neighbour. */

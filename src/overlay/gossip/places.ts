@@ -1,4 +1,5 @@
 /** The place of a peer: a number from 0 to 1 that orders the peers for one upgrade, in the same way on every peer (SPEC S7). */
+import { setBounded } from '../../caches.ts'
 
 /** The cache holds the places for this many upgrades and peers, which takes a few megabytes at most. */
 const [MAX_SALTS, MAX_PLACES] = [8, 32_768]
@@ -25,8 +26,7 @@ function placesFor(authority: Hashing, salt: string): Map<string, number> {
   const known = bySalt.get(salt)
   if (known !== undefined) return known
   if (bySalt.size === 0) PLACES.set(authority, bySalt)
-  if (bySalt.size === MAX_SALTS) bySalt.delete(bySalt.keys().next().value!)
   const places = new Map<string, number>()
-  bySalt.set(salt, places)
+  setBounded(bySalt, salt, places, MAX_SALTS)
   return places
 }

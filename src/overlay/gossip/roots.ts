@@ -2,7 +2,7 @@
  * This peer's copy of the chain of trust roots (SPEC T13 to T16, O27). As in TUF, each root signs the next root, and a peer
  * never returns to an older root.
  */
-import { Refusal } from '../../errors.ts'
+import { attempt, Refusal } from '../../errors.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
@@ -83,17 +83,15 @@ export class Roots {
   }
 
   receive(bytes: Uint8Array): ReceivedRoot {
-    const before = this.#trust
-    try {
-      this.#trust = before.withRoot(bytes)
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error
-      if (error.code === 'StaleParent') return { what: 'orphan' }
-      if (error.code !== 'Fork') return { what: 'forged', refusal: error }
-      this.#onFork(error.message)
+    const next = attempt(() => this.#trust.withRoot(bytes))
+    if (next instanceof Refusal) {
+      if (next.code === 'StaleParent') return { what: 'orphan' }
+      if (next.code !== 'Fork') return { what: 'forged', refusal: next }
+      this.#onFork(next.message)
       return { what: 'known' }
     }
-    if (this.#trust === before) return { what: 'known' }
+    if (next === this.#trust) return { what: 'known' }
+    this.#trust = next
     this.#persist(this.#trust.root)
     this.#context.report('root')
     this.#history.addReceived(this.#trust.root.hash)
@@ -120,19 +118,15 @@ export class Roots {
 
   /** Adds a root that an operator has submitted, and returns the response for the operator. */
   inject(bytes: Uint8Array): string | Refusal {
-    try {
-      const next = this.#trust.withRoot(bytes)
-      const { root } = next
-      if (next === this.#trust)
-        return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, which already knew the given root`
-      if (root.expires <= this.#context.unixTime() && root.version > this.#trust.root.version)
-        return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'create a root with a later expiry' })
-      this.receive(bytes)
-      return `root ${root.version} (${root.hash.slice(0, 12)}) is accepted and being distributed`
-    } catch (error) {
-      if (error instanceof Refusal) return error
-      throw error
-    }
+    const next = attempt(() => this.#trust.withRoot(bytes))
+    if (next instanceof Refusal) return next
+    const { root } = next
+    if (next === this.#trust)
+      return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, which already knew the given root`
+    if (root.expires <= this.#context.unixTime() && root.version > this.#trust.root.version)
+      return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'create a root with a later expiry' })
+    this.receive(bytes)
+    return `root ${root.version} (${root.hash.slice(0, 12)}) is accepted and being distributed`
   }
 
   /** Whether to tolerate a broadcast with unknown keys, because the neighbour may have a newer root that contains them. */
@@ -172,7 +166,7 @@ export class Roots {
     const { version, expires } = this.#trust.root
     const warnsAt = expires - ROOT_WARNING_MS
     const time = this.#context.unixTime()
-    const next = now - time + nextAfter(time, warnsAt, expires)
+    const next = now - time + ([warnsAt, expires].find((at) => at > time) ?? Number.POSITIVE_INFINITY)
     const warning = time >= expires ? version + 0.5 : version
     if (time < warnsAt || this.#warned >= warning) return next
     this.#warned = warning
@@ -180,7 +174,7 @@ export class Roots {
       time >= expires
         ? `root ${version} has expired: objects keep serving, but peers accept no new upgrade until its key holders sign the next root ("upstart root rotate")`
         : `root ${version} expires at ${new Date(expires).toISOString()}: after that, peers accept no new upgrade; have its key holders sign the next root ("upstart root rotate")`
-    this.#context.outbox.send({ type: 'alarm', name: time >= expires ? 'RootExpired' : 'RootExpires', text })
+    this.#context.outbox.alarm(time >= expires ? 'RootExpired' : 'RootExpires', text)
     return next
   }
 
@@ -188,7 +182,7 @@ export class Roots {
     this.#forks ??= new SmallSet()
     if (this.#forks.has(text) || this.#forks.size >= MAX_FORKS) return
     this.#forks.add(text)
-    this.#context.outbox.send({ type: 'alarm', name: 'Fork', text })
+    this.#context.outbox.alarm('Fork', text)
   }
 
   #warnOfLapsed(): void {
@@ -196,9 +190,6 @@ export class Roots {
     if (lapsed.length === 0) return
     const named = lapsed.slice(0, MAX_NAMED).map((hash) => hash.slice(0, 12))
     const text = `root ${this.#trust.root.version} does not cover ${lapsed.length} stored entries or statements (${named.join(', ')}): they stay in force on this peer, but are not forwarded until a later root vouches for them`
-    this.#context.outbox.send({ type: 'alarm', name: 'Lapsed', text })
+    this.#context.outbox.alarm('Lapsed', text)
   }
 }
-
-const nextAfter = (now: number, ...times: number[]): number =>
-  Math.min(...times.map((at) => (at > now ? at : Number.POSITIVE_INFINITY)))

@@ -4,6 +4,7 @@
  * evicted. A *stranger* is a peer that is not a neighbour, not in this peer's group, and not pinned for a schedule.
  */
 
+import { setBounded } from '../../caches.ts'
 import { SetDigest } from '../../digest.ts'
 import { MAX_GROUP_MEMBERS } from '../../names.ts'
 import type { Generator } from '../../prng.ts'
@@ -97,7 +98,7 @@ export class View {
     if (group === null) return NO_MEMBERS
     const known = this.#group
     if (known?.statements === statements.size) return known.members
-    const roster = statements.roster(group, statements.newestRoster(group))
+    const roster = statements.currentRoster(group)
     // Most statements that arrive while a fleet forms are rosters of other groups.
     const members = known !== undefined && known.roster === roster ? known.members : this.#listMembers(group, roster)
     this.#group = { members, roster, statements: statements.size }
@@ -213,8 +214,7 @@ export class View {
     const known = this.signed(peer)
     if (known === undefined) return
     if (!hasLeft(known.record)) this.#census.onRemoved(this.#context.time)
-    this.#tombstones.set(peer, known.stamp)
-    if (this.#tombstones.size > MAX_TOMBSTONES) this.#tombstones.delete(this.#tombstones.keys().next().value!)
+    setBounded(this.#tombstones, peer, known.stamp, MAX_TOMBSTONES)
     this.#remove(known)
   }
 
@@ -228,22 +228,13 @@ export class View {
     this.#census.onRemoved(this.#context.time)
   }
 
-  /** Returns the droppable peer that has been silent the longest, if it was last seen before the time `before`. */
-  longestSilent(before: number): string | undefined {
-    return this.#findLongestSilent(before).peer
-  }
-
-  /** The oldest sign of life from any droppable peer, or Infinity if there is no such peer. */
-  get oldestLastSeen(): number {
-    return this.#findLongestSilent(Number.POSITIVE_INFINITY).seenAt
-  }
-
-  #findLongestSilent(before: number): { peer: string | undefined; seenAt: number } {
-    let found: { peer: string | undefined; seenAt: number } = { peer: undefined, seenAt: before }
+  /** Returns the droppable peer that has been silent the longest, with the time of its last sign of life. */
+  longestSilent(): { peer: string; seenAt: number } | undefined {
+    let found: { peer: string; seenAt: number } | undefined
     for (const { record } of this.all()) {
       const seenAt = this.lastSeenAt(record.peer)
-      if (seenAt >= found.seenAt || record.peer === this.#context.self || this.#isKept(record)) continue
-      found = { peer: record.peer, seenAt }
+      if (found !== undefined && seenAt >= found.seenAt) continue
+      if (record.peer !== this.#context.self && !this.#isKept(record)) found = { peer: record.peer, seenAt }
     }
     return found
   }
@@ -306,16 +297,12 @@ export class View {
     const { view, strangers } = this.#context.limits
     if (this.size > view) {
       this.#isLarge = true
-      this.#evict()
+      const victim = chooseVictim(this.#records, this.#salt, this.#roles)
+      if (victim !== undefined) this.#remove(victim)
     } else if (this.size < strangers / 2) this.#isLarge = false
     this.#noteSize()
     if (!this.#isLarge || this.#strangers <= strangers) return
     for (let excess = this.#countStrangers() - strangers; excess > 0; excess--) this.#remove(this.#worstStranger()!)
-  }
-
-  #evict(): void {
-    const victim = chooseVictim(this.#records, this.#salt, this.#roles)
-    if (victim !== undefined) this.#remove(victim)
   }
 
   #worstStranger(mayHaveFailed = true): SignedRecord | undefined {

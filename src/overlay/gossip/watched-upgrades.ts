@@ -3,6 +3,8 @@
  * the schedules' panels, which are the sets of peers that a schedule depends on (O9, S43). `judged-peers.ts` pins the records
  * of each panel.
  */
+
+import { memoize } from '../../caches.ts'
 import { shortHash } from '../../names.ts'
 import {
   combinedCondition,
@@ -24,14 +26,15 @@ const MAX_WATCHED = 4
 /** When a whole fleet upgrades at once, most exchanges increase the count by more than this fraction. */
 const SUDDEN_NEWS = 0.02
 
-interface Upgrade {
-  readonly object: string
-  readonly entry: Entry
+/** Identifies one upgrade of one object. */
+export interface Judged {
+  entry: Entry
+  object: string
 }
 
 interface Watched {
   /** The upgrades with a guard, which halts the rollout if the version fails on other peers. */
-  readonly guarded: readonly Upgrade[]
+  readonly guarded: readonly Judged[]
   /**
    * The census lines that spread quickly, by key. The value is the fraction by which the count must grow to be urgent. It is 0
    * for guards and custom schedules, which read every change. The newest upgrade is also urgent if all peers start it at once,
@@ -40,9 +43,6 @@ interface Watched {
    */
   readonly lines: ReadonlyMap<string, number>
 }
-
-/** A cache that is shared by all simulated peers with the same schema. */
-const WATCHED_BY = new WeakMap<Schema, Watched>()
 
 /** Returns the fraction by which a census line must grow to spread quickly, or undefined if it never spreads quickly. */
 export const urgentGrowthShare = (schema: Schema, key: string): number | undefined => watchedBy(schema).lines.get(key)
@@ -59,11 +59,10 @@ export function isAlarming(schema: Schema, record: PeerRecord): boolean {
   return false
 }
 
-function watchedBy(schema: Schema): Watched {
-  const known = WATCHED_BY.get(schema)
-  if (known !== undefined) return known
-  const newest = (fits: (schedule: Schedule) => boolean): Upgrade[] => {
-    const listed: Upgrade[] = []
+/** All simulated peers with the same schema share the result. */
+const watchedBy = memoize((schema: Schema): Watched => {
+  const newest = (fits: (schedule: Schedule) => boolean): Judged[] => {
+    const listed: Judged[] = []
     for (const [object, versions] of schema.lineages)
       for (const { entry, upgrade } of versions) if (fits(upgrade.schedule)) listed.push({ object, entry })
     return listed.sort((a, b) => b.entry.version - a.entry.version).slice(0, MAX_WATCHED)
@@ -75,21 +74,13 @@ function watchedBy(schema: Schema): Watched {
   const sudden = newest(({ when }) => when.kind === 'immediately').filter(
     ({ object, entry }) => schema.versions(object).at(-1)?.entry === entry
   )
-  const linesOf = (listed: Upgrade[], share: number) =>
+  const linesOf = (listed: Judged[], share: number) =>
     listed.map(({ object, entry }): [string, number] => [keyOf(object, shortHash(entry.hash)), share])
-  const watched = { guarded, lines: new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)]) }
-  WATCHED_BY.set(schema, watched)
-  return watched
-}
+  return { guarded, lines: new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)]) }
+})
 
 /** The maximum number of schedules whose peers are pinned, across all classes. The newest upgrades are chosen. */
 const MAX_SCHEDULES = 4
-
-/** Identifies one upgrade of one object. */
-export interface Judged {
-  entry: Entry
-  object: string
-}
 
 /** The sets of peers that the newest schedules depend on. */
 export interface WatchedPanels {
@@ -98,12 +89,8 @@ export interface WatchedPanels {
   readiness: readonly Judged[]
 }
 
-/** A cache that is shared by all peers with the same schema. */
-const PANELS_BY = new WeakMap<Schema, WatchedPanels>()
-
-export function panelsWatchedBy(schema: Schema): WatchedPanels {
-  const known = PANELS_BY.get(schema)
-  if (known !== undefined) return known
+/** All peers with the same schema share the result. */
+export const panelsWatchedBy = memoize((schema: Schema): WatchedPanels => {
   const schedules: (Judged & { filters: Filter[]; firstWave: FirstWave; countsReady: boolean })[] = []
   for (const [object, versions] of schema.lineages) {
     const classes = versions.map((one) => one.className)
@@ -117,12 +104,10 @@ export function panelsWatchedBy(schema: Schema): WatchedPanels {
   }
   schedules.sort((a, b) => b.entry.version - a.entry.version)
   const withPanels = schedules.filter(({ filters }) => filters.length > 0).slice(0, MAX_SCHEDULES)
-  const found = {
+  return {
     panels: withPanels.flatMap(({ entry, object, filters, firstWave }) =>
       filters.map((filter) => ({ entry, object, filter, firstWave }))
     ),
     readiness: schedules.filter(({ countsReady }) => countsReady).slice(0, MAX_SCHEDULES)
   }
-  PANELS_BY.set(schema, found)
-  return found
-}
+})

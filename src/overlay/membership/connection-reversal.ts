@@ -3,6 +3,8 @@
  * forwards a `seek` message, and the unreachable peer dials back. If that dial fails too, the unreachable peer reserves a relay
  * slot at the forwarding peer (SPEC N24).
  */
+
+import { setAsNewest } from '../../caches.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -41,9 +43,9 @@ export class ConnectionReversal {
     if (before !== undefined && now < before.at) return before.at
     if (connected.length === 0) return Number.POSITIVE_INFINITY
     const waitMs = before?.waitMs ?? FIRST_MS
-    remember(this.#requested, peer, { at: now + waitMs, waitMs: Math.min(MAX_MS, 2 * waitMs) }, MAX_REQUESTED)
+    setAsNewest(this.#requested, peer, { at: now + waitMs, waitMs: Math.min(MAX_MS, 2 * waitMs) }, MAX_REQUESTED)
     const message = { kind: 'seek' as const, peer, by: self, addresses }
-    for (const to of connected) outbox.send({ type: 'send', to, message })
+    for (const to of connected) outbox.sendMessage(to, message)
     return now + waitMs
   }
 
@@ -64,22 +66,15 @@ export class ConnectionReversal {
     const { peer, by } = message
     if (peer === self) this.#answer(message, from, now)
     // Forward the message only if it came directly from the requesting peer, so that it makes at most one hop.
-    else if (by === from && this.#context.isConnected(peer)) outbox.send({ type: 'send', to: peer, message })
+    else if (by === from && this.#context.isConnected(peer)) outbox.sendMessage(peer, message)
   }
 
   #answer({ by, addresses }: MessageOf<'seek'>, relay: string, now: number): void {
     if (this.#context.isConnected(by) || (this.#answered.get(by) ?? 0) + ANSWER_AGAIN_MS > now) return
-    remember(this.#answered, by, now, MAX_ANSWERED)
+    setAsNewest(this.#answered, by, now, MAX_ANSWERED)
     this.#book.addContact({ peer: by, addresses }, now)
-    remember(this.#dialled, by, relay, MAX_ANSWERED)
+    setAsNewest(this.#dialled, by, relay, MAX_ANSWERED)
     if (this.#book.dialAddresses(by).length === 0) this.onConnectFailed(by)
     else this.#book.connect(by)
   }
-}
-
-/** Adds an entry as the newest, and evicts the oldest entry if the map is full. */
-function remember<T>(known: SmallMap<string, T>, peer: string, value: T, most: number): void {
-  known.delete(peer)
-  known.set(peer, value)
-  if (known.size > most) known.delete(known.keys().next().value!)
 }

@@ -69,8 +69,7 @@ export class GroupSearch {
   #ask(peer: string, missing: readonly Stamp[]): void {
     const records = missing.map((one): [string, number, number] => [...one])
     // In a private fleet, `send` returns false if the peer has not presented its ticket yet.
-    if (this.#context.outbox.send({ type: 'send', to: peer, message: { kind: 'request', records } }))
-      this.#asked.add(peer)
+    if (this.#context.outbox.sendMessage(peer, { kind: 'request', records })) this.#asked.add(peer)
   }
 
   /** Closes the connection that was opened only for the search. */

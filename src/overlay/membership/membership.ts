@@ -31,9 +31,9 @@ const DIALS_TO_SEARCH = 15
 
 export class Membership {
   readonly neighbours: Neighbours
+  readonly book: AddressBook
   readonly #context: PeerContext
   readonly #view: View
-  readonly #book: AddressBook
   readonly #shuffles: Shuffles
   /** This exists only while the address of a group member is missing. */
   #search: GroupSearch | undefined
@@ -48,22 +48,13 @@ export class Membership {
   constructor(context: PeerContext, { view, ownRecord }: Gossip, contacts: unknown) {
     this.#context = context
     this.#view = view
-    this.#book = new AddressBook(context, view, contacts as Contact[] | undefined)
-    this.neighbours = new Neighbours(context, view, this.#book, ownRecord)
-    this.#shuffles = new Shuffles(context, view, this.#book)
+    this.book = new AddressBook(context, view, contacts as Contact[] | undefined)
+    this.neighbours = new Neighbours(context, view, this.book, ownRecord)
+    this.#shuffles = new Shuffles(context, view, this.book)
   }
 
   get passive(): PassiveView {
-    return this.#book.passive
-  }
-  addresses(peer: string): readonly string[] {
-    return this.#book.addresses(peer)
-  }
-  dialAddresses(peer: string): readonly string[] {
-    return this.#book.dialAddresses(peer)
-  }
-  connect(peer: string): boolean {
-    return this.#book.connect(peer)
+    return this.book.passive
   }
 
   /** Whether new records can change whom this peer dials, because it has a group or has too few neighbours. */
@@ -73,21 +64,17 @@ export class Membership {
 
   /** Whether this peer has no neighbour although it knows of other peers. Its view may then be outdated. */
   get isCutOff(): boolean {
-    return this.neighbours.size === 0 && (!this.#book.hasNoSeeds || this.passive.size > 0)
+    return this.neighbours.size === 0 && (!this.book.hasNoSeeds || this.passive.size > 0)
   }
 
   /** Whether this peer is the whole fleet as far as it can tell: no other peer is configured or known, or has ever been a neighbour. */
   get isAlone(): boolean {
-    return this.neighbours.size === 0 && this.#book.hasNoSeeds && this.passive.size === 0 && this.#view.size <= 1
+    return this.neighbours.size === 0 && this.book.hasNoSeeds && this.passive.size === 0 && this.#view.size <= 1
   }
 
   /** Handles a call that could not reach a peer. */
   onUnreached(peer: string, now: number): void {
     if (!this.neighbours.isConnected(peer)) this.neighbours.reversal.request(peer, now)
-  }
-
-  onSeek(from: string, message: MessageOf<'seek'>, now: number): void {
-    this.neighbours.reversal.onSeek(from, message, now)
   }
 
   onConnected(peer: string, now: number): void {
@@ -108,7 +95,7 @@ export class Membership {
   onConnectFailed(peer: string, now: number): void {
     this.#context.report('contacts')
     this.passive.drop(peer)
-    if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
+    if (!this.book.hasEnoughContacts) this.#wakeShuffles(now)
     this.neighbours.onConnectFailed(peer, now)
     // The probed peer has been silent for a long time and is now unreachable, so its record is dropped (SPEC O11).
     if (peer !== this.#probed) return
@@ -143,9 +130,9 @@ export class Membership {
     const added = this.neighbours.onMessage(from, message, now)
     if (added !== undefined) {
       this.passive.drop(added)
-      this.#book.persistContacts(this.neighbours.all())
+      this.book.persistContacts(this.neighbours.all())
       // Do this only when contacts are scarce. Otherwise each exploration would reset the back-off of a quiet fleet.
-      if (!this.#book.hasEnoughContacts) this.#wakeShuffles(now)
+      if (!this.book.hasEnoughContacts) this.#wakeShuffles(now)
     } else if (was && !this.neighbours.has(from)) {
       this.#context.report('contacts')
       this.#addToPassiveView(from, now)
@@ -192,7 +179,7 @@ export class Membership {
     const missing: string[] = []
     if (isNeeded) for (const peer of this.#view.groupMembers) if (this.#isMissing(peer)) missing.push(peer)
     if (missing.length > 0) {
-      this.#search ??= new GroupSearch(this.#context, this.#book)
+      this.#search ??= new GroupSearch(this.#context, this.book)
       const stamps = missing.map((peer): Stamp => this.#view.signed(peer)?.stamp ?? [peer, 0, 0])
       return this.#search.tick(stamps, now)
     }
@@ -203,7 +190,7 @@ export class Membership {
 
   #isMissing(peer: string): boolean {
     if (this.neighbours.has(peer)) return false
-    if (this.#book.addresses(peer).length === 0) return true
+    if (this.book.addresses(peer).length === 0) return true
     // The member may have moved. If an address has no record, it dates from an earlier run, so this peer stops relying on it
     // sooner.
     return this.neighbours.isUnreachable(peer, this.#view.get(peer) === undefined ? undefined : DIALS_TO_SEARCH)
@@ -211,7 +198,7 @@ export class Membership {
 
   /** Keeps a former neighbour as a contact. */
   #addToPassiveView(peer: string, now: number): void {
-    const addresses = this.#book.addresses(peer)
+    const addresses = this.book.addresses(peer)
     if (addresses.length > 0) this.passive.add({ peer, addresses, lastSeenAt: now })
   }
 
@@ -221,17 +208,17 @@ export class Membership {
     if (now < this.#earliestProbe) return this.#probeAt
     this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     this.#earliestProbe = this.#probeAt
-    const silent = this.#view.longestSilent(now - this.#context.limits.silentMs)
+    const { peer: silent, seenAt = now } = this.#view.longestSilent() ?? {}
+    const silentAt = Math.min(seenAt, now) + this.#context.limits.silentMs
     // No peer is overdue, so sleep until the peer with the oldest sign of life exceeds `silentMs`.
-    if (silent === undefined) {
-      const silentAt = Math.min(this.#view.oldestLastSeen, now) + this.#context.limits.silentMs
+    if (silent === undefined || silentAt >= now) {
       this.#probeAt = Math.max(this.#probeAt, Math.min(silentAt, now + MAX_PROBE_MS))
       this.#earliestProbe = Math.max(this.#earliestProbe, this.#probeAt - MAX_PROBE_MS * EARLY)
       return this.#probeAt
     }
     if (hasLeft(this.#view.get(silent))) this.#view.drop(silent)
     else if (this.neighbours.isConnected(silent)) this.#view.markSeen(silent, now)
-    else if (this.#book.addresses(silent).length === 0) this.#view.drop(silent)
+    else if (this.book.addresses(silent).length === 0) this.#view.drop(silent)
     else if (this.neighbours.probe(silent, now)) this.#probed = silent
     return this.#probeAt
   }

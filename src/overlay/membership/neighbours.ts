@@ -51,6 +51,8 @@ const MAX_DIALS_REMEMBERED = 512
 
 const NO_PEERS: readonly string[] = []
 
+type NeighbourMessage = MessageOf<'neighbour'>
+
 interface Dial {
   /** The number of consecutive dials and requests that did not yield a neighbour. */
   failures: number
@@ -191,7 +193,7 @@ export class Neighbours {
   }
 
   /** Returns the sender if it has just become a neighbour. */
-  onMessage(from: string, message: MessageOf<'neighbour'>, now: number): string | undefined {
+  onMessage(from: string, message: NeighbourMessage, now: number): string | undefined {
     switch (message.what) {
       case 'ask': {
         const hasRoom = this.#isGroup(from) || this.has(from) || this.#countStrangers() < this.#context.limits.degreeMax
@@ -203,9 +205,10 @@ export class Neighbours {
         // Tell the sender which neighbour was evicted. The sender asks the evicted peer next, so the evicted peer gets a
         // replacement neighbour.
         const evicted = hasRoom ? undefined : this.#evictStranger()
-        const record = this.#ownRecord.bytes
-        const own = record === undefined ? {} : { record }
-        this.#send(from, 'accept', { ...own, ...(evicted === undefined ? {} : this.#contactsOf([evicted])) })
+        this.#send(from, 'accept', {
+          ...this.#recordField(),
+          ...this.#contactsOf(evicted === undefined ? [] : [evicted])
+        })
         return this.#add(from)
       }
       case 'accept':
@@ -234,7 +237,7 @@ export class Neighbours {
   }
 
   /** Stores the contacts from an `accept`, which are the peers that were evicted to make room for this peer. */
-  #addIntroduced({ contacts = [] }: MessageOf<'neighbour'>, now: number): void {
+  #addIntroduced({ contacts = [] }: NeighbourMessage, now: number): void {
     for (const contact of contacts) {
       if (contact.peer === this.#context.self || this.has(contact.peer)) continue
       this.#book.addContact(contact, now)
@@ -400,13 +403,12 @@ export class Neighbours {
 
   #ask(peer: string, now: number): void {
     this.#asked.set(peer, now)
+    this.#send(peer, 'ask', { ...this.#recordField(), urgent: this.#isUrgent() })
+  }
+
+  #recordField(): { record?: Uint8Array } {
     const record = this.#ownRecord.bytes
-    const own = record === undefined ? {} : { record }
-    this.#context.outbox.send({
-      type: 'send',
-      to: peer,
-      message: { kind: 'neighbour', what: 'ask', urgent: this.#isUrgent(), ...own }
-    })
+    return record === undefined ? {} : { record }
   }
 
   /**
@@ -418,12 +420,8 @@ export class Neighbours {
     return this.size === 0 || this.#countStrangers() < this.#context.limits.degree / 2
   }
 
-  #send(
-    peer: string,
-    what: 'accept' | 'refuse' | 'leave',
-    more: Pick<MessageOf<'neighbour'>, 'record' | 'contacts'> = {}
-  ): void {
-    this.#context.outbox.send({ type: 'send', to: peer, message: { kind: 'neighbour', what, urgent: false, ...more } })
+  #send(peer: string, what: NeighbourMessage['what'], more: Partial<NeighbourMessage> = {}): void {
+    this.#context.outbox.sendMessage(peer, { kind: 'neighbour', what, urgent: false, ...more })
   }
 
   #add(peer: string): string | undefined {

@@ -128,7 +128,7 @@ export class Shuffles {
       contacts.push({ peer, addresses, ageMs: Math.max(0, Math.round(now - lastSeenAt)) })
       sent.push(peer)
     }
-    outbox.send({ type: 'send', to, message: { kind: 'shuffle', contacts, answer } })
+    outbox.sendMessage(to, { kind: 'shuffle', contacts, answer })
     return sent
   }
 }

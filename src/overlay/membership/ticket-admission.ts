@@ -94,7 +94,7 @@ export class TicketAdmission implements Admission {
   onConnected(peer: string): void {
     const ticket = this.#own.text
     const { headField } = this.#gossip.roots
-    this.#context.outbox.send({ type: 'send', to: peer, message: { kind: 'ticket', ticket, ...headField } })
+    this.#context.outbox.sendMessage(peer, { kind: 'ticket', ticket, ...headField })
   }
 
   onTicket(from: string, text: string, root?: Head): void {
@@ -103,7 +103,7 @@ export class TicketAdmission implements Admission {
     if (ticket instanceof Refusal && ticket.code === 'UnknownKey') return
     if (ticket instanceof Refusal) {
       const reason = `${ticket.name}: ${ticket.message}`
-      this.#context.outbox.send({ type: 'disconnect', peer: from, reason, blame: true })
+      this.#context.outbox.blame(from, reason)
     } else if (this.isGood(ticket)) {
       this.#tickets.set(from, ticket)
       // The peer can now be asked for missing group members.
@@ -130,8 +130,7 @@ export class TicketAdmission implements Admission {
   renew(text: string): void {
     const ticket = attempt(() => this.#openOwn(text))
     if (ticket instanceof Refusal) {
-      const alarm = `the new ticket is not valid: ${ticket.message}`
-      this.#context.outbox.send({ type: 'alarm', name: ticket.code, text: alarm })
+      this.#context.outbox.alarm(ticket.code, `the new ticket is not valid: ${ticket.message}`)
       return
     }
     // Tickets arrive both in the configured file and through the fleet, in any order.
@@ -153,7 +152,7 @@ export class TicketAdmission implements Admission {
       if (this.isGood(ticket)) continue
       this.#tickets.delete(peer)
       this.#membership.onLeft(peer)
-      this.#context.outbox.send({ type: 'disconnect', peer, reason: 'its ticket is no longer valid', blame: true })
+      this.#context.outbox.blame(peer, 'its ticket is no longer valid')
     }
     return now + CHECK_MS
   }
@@ -189,6 +188,6 @@ export class TicketAdmission implements Admission {
     if ((!isInvalid && now < expires - TICKET_WARNING_MS) || state === this.#warned) return
     this.#warned = state
     const text = `the ticket of this peer ${state}; other peers refuse a peer without a valid ticket, so renew it with "upstart ${isInvalid ? `admit ${peer}` : 'renew'}"`
-    this.#context.outbox.send({ type: 'alarm', name: 'NotAdmitted', text })
+    this.#context.outbox.alarm('NotAdmitted', text)
   }
 }

@@ -3,18 +3,15 @@
  * but an annex may contain unknown fields. Peers forward it byte for byte, so later releases can add fields.
  */
 import { z } from 'zod'
-import { nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
-import { MAX_CLASSES } from '../../upgrade/manifest.ts'
-import { addressesSchema } from './record.ts'
-import { fitTraffic, type TrafficFields, trafficSchema } from './traffic-report.ts'
+import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
+import { addressesSchema, byObjectSchema } from './record.ts'
+import { fitTraffic, trafficSchema } from './traffic-report.ts'
 
 /** This limit must never change, because every release has to forward the annexes of every other release. */
 export const MAX_ANNEX_BYTES = 8 * 1024
 
 /** An upper bound for the size of the signature, the peer's id and its counters. */
 const ENVELOPE_BYTES = 256
-
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
@@ -96,78 +93,48 @@ export type OperatorTicket = Readonly<z.infer<typeof operatorTicketSchema>>
 export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 
 /**
- * The fields that this release understands. A malformed field is treated as absent. The sender is not blamed for it, because
- * releases that do not know the field forward it unchecked.
+ * Makes a field optional, and treats a malformed value as absent. The sender is not blamed for such a value, because releases
+ * that do not know the field forward it unchecked.
  */
+const lenient = <Schema extends z.ZodType>(schema: Schema) => schema.optional().catch(undefined)
+
+/** The fields that this release understands. */
 const fields = {
   /** Addresses of relays that hold a reservation for the peer, each ending in `/p2p/⟨relay⟩` (SPEC N24). */
-  relays: addressesSchema.optional().catch(undefined),
+  relays: lenient(addressesSchema),
   /** Addresses of other live processes that have the peer's identity (SPEC I9). */
-  duplicates: addressesSchema.optional().catch(undefined),
+  duplicates: lenient(addressesSchema),
   /** The peer's name for operators, and its previous name. */
-  name: peerNameSchema.optional().catch(undefined),
-  formerName: peerNameSchema.optional().catch(undefined),
+  name: lenient(peerNameSchema),
+  formerName: lenient(peerNameSchema),
   /**
    * The versions whose complete bundles the peer stores without needing them. Its neighbours omit these bundles from backups
    * (SPEC D34).
    */
-  keeps: z.array(versionSchema).max(MAX_KEPT_BUNDLES).optional().catch(undefined),
+  keeps: lenient(z.array(versionSchema).max(MAX_KEPT_BUNDLES)),
   /** The release of upstart-peer that the peer runs, with its commit. Release 0.1.0 does not publish this field. */
-  release: z
-    .string()
-    .regex(/^[\w.+-]{1,64}$/)
-    .optional()
-    .catch(undefined),
-  health: z
-    .record(nameSchema, objectHealthSchema)
-    .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
-    .optional()
-    .catch(undefined),
-  faults: z.array(faultSchema).max(MAX_FAULTS).optional().catch(undefined),
-  listeners: z.array(listenerSchema).max(MAX_LISTENERS).optional().catch(undefined),
-  lost: z.array(lostPeerSchema).max(MAX_LOST).optional().catch(undefined),
+  release: lenient(z.string().regex(/^[\w.+-]{1,64}$/)),
+  health: lenient(byObjectSchema(objectHealthSchema)),
+  faults: lenient(z.array(faultSchema).max(MAX_FAULTS)),
+  listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
+  lost: lenient(z.array(lostPeerSchema).max(MAX_LOST)),
   /** When another peer lists this peer as lost, this peer raises the number to show that it is still running. */
-  alive: count.optional().catch(undefined),
+  alive: lenient(count),
   /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
-  reportsAll: z.boolean().optional().catch(undefined),
-  oldCalls: z.array(oldCallSchema).max(MAX_OLD_CALLS).optional().catch(undefined),
-  operators: z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS).optional().catch(undefined),
-  traffic: trafficSchema.optional().catch(undefined),
-  trafficRevision: count.optional().catch(undefined),
-  countsTraffic: z.boolean().optional().catch(undefined),
+  reportsAll: lenient(z.boolean()),
+  oldCalls: lenient(z.array(oldCallSchema).max(MAX_OLD_CALLS)),
+  operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
+  traffic: lenient(trafficSchema),
+  trafficRevision: lenient(count),
+  countsTraffic: lenient(z.boolean()),
   /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
-  rolledBack: z
-    .record(nameSchema, versionSchema)
-    .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
-    .optional()
-    .catch(undefined),
-  finish: z
-    .record(nameSchema, finishStepSchema)
-    .refine((objects) => Object.keys(objects).length <= MAX_CLASSES)
-    .optional()
-    .catch(undefined)
+  rolledBack: lenient(byObjectSchema(versionSchema)),
+  finish: lenient(byObjectSchema(finishStepSchema))
 }
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })
 
-export interface AnnexFields extends TrafficFields {
-  readonly relays?: readonly string[] | undefined
-  readonly duplicates?: readonly string[] | undefined
-  readonly name?: string | undefined
-  readonly formerName?: string | undefined
-  readonly keeps?: readonly number[] | undefined
-  readonly release?: string | undefined
-  readonly health?: Readonly<Record<string, ObjectHealth>> | undefined
-  readonly faults?: readonly Fault[] | undefined
-  readonly listeners?: readonly ReportedListener[] | undefined
-  readonly lost?: readonly LostPeer[] | undefined
-  readonly oldCalls?: readonly OldCall[] | undefined
-  readonly operators?: readonly OperatorTicket[] | undefined
-  readonly alive?: number | undefined
-  readonly reportsAll?: boolean | undefined
-  readonly rolledBack?: Readonly<Record<string, number>> | undefined
-  readonly finish?: Readonly<Record<string, FinishStep>> | undefined
-}
+export type AnnexFields = { readonly [Name in keyof typeof fields]?: Readonly<z.infer<(typeof fields)[Name]>> }
 
 /** `incarnation` and `counter` are copied from the record that the annex was first sent with. Neither ever decreases. */
 export interface Annex extends AnnexFields {

@@ -3,12 +3,10 @@
  * identifies the process. The signature covers the challenge, so an old attestation cannot be replayed.
  */
 import { z } from 'zod'
-import { hashSchema, peerIdSchema } from '../../names.ts'
+import { countSchema as count, hashSchema, peerIdSchema } from '../../names.ts'
 import { addressesSchema } from './record.ts'
 
 export const MAX_ATTESTATION_BYTES = 4 * 1024
-
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 
 /**
  * What a process has decided about another process with the same identity. `staying` means that it continues to serve.

@@ -81,11 +81,16 @@ export interface Authority {
   hash53(text: string): number
 }
 
-/**
- * `inPlace` identifies an earlier attempt. A server without a migration keeps the state directory of that attempt, so nothing
- * is copied (SPEC X3).
- */
-interface InPlace {
+/** The attempt that a command applies to, and the version that the attempt runs. */
+interface OfAttempt {
+  object: string
+  attempt: number
+  version: number
+}
+
+/** The attempt that a step of an upgrade prepares. */
+interface OfUpgrade extends OfAttempt {
+  /** An earlier attempt whose state directory is reused without a copy, for a server without a migration (SPEC X3). */
   inPlace?: number
 }
 
@@ -95,58 +100,41 @@ interface InPlace {
  */
 export type HostCommand =
   /** Opens the state of `attempt` and serves it with the listed SOs. It is used at boot, after a rollback and after a crash. */
-  | { command: 'start'; object: string; attempt: number; version: number; past: readonly number[]; future: number[] }
+  | ({ command: 'start'; past: readonly number[]; future: number[] } & OfAttempt)
   /**
    * Copies the state of the running object into `attempt`, and converts it if the TF works incrementally. The command completes
    * when the copy has nearly caught up. The copy then keeps following the object until a later command uses or abandons the
    * attempt. Other commands do not wait for this command.
    */
-  | ({ command: 'copy'; object: string; attempt: number; version: number; future: number[] } & InPlace)
+  | ({ command: 'copy'; future: number[] } & OfUpgrade)
   /**
    * Starts the processes of the new version and of the TF, and imports their code, while the old object keeps serving. It also
    * copies the state if no `copy` command preceded it. `past` lists the past SOs of the new object. `future` lists the future
    * SOs of the old object. The future SOs above `version` carry over to the new object.
    */
-  | ({
-      command: 'warm'
-      object: string
-      attempt: number
-      version: number
-      past: readonly number[]
-      future: number[]
-    } & InPlace)
+  | ({ command: 'warm'; past: readonly number[]; future: number[] } & OfUpgrade)
   /** Runs the `leader` hook of the server that `attempt` prepares, while the old version serves. Other commands do not wait for it. */
-  | { command: 'leader'; object: string; attempt: number; version: number }
+  | ({ command: 'leader' } & OfAttempt)
   /** Like `leader`, but runs the `beforeStop` hook. */
-  | { command: 'hand-over'; object: string; attempt: number; version: number }
+  | ({ command: 'hand-over' } & OfAttempt)
   /** Runs the `finish` hook of the running server. Other commands do not wait for it. */
-  | { command: 'finish'; object: string; attempt: number; version: number }
+  | ({ command: 'finish' } & OfAttempt)
   /** Queues new calls, gives running calls up to `boundMs` to finish, and then stops the old object and closes its state. */
   | { command: 'drain'; object: string; boundMs: number }
   /** Copies the state of `from`, runs the TF into `attempt`, and fsyncs the result. If `from` is null, the state starts empty. */
   | ({
       command: 'transform'
-      object: string
-      attempt: number
-      version: number
       from: { attempt: number; version: number; future: number[] } | null
       /** The object starts with the data of an adopted service, which has already been copied to the data directory. */
       adopted?: true
-    } & InPlace)
+    } & OfUpgrade)
   /**
    * Starts the new object and its past and future SOs on `attempt`, and checks their health without serving calls. A server is
    * not started. Only its `check` hook runs, unless the hook has already run in this attempt.
    */
-  | ({
-      command: 'prove'
-      object: string
-      attempt: number
-      version: number
-      past: readonly number[]
-      future: number[]
-    } & InPlace)
+  | ({ command: 'prove'; past: readonly number[]; future: number[] } & OfUpgrade)
   /** Lets the new object serve after the commit is durable, starting with the queued calls. A server is installed and started now. */
-  | { command: 'serve'; object: string; attempt: number; version: number }
+  | ({ command: 'serve' } & OfAttempt)
   /** Stops the processes of `attempt` and deletes its directory. The current object is not affected. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
   /** Checks the future SO of `version`, and then starts it on the current object. */
@@ -280,6 +268,10 @@ export type Event =
   | { type: 'addresses'; addresses: string[] }
   /** These fields of this peer's annex have changed. An undefined value removes a field (SPEC O29). */
   | { type: 'annex'; fields: AnnexFields }
+
+export type EventOf<Type extends Event['type']> = Extract<Event, { type: Type }>
+/** The completion of a `HostCommand`. */
+export type Done = EventOf<'done'>
 
 export type Topic = 'entry' | 'statement'
 

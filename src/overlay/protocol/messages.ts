@@ -1,7 +1,7 @@
 /** The messages that neighbours exchange (SPEC O4). The driver encodes them as CBOR and validates them with `messageSchema`. */
 
 import { z } from 'zod'
-import { hashSchema, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
+import { countSchema as count, hashSchema, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
 import { MAX_STATEMENT_BYTES } from '../../statements/statement.ts'
 import { MAX_ROOT_BYTES } from '../../trust/root.ts'
 import { MAX_TICKET_BYTES } from '../../trust/ticket.ts'
@@ -27,7 +27,6 @@ export const MAX_SHUFFLED = 8
 
 /** Contacts share these arrays, so they are read-only. This is a cast, because zod's `readonly` throws if the input is a byte array. */
 const sharedAddresses = addressesSchema as z.ZodType<readonly string[]>
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const digest = z.string().max(64)
 export const pieceIndex = z
   .int()

@@ -1,15 +1,17 @@
 /** Collects the effects of one step, and orders them as the driver must perform them: persist, then send, then run (SPEC O1). */
+
+import type { Refusal } from '../../errors.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
-import { type Admission, OPEN_FLEET } from './admission.ts'
+import type { Admission } from './admission.ts'
+import type { AlarmName } from './alarms.ts'
 import type { Effect } from './events.ts'
+import type { Message } from './messages.ts'
 
 /** Local work, which starts after all messages have been sent. */
 type Work = Extract<
   Effect,
   { type: 'run' | 'ask-schedule' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle' }
 >
-
-const OPEN = { admission: OPEN_FLEET }
 
 export class Outbox {
   /** These four collections are allocated on demand, because most steps need none of them. */
@@ -20,7 +22,7 @@ export class Outbox {
   /** Admission is checked here, so that no component can send a message to a peer that must not receive it (SPEC A4). */
   readonly #context: { readonly admission: Admission }
 
-  constructor(context: { readonly admission: Admission } = OPEN) {
+  constructor(context: { readonly admission: Admission }) {
     this.#context = context
   }
 
@@ -36,12 +38,36 @@ export class Outbox {
     this.#delete.add(key)
   }
 
-  /** Queues a message, a connection change, a response or an alarm. Returns false if the recipient is not admitted. */
-  send(effect: Exclude<Effect, Work | { type: 'persist' }>): boolean {
-    if (effect.type === 'send' && !this.#context.admission.maySend(effect.to, effect.message.kind)) return false
+  /** Queues an effect that is performed after the step's writes are durable, and before its local work starts. */
+  send(effect: Exclude<Effect, Work | { type: 'persist' | 'send' }>): void {
+    this.#queue(effect)
+  }
+
+  /** Queues a message. Returns false if the recipient is not admitted. */
+  sendMessage(to: string, message: Message): boolean {
+    if (!this.#context.admission.maySend(to, message.kind)) return false
+    this.#queue({ type: 'send', to, message })
+    return true
+  }
+
+  alarm(name: AlarmName, text: string): void {
+    this.#queue({ type: 'alarm', name, text })
+  }
+
+  /** Responds to an operator's request with a confirmation or a refusal. */
+  answer(request: number, result: string | Refusal): void {
+    if (typeof result === 'string') this.#queue({ type: 'answer', request, ok: true, text: result })
+    else this.#queue({ type: 'answer', request, ok: false, refusal: result.code, text: result.message })
+  }
+
+  /** Disconnects a peer that has broken a rule. */
+  blame(peer: string, reason: string): void {
+    this.#queue({ type: 'disconnect', peer, reason, blame: true })
+  }
+
+  #queue(effect: Effect): void {
     if (this.#sends === undefined) this.#sends = [effect]
     else this.#sends.push(effect)
-    return true
   }
 
   /** Queues work for the host or the piece store, which reports the result with a completion event. */

@@ -3,6 +3,8 @@
  * also holds values that are set by a higher layer and read by lower layers, so that lower layers need not import higher
  * layers.
  */
+
+import { memoize } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
 import { listOf, SmallSet } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
@@ -70,7 +72,7 @@ export class PeerContext {
 
   constructor(init: PeerInit, authority: Authority, objects: ReadonlyMap<string, ObjectView>) {
     this.init = init
-    this.limits = limitsOf(init)
+    this.limits = init.limits === undefined ? DEFAULT_LIMITS : withDefaults(init.limits)
     this.authority = authority
     this.generator = new Generator(init.seed)
     this.log = new UpgradeLog(authority.fleet, authority.logs)
@@ -145,14 +147,4 @@ export class PeerContext {
 }
 
 /** Peers with the same configuration share one object, which saves memory in a simulated fleet. */
-const LIMITS = new WeakMap<object, PeerLimits>()
-
-function limitsOf({ limits }: PeerInit): PeerLimits {
-  if (limits === undefined) return DEFAULT_LIMITS
-  let found = LIMITS.get(limits)
-  if (found === undefined) {
-    found = { ...DEFAULT_LIMITS, ...limits }
-    LIMITS.set(limits, found)
-  }
-  return found
-}
+const withDefaults = memoize((limits: Partial<PeerLimits>): PeerLimits => ({ ...DEFAULT_LIMITS, ...limits }))

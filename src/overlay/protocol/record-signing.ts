@@ -8,7 +8,8 @@
 import type { KeyObject } from 'node:crypto'
 import { hash } from 'node:crypto'
 import type { z } from 'zod'
-import { decode, encode, explain } from '../../canonical-json.ts'
+import { setBounded } from '../../caches.ts'
+import { checkSize, decode, encode, parseAs } from '../../canonical-json.ts'
 import { Refusal } from '../../errors.ts'
 import {
   peerIdOf,
@@ -28,12 +29,16 @@ const SIGNATURE_BYTES = 64
 const MAX_KEYS = 1024
 
 /** A kind of document that a peer signs about itself. */
-interface Form<Body, Signed> {
+interface Format<Body> {
   readonly what: string
   /** The prefix of the signed bytes. It is needed because the same key also signs libp2p handshakes and other documents. */
   readonly domain: string
   readonly maxBytes: number
   readonly schema: z.ZodType<Body>
+}
+
+/** A format whose documents are stored and forwarded. `signed` builds the value that is stored. */
+interface Form<Body, Signed> extends Format<Body> {
   readonly signed: (body: Body, bytes: Uint8Array, hash53: (text: string) => number) => Signed
 }
 
@@ -60,37 +65,42 @@ export function hash53(text: string): number {
 }
 
 /** Returns a cached lookup from a peer id to its public key. */
-function keyRing(): (peer: string) => KeyObject {
+export function keyRing(): (peer: string) => KeyObject {
   const keys = new Map<string, KeyObject>()
   return (peer) => {
     const known = keys.get(peer)
     if (known !== undefined) return known
     const key = publicKeyOfPeer(peer)
-    if (keys.size >= MAX_KEYS) keys.delete(keys.keys().next().value!)
-    keys.set(peer, key)
+    setBounded(keys, peer, key, MAX_KEYS)
     return key
   }
 }
 
-/** Returns a function that verifies and parses sealed documents, or throws a Refusal. It caches results by the identity of the bytes. */
+/** Parses a sealed document, and verifies that the peer named in it has signed it. @throws Refusal otherwise */
+export function unseal<Body extends { readonly peer: string }>(
+  { what, domain, maxBytes, schema }: Format<Body>,
+  keyOf: (peer: string) => KeyObject,
+  bytes: Uint8Array
+): Body {
+  checkSize(bytes, maxBytes, what)
+  if (bytes.byteLength <= SIGNATURE_BYTES) throw new Refusal('Malformed', `${what}: shorter than its signature`)
+  const json = bytes.subarray(SIGNATURE_BYTES)
+  const body = parseAs(schema, decode(json, maxBytes, what), what)
+  if (!verifyEd25519(keyOf(body.peer), message(domain, json), bytes.subarray(0, SIGNATURE_BYTES)))
+    throw new Refusal('WrongSignature', `${what}: not signed by ${body.peer}, the peer that it names`)
+  return body
+}
+
+/** Returns `unseal` for one format, with a cache by the identity of the bytes. */
 function opener<Body extends { readonly peer: string }, Signed>(
   form: Form<Body, Signed>,
   keyOf: (peer: string) => KeyObject,
   opened: WeakMap<Uint8Array, Signed>
 ): (bytes: Uint8Array) => Signed {
-  const { what, domain, maxBytes, schema } = form
   return (bytes) => {
     const known = opened.get(bytes)
     if (known !== undefined) return known
-    if (bytes.byteLength > maxBytes)
-      throw new Refusal('Oversize', `${what}: ${bytes.byteLength} bytes, the limit is ${maxBytes}`)
-    if (bytes.byteLength <= SIGNATURE_BYTES) throw new Refusal('Malformed', `${what}: shorter than its signature`)
-    const body = bytes.subarray(SIGNATURE_BYTES)
-    const parsed = schema.safeParse(decode(body, maxBytes, what))
-    if (!parsed.success) throw new Refusal('Malformed', `${what}: ${explain(parsed.error)}`)
-    if (!verifyEd25519(keyOf(parsed.data.peer), message(domain, body), bytes.subarray(0, SIGNATURE_BYTES)))
-      throw new Refusal('WrongSignature', `${what}: not signed by ${parsed.data.peer}, the peer that it names`)
-    const signed = form.signed(parsed.data, bytes, hash53)
+    const signed = form.signed(unseal(form, keyOf, bytes), bytes, hash53)
     opened.set(bytes, signed)
     return signed
   }
@@ -115,9 +125,7 @@ export function authority(trust: Trust, peerKey: Uint8Array): Authority & { read
   ): Uint8Array => {
     if (said.peer !== peer) throw new Error(`a peer speaks for itself: ${peer} cannot seal the ${what} of ${said.peer}`)
     const body = encode(said)
-    const mostBytes = maxBytes - SIGNATURE_BYTES
-    if (body.byteLength > mostBytes)
-      throw new Refusal('Oversize', `${what}: ${body.byteLength} bytes, the limit is ${mostBytes}`)
+    checkSize(body, maxBytes - SIGNATURE_BYTES, what)
     const bytes = seal(body, signer, domain)
     opened.set(bytes, signed(said, bytes, hash53))
     return bytes

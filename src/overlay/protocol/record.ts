@@ -3,12 +3,20 @@
  * Only the record with the highest ⟨incarnation, counter⟩ counts, so lost, duplicated and reordered records are harmless.
  */
 import { z } from 'zod'
-import { groupSchema, hashSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
+import {
+  countSchema as count,
+  groupSchema,
+  hashSchema,
+  labelsSchema,
+  MAX_GROUP_MEMBERS,
+  nameSchema,
+  peerIdSchema,
+  versionSchema
+} from '../../names.ts'
 import { MAX_TICKET_BYTES } from '../../trust/ticket.ts'
 import { MAX_CLASSES } from '../../upgrade/manifest.ts'
 
 export const MAX_RECORD_BYTES = 64 * 1024
-export const MAX_LABELS = 16
 const MAX_REASON_LENGTH = 300
 /** A record lists only this many of an object's most recent failures. */
 const MAX_FAILED = 8
@@ -19,9 +27,11 @@ const MAX_AWAITED = 4
 /** The maximum size of all reasons in one record, as JSON. Long reasons must never make a record exceed its size limit. */
 const MAX_REASONS_BYTES = 4 * 1024
 
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
-
 export const addressesSchema = z.array(z.string().max(200)).max(8)
+
+/** A map with one value for each object of a peer. */
+export const byObjectSchema = <Value extends z.ZodType>(value: Value) =>
+  z.record(nameSchema, value).refine((all) => Object.keys(all).length <= MAX_CLASSES, `at most ${MAX_CLASSES} objects`)
 
 export const headSchema = z.strictObject({ version: z.int().min(0), hash: hashSchema })
 
@@ -116,13 +126,9 @@ export const recordSchema = z.strictObject({
   counter: count,
   head: headSchema,
   group: groupSchema.nullable(),
-  labels: z
-    .record(z.string().max(64), z.string().max(64))
-    .refine((l) => Object.keys(l).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`),
+  labels: labelsSchema,
   addresses: addressesSchema,
-  objects: z
-    .record(nameSchema, objectRecordSchema)
-    .refine((o) => Object.keys(o).length <= MAX_CLASSES, `at most ${MAX_CLASSES} objects`),
+  objects: byObjectSchema(objectRecordSchema),
   permit: permitRecordSchema.nullable(),
   /** The peer has left the fleet. This is its last record unless it returns (SPEC O12). */
   left: z.literal(true).optional(),

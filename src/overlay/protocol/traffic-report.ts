@@ -1,8 +1,8 @@
 /** What a peer publishes in its annex about the calls of each object (SPEC S52). */
 import { z } from 'zod'
-import { nameSchema, versionSchema } from '../../names.ts'
+import { countSchema as count, versionSchema } from '../../names.ts'
 import type { Figures } from '../../schedule/traffic-comparison.ts'
-import { MAX_CLASSES } from '../../upgrade/manifest.ts'
+import { byObjectSchema } from './record.ts'
 
 /** The calls of the same peer before its upgrade. A baseline that an earlier release stored has only the two counts. */
 export interface Baseline extends Figures {
@@ -23,7 +23,6 @@ export interface TrafficReport {
   readonly baseline?: Baseline | undefined
 }
 
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const amount = z.number().min(0).max(1e12)
 const isPossible = ({ calls, failed }: Figures): boolean => failed <= calls
 
@@ -47,7 +46,7 @@ const reportSchema = z.object({
     .optional()
 })
 
-export const trafficSchema = z.record(nameSchema, reportSchema).refine((all) => Object.keys(all).length <= MAX_CLASSES)
+export const trafficSchema = byObjectSchema(reportSchema)
 
 export interface TrafficFields {
   readonly traffic?: Readonly<Record<string, TrafficReport>> | undefined

@@ -3,10 +3,11 @@
  * object is installed once `upstart adopt` has copied that data, and stops permanently if the service takes its data back.
  */
 import { PHRASES } from '../../earlier-releases.ts'
+import { Refusal } from '../../errors.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { findDowngrade } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
-import type { AdoptionOrder, Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
@@ -37,7 +38,7 @@ export interface AdoptedObject {
   empty(): void
 }
 
-type AdoptEvent = Extract<Event, { type: 'adopt' }>
+type AdoptEvent = EventOf<'adopt'>
 type Adoptions = ReadonlyMap<string, Adoption>
 const KEY = 'adoptions'
 const NONE: Adoptions = new Map()
@@ -91,18 +92,13 @@ export class AdoptedClasses {
     this.#set(object, { step: 'awaited', failure: failure.slice(0, 200) })
   }
 
-  on({ request, name, order, discardFuture }: AdoptEvent, object: AdoptedObject | undefined): void {
-    const refused =
-      order === 'stop' ? this.#stop(name, object, discardFuture === true) : this.#obey(name, order, object)
-    this.#outbox.send(
-      refused === undefined
-        ? { type: 'answer', request, ok: true, text: order }
-        : { type: 'answer', request, ok: false, refusal: 'Usage', text: refused }
-    )
+  on(event: AdoptEvent, object: AdoptedObject | undefined): void {
+    const refused = this.#carryOut(event, object)
+    this.#outbox.answer(event.request, refused === undefined ? event.order : new Refusal('Usage', refused))
   }
 
   /** Carries out a command, or returns why it is refused. Commands are idempotent, because their sender may crash and retry. */
-  #obey(name: string, order: Exclude<AdoptionOrder, 'stop'>, object: AdoptedObject | undefined): string | undefined {
+  #carryOut({ name, order, discardFuture }: AdoptEvent, object: AdoptedObject | undefined): string | undefined {
     const step = this.#adoptions.get(name)?.step
     if (step === undefined) return notAwaited(name)
     if (object === undefined && hasData(this.#adoptions.get(name))) return notHosted(name)
@@ -126,6 +122,8 @@ export class AdoptedClasses {
       case 'begin-empty':
         if (step !== 'awaited') return `${name} has the data of a service; take it back with --undo`
         return this.#forget(name)
+      case 'stop':
+        return step === 'returned' ? undefined : this.#stop(name, object, discardFuture === true)
       case 'start':
         if (step !== 'returned') return undefined
         object!.start()
@@ -142,10 +140,6 @@ export class AdoptedClasses {
    * that version's data.
    */
   #stop(name: string, object: AdoptedObject | undefined, discardsFuture: boolean): string | undefined {
-    const step = this.#adoptions.get(name)?.step
-    if (step === undefined) return notAwaited(name)
-    if (object === undefined && hasData(this.#adoptions.get(name))) return notHosted(name)
-    if (step === 'returned') return undefined
     if (object === undefined || object.state.current === null)
       return `${name} has no data on this peer to give back to the service`
     const { current, phase, futures } = object.state

@@ -4,7 +4,7 @@
  */
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
-import type { Event } from '../protocol/events.ts'
+import type { Done } from '../protocol/events.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
@@ -24,8 +24,6 @@ const RETIRING: ServiceState = { name: 'retiring' }
 const STOPPED: ServiceState = { name: 'stopped' }
 
 export const NO_VERSIONS: readonly number[] = []
-
-type Done = Extract<Event, { type: 'done' }>
 
 export class CurrentObject {
   readonly #owner: FutureSosOwner
@@ -102,7 +100,7 @@ export class CurrentObject {
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
     const text = `${state.object} version ${state.current?.version}: ${reason}`
-    host.outbox.send({ type: 'alarm', name: 'ObjectFailing', text })
+    host.outbox.alarm('ObjectFailing', text)
   }
 
   /** Removes the past simulation objects of retired versions, and of all versions below them, from the running object (R6). */
@@ -120,7 +118,7 @@ export class CurrentObject {
 
   onRetired({ ok, reason }: Done): void {
     this.#state = SERVING
-    if (!ok) this.#owner.host.outbox.send({ type: 'alarm', name: 'RetireFailed', text: reason })
+    if (!ok) this.#owner.host.outbox.alarm('RetireFailed', reason)
   }
 }
 

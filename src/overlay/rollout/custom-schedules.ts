@@ -3,13 +3,14 @@
  * its inputs have changed. In between, its last result applies.
  */
 
+import { setBounded } from '../../caches.ts'
 import type { ScheduledPeer, ScheduleFacts } from '../../schedule/custom-api.ts'
 import { type CustomAnswer, MAX_PEERS_LISTED, MIN_INTERVAL_MS, readAnswer } from '../../schedule/custom-condition.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { PieceTransfer } from '../bundles/transfer.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
-import type { Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 
@@ -62,7 +63,7 @@ export class CustomSchedules {
   }
 
   /** Records the result or the failure of a run. */
-  onAnswer(event: Extract<Event, { type: 'schedule-answer' }>, now: number): void {
+  onAnswer(event: EventOf<'schedule-answer'>, now: number): void {
     if (event.question !== this.#pending?.number) return
     const { question } = this.#pending
     this.#pending = undefined
@@ -84,8 +85,7 @@ export class CustomSchedules {
     const known = this.#questions.get(key)
     if (known !== undefined) return known
     const question: Question = { opinion: { known: 'asked' }, at: 0, lookedAt: 0, failures: 0, looked: '', seen: 0 }
-    this.#questions.set(key, question)
-    if (this.#questions.size > MAX_KEPT) this.#questions.delete(this.#questions.keys().next().value!)
+    setBounded(this.#questions, key, question, MAX_KEPT)
     return question
   }
 

@@ -6,11 +6,10 @@
 
 import { evaluate } from '../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../schedule/constraints.ts'
-import { earlier, type Reason, type Verdict } from '../../schedule/verdict.ts'
+import { earlier, type Reason, type Verdict, type Wait } from '../../schedule/verdict.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
-import type { ObjectState } from '../protocol/lifecycle.ts'
-import type { ObjectHost } from './rollout-components.ts'
+import type { FutureSosOwner } from './future-sos.ts'
 import type { ServerMember } from './server-member.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { findPause } from './target.ts'
@@ -19,15 +18,11 @@ import { findPause } from './target.ts'
 const TRY_AGAIN_MS = 30_000
 
 /** The parts of a hosted object that a decision needs. */
-export interface DecisionOwner {
-  readonly state: ObjectState
-  readonly host: ObjectHost
+export interface DecisionOwner extends Pick<FutureSosOwner, 'state' | 'host' | 'updateState'> {
   /** This is undefined unless the object is a server or is about to become one. */
   readonly server: ServerMember | undefined
   /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined
-  /** Stores the progress of the schedule. It is written to disk only if `durable` is true. */
-  progress(progress: ObjectState['progress'], durable: boolean): void
 }
 
 export class Decision {
@@ -92,43 +87,36 @@ export class Decision {
       return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isStranded)
     }
     const isHeld = this.#timer.evaluate(state.progress, now, judged, (next, durable) =>
-      this.#owner.progress(next, durable)
+      this.#owner.updateState({ ...this.#owner.state, progress: next }, durable)
     )
     const { progress } = this.#owner.state
     // The schedule's timers keep running while the object waits for something else (S3).
     const dueMs = verdict.go ? undefined : verdict.inMs
-    const wait = (kind: Reason['kind'], sentence: string, inMs?: number): Verdict & { go: false } => ({
-      go: false,
-      progress,
-      reason: { kind, sentence },
-      inMs: earlier(inMs, dueMs)
-    })
-    if (host.duplicates !== undefined) return wait('turn', describeDuplicates(host.duplicates))
+    const wait = (reason: Reason, inMs?: number): Wait => ({ go: false, progress, reason, inMs: earlier(inMs, dueMs) })
+    const { duplicates } = host.context
+    if (duplicates !== undefined) return wait({ kind: 'turn', sentence: describeDuplicates(duplicates) })
     const pause = findPause(target, host, now)
     if (pause !== undefined) {
       const note = pause.body.note === '' ? '' : ` (${pause.body.note})`
-      const paused = wait(
-        'pause',
-        `paused by statement ${pause.hash.slice(0, 12)}${note}`,
-        pause.expires - host.fleetTime(now)
-      )
-      return { ...paused, reason: { ...paused.reason, statement: pause.hash } }
+      const sentence = `paused by statement ${pause.hash.slice(0, 12)}${note}`
+      return wait({ kind: 'pause', sentence, statement: pause.hash }, pause.expires - host.fleetTime(now))
     }
     if (!verdict.go && !isHastened) return verdict
     // A member leaves only after it has released its permit, and a stranded member releases its permit only after the rollback.
     const mustRecover = isStranded && state.awaitsReady === true
-    if (host.departure.isOrdered && !mustRecover) return wait('turn', 'this peer is leaving the fleet')
-    if (now < this.#notBefore) return wait('turn', this.#obstacle, this.#notBefore - now)
+    if (host.departure.isOrdered && !mustRecover)
+      return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })
+    if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
     const obstacle = this.#owner.obstacle(target.version)
-    if (obstacle !== undefined) return wait('turn', obstacle)
+    if (obstacle !== undefined) return wait({ kind: 'turn', sentence: obstacle })
     const ofServer = server?.obstacle(target, now)
-    if (ofServer !== undefined) return { go: false, progress, reason: ofServer, inMs: dueMs }
+    if (ofServer !== undefined) return wait(ofServer)
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
-    if (callee !== undefined) return { go: false, progress, reason: callee, inMs: dueMs }
+    if (callee !== undefined) return wait(callee)
     // Check this last, because a service is stopped for its adoption only when everything else is ready.
     const adoption = host.adopted.obstacle(state.object)
-    if (adoption !== undefined) return wait('adoption', adoption)
+    if (adoption !== undefined) return wait({ kind: 'adoption', sentence: adoption })
     const forMs = earlier(verdict.go ? verdict.forMs : undefined, isHeld.forMs)
     return { go: true, progress, ...(forMs === undefined ? {} : { forMs }) }
   }

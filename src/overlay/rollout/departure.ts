@@ -75,17 +75,17 @@ export class Departure {
   obstacle(permit: PermitState, busy: string | undefined): string | undefined {
     if (busy !== undefined) return `waits until the upgrade of ${busy} ends`
     if (permit.asking > 0) return 'releases its permit'
-    if (this.#context.group === null) return undefined
-    const newest = this.#context.statements.newestRoster(this.#context.group)
-    const members = this.#context.statements.roster(this.#context.group, newest)?.members ?? []
+    const roster = this.#context.statements.currentRoster(this.#context.group)
+    if (roster === undefined) return undefined
+    const { group, number: newest, members } = roster
     const others = members.filter((peer) => peer !== this.#context.self)
     // No other member remains that could need this peer's grant.
     if (others.length === 0) return undefined
     if (others.length < members.length)
-      return `waits for a roster of group ${this.#context.group} without it; sign one with "upstart leave" or "upstart roster"`
+      return `waits for a roster of group ${group} without it; sign one with "upstart leave" or "upstart roster"`
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
-      return `waits until a member of roster ${newest} of group ${this.#context.group} has adopted it: ${peersInReason(...others)}`
+      return `waits until a member of roster ${newest} of group ${group} has adopted it: ${peersInReason(...others)}`
     // This peer cannot resend the release of its permit after it has left, so members that are unreachable now must learn of
     // the release from another member.
     const uninformed = others.filter((peer) => this.#countsGrant(peer))

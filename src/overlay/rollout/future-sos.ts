@@ -4,17 +4,16 @@
  * an operator's retry discards their state.
  */
 import { evaluate } from '../../schedule/conditions.ts'
-import { earlier, type Progress } from '../../schedule/verdict.ts'
+import type { Condition } from '../../schedule/schedule.ts'
+import { earlier, type Progress, type Verdict, wait } from '../../schedule/verdict.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { AlarmName } from '../protocol/alarms.ts'
-import type { Event, HostCommand } from '../protocol/events.ts'
+import type { Done, HostCommand } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { findPause, forbidden } from './target.ts'
-
-type Done = Extract<Event, { type: 'done' }>
 
 const NONE: readonly number[] = []
 /** The delay before another start, if the node lacked disk space or could not create a process. */
@@ -26,7 +25,8 @@ export interface FutureSosOwner {
   readonly host: ObjectHost
   readonly isServing: boolean
   persistState(state: ObjectState): void
-  setStateInMemory(state: ObjectState): void
+  /** Replaces the state. It is written to disk only if `durable` is true. */
+  updateState(state: ObjectState, durable: boolean): void
   run(command: HostCommand): void
   /** The reason why the object is waiting, or its last failure. */
   reason: string
@@ -111,12 +111,12 @@ export class FutureSos {
     let next = Number.POSITIVE_INFINITY
     for (const one of this.#ahead(current)) {
       if (one.upgrade.simulate === undefined || this.#owner.state.futures.includes(one.version)) continue
-      const verdict = this.#schedule.judge(one, now)
+      const verdict = this.#schedule.judge(one, one.upgrade.simulate, now)
       if (verdict.go) {
         this.want(one.version)
         continue
       }
-      if (this.reason === '') this.reason = `the adapter for version ${one.version}: ${verdict.reason}`
+      if (this.reason === '') this.reason = `the adapter for version ${one.version}: ${verdict.reason.sentence}`
       next = Math.min(next, now + (verdict.inMs ?? Number.POSITIVE_INFINITY))
     }
     return next
@@ -245,15 +245,14 @@ export class FutureSos {
     const discarded = this.#discarding
     if (discarded.length === 0) return
     this.#discarding = []
-    const { state, host } = this.#owner
+    const { host } = this.#owner
     if (!event.ok) {
       // The removal is tried again after a restart of the peer, or after another retry.
       this.#failedDiscards = host.statements.discardRetries(host.self)
       return this.#alarm('DiscardFailed', event.reason)
     }
     // Simulation objects that were quarantined after the operator's retry stay withheld, and need another retry.
-    const rest = (list: readonly number[]) => list.filter((version) => !discarded.includes(version))
-    this.#owner.persistState({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
+    this.#without(discarded, true)
     for (const version of discarded) this.#unsimulable.delete(version)
     this.#owner.reason = ''
   }
@@ -274,7 +273,7 @@ export class FutureSos {
 
   #alarm(name: AlarmName, text: string): void {
     const { state, host } = this.#owner
-    host.outbox.send({ type: 'alarm', name, text: `${state.object}: ${text}` })
+    host.outbox.alarm(name, `${state.object}: ${text}`)
   }
 }
 
@@ -288,19 +287,15 @@ class FutureSoSchedule {
     this.#owner = owner
   }
 
-  /**
-   * Returns whether this version's simulation object should start now. If not, it returns the reason and the delay until the
-   * next check.
-   */
-  judge(one: LineageVersion, now: number): { go: true } | { go: false; reason: string; inMs: number | undefined } {
+  /** Decides whether this version's simulation object should start now. */
+  judge(one: LineageVersion, simulate: Condition, now: number): Verdict {
     const { host, state } = this.#owner
-    const { simulate } = one.upgrade
-    if (simulate === undefined) return { go: false, reason: '', inMs: undefined }
     // If the upgrade was aborted or replaced, its simulation object starts only when a call needs it, because nothing else
     // could serve the call.
     const forbids = forbidden(host, one.entry.hash)
-    if (forbids !== undefined) return { go: false, reason: forbids, inMs: undefined }
-    const timer = this.#timer(one)
+    if (forbids !== undefined) return wait('turn', {}, forbids)
+    const timer = this.#timers.get(one.entry.hash) ?? new SoakTimer()
+    this.#timers.set(one.entry.hash, timer)
     const known = state.simulations?.[one.entry.hash] ?? {}
     const facts = host.facts(one.entry, state.object)
     const verdict = timer.evaluate(
@@ -310,24 +305,9 @@ class FutureSoSchedule {
       (progress, durable) => this.#keep(one, progress, durable)
     )
     const pause = findPause(one, host, now)
-    if (pause !== undefined)
-      return {
-        go: false,
-        reason: `paused by statement ${pause.hash.slice(0, 12)}`,
-        inMs: earlier(pause.expires - host.fleetTime(now), verdict.go ? undefined : verdict.inMs)
-      }
-    return verdict.go
-      ? { go: true }
-      : { go: false, reason: verdict.reason.sentence, inMs: timer.nextEvaluation(verdict, now) }
-  }
-
-  #timer({ entry }: LineageVersion): SoakTimer {
-    let found = this.#timers.get(entry.hash)
-    if (found === undefined) {
-      found = new SoakTimer()
-      this.#timers.set(entry.hash, found)
-    }
-    return found
+    if (pause === undefined) return verdict.go ? verdict : { ...verdict, inMs: timer.nextEvaluation(verdict, now) }
+    const inMs = earlier(pause.expires - host.fleetTime(now), verdict.go ? undefined : verdict.inMs)
+    return wait('pause', verdict.progress, `paused by statement ${pause.hash.slice(0, 12)}`, inMs)
   }
 
   /** Stores the progress of one upgrade, and drops the progress of all upgrades up to the current version. */
@@ -337,7 +317,6 @@ class FutureSoSchedule {
       ([hash]) => (host.log.get(hash)?.version ?? 0) > (state.current?.version ?? 0)
     )
     const next = { ...state, simulations: { ...Object.fromEntries(ahead), [entry.hash]: progress } }
-    if (durable) this.#owner.persistState(next)
-    else this.#owner.setStateInMemory(next)
+    this.#owner.updateState(next, durable)
   }
 }

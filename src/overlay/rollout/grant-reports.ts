@@ -4,7 +4,6 @@
  */
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { Membership } from '../membership/membership.ts'
-import type { Message } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PermitRecord } from '../protocol/record.ts'
 
@@ -63,16 +62,11 @@ export class GrantReports {
       if (this.#reported.has(peer)) continue
       const askedAt = this.#askedAt.get(peer)
       const isDue = askedAt !== undefined && now >= askedAt + ASK_MS
-      if (isDue) this.#ask(peer)
+      // The request has the lowest possible stamp, so that the peer always responds with its own record.
+      if (isDue) this.#context.outbox.sendMessage(peer, { kind: 'request', records: [[peer, 0, 0]] })
       if (isDue || askedAt === undefined) this.#askedAt.set(peer, now)
       next = Math.min(next, this.#askedAt.get(peer)! + ASK_MS)
     }
     return next
-  }
-
-  /** Requests a record with the lowest possible stamp, so that the peer always responds with its own record. */
-  #ask(peer: string): void {
-    const message: Message = { kind: 'request', records: [[peer, 0, 0]] }
-    this.#context.outbox.send({ type: 'send', to: peer, message })
   }
 }

@@ -1,12 +1,11 @@
 /** The local inputs of schedules: this node's clock, its load, and the locks of local programs (SPEC S25 to S27). */
-import { Refusal } from '../../errors.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
-import type { Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { LoadThresholds } from './load-thresholds.ts'
 import { type Lock, UpgradeLocks } from './upgrade-locks.ts'
 
-type LocalEvent = Extract<Event, { type: 'allow' | 'lock' | 'unlock' | 'load' | 'clock' }>
+type LocalEvent = EventOf<'allow' | 'lock' | 'unlock' | 'load' | 'clock'>
 
 export class LocalConditions {
   readonly #clock: ClockSkew
@@ -50,9 +49,7 @@ export class LocalConditions {
       event.type === 'lock'
         ? this.#locks.acquire(name, event.reason, event.forMs, time)
         : this.#locks.release(name, time)
-    if (done instanceof Refusal)
-      this.#context.outbox.send({ type: 'answer', request, ok: false, refusal: done.code, text: done.message })
-    else this.#context.outbox.send({ type: 'answer', request, ok: true, text: done })
+    this.#context.outbox.answer(request, done)
   }
 
   /** Returns the wall-clock time. If the clock was set, the locks are shifted first, so that their remaining duration stays the same. */

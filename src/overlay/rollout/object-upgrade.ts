@@ -8,7 +8,7 @@ import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
-import type { Event, HostCommand } from '../protocol/events.ts'
+import type { Done, EventOf, HostCommand } from '../protocol/events.ts'
 import {
   BEGUN,
   commit,
@@ -48,8 +48,6 @@ const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not
 
 /** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
 const SHORT_WARMING_MS = 2_000
-
-type Done = Extract<Event, { type: 'done' }>
 
 /** A copy of an object's state for its next version, which is made while the object serves. */
 interface StateCopy {
@@ -226,7 +224,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#futures.onQuarantined(version, reason)
   }
 
-  onDied(event: Extract<Event, { type: 'died' }>, now: number): void {
+  onDied(event: EventOf<'died'>, now: number): void {
     const { phase, current } = this.state
     // The host may report that a process has exited before it reports that the process was serving.
     const activating = phase.name === 'activating' && current?.attempt === event.attempt
@@ -257,10 +255,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'finish':
         return this.#onHook(event, now)
       case 'drain':
-        return this.#onStep(event, 'draining', now, () => {
-          this.persistState(enter(this.state, { ...this.#attempt(), name: 'transforming' }))
-          this.#transform()
-        })
+        return this.#onStep(event, 'draining', now, () => this.#beginTransform())
       case 'transform':
         return this.#onStep(event, 'transforming', now, () => this.#prove())
       case 'prove':
@@ -280,12 +275,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#current.isRetiring ? this.#current.onRetired(event) : this.#futures.onRemoved(event)
       case 'clean':
         if (event.ok) return
-        this.host.outbox.send({ type: 'alarm', name: 'CleanFailed', text: `${this.state.object}: ${event.reason}` })
+        this.host.outbox.alarm('CleanFailed', `${this.state.object}: ${event.reason}`)
         return
     }
   }
 
-  onMeasured(event: Extract<Event, { type: 'measured' }>, now: number): void {
+  onMeasured(event: EventOf<'measured'>, now: number): void {
     // Connections that fail before a server is ready for the first time are the downtime of its upgrade, not a fault of the version.
     if (event.attempt !== this.state.current?.attempt || this.state.isUnproven === true) return
     this.traffic ??= this.host.createTraffic(this)
@@ -371,7 +366,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.#decision.begin(now)
     }
     const missing = missingBundle(this, target, this.host)
-    const refused = refusedPermission(target, this.host.allowed)
+    const refused = refusedPermission(target, this.host.context.allowed)
     if (missing !== undefined || refused !== undefined) {
       this.#reason = missing ?? { kind: 'allow', sentence: refused! }
       return Number.POSITIVE_INFINITY
@@ -469,7 +464,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.#abandon(event.attempt)
     } else this.#fail(event.reason, event.attempt)
   }
-  onCopyLost({ attempt }: Extract<Event, { type: 'copy-lost' }>): void {
+  onCopyLost({ attempt }: EventOf<'copy-lost'>): void {
     if (this.#copy?.attempt === attempt && this.state.phase.name === 'waiting') this.#abandon(attempt)
   }
 
@@ -551,11 +546,15 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.server !== undefined && this.state.current !== null) this.state = { ...this.state, awaitsReady: true }
     if (isServing) {
       this.persistState(enter(this.state, { name: 'draining', target, entry, attempt }))
-      this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
+      this.#drain()
       return
     }
     if (this.host.adopted.all.get(this.state.object)?.step === 'prepared') this.#preparation = { name: 'awaiting data' }
     else this.#beginTransform()
+  }
+
+  #drain(): void {
+    this.run({ command: 'drain', object: this.state.object, boundMs: this.host.context.limits.drainMs })
   }
 
   #beginTransform(): void {
@@ -629,7 +628,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #postpone(reason: string, now: number): void {
     this.#decision.postpone(reason, now)
     this.reason = reason
-    this.host.outbox.send({ type: 'alarm', name: 'UpgradePostponed', text: `${this.state.object}: ${reason}` })
+    this.host.outbox.alarm('UpgradePostponed', `${this.state.object}: ${reason}`)
   }
 
   /** Repeats an interrupted step in a new attempt, a limited number of times (L20). */
@@ -639,7 +638,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { attempt } = this.#attempt()
     this.reason = `${this.state.phase.name} was interrupted: ${reason}`
     this.persistState(again)
-    this.host.outbox.send({ type: 'alarm', name: 'UpgradeInterrupted', text: `${again.object}: ${this.reason}` })
+    this.host.outbox.alarm('UpgradeInterrupted', `${again.object}: ${this.reason}`)
     this.#abandon(attempt)
     if (again.phase.name === 'transforming') this.#transform()
   }
@@ -668,7 +667,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.reason = `rolled back from version ${targetOf(this.state.phase)}: ${reason}`
     this.#endAdoption(reason)
     this.persistState(fail(this.state, reason.slice(0, 300), this.#retries()))
-    this.host.outbox.send({ type: 'alarm', name: 'UpgradeFailed', text: `${this.state.object}: ${this.reason}` })
+    this.host.outbox.alarm('UpgradeFailed', `${this.state.object}: ${this.reason}`)
     this.#abandon(attempt)
   }
 
@@ -708,7 +707,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
   stop(): void {
     this.#suspend(this.host.adopted.obstacle(this.state.object) ?? '')
-    this.run({ command: 'drain', object: this.state.object, boundMs: this.host.drainMs })
+    this.#drain()
   }
   #suspend(reason: string): void {
     this.#current.stop()
@@ -753,12 +752,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get isServing(): boolean {
     return this.service === 'serving'
   }
-  setStateInMemory(state: ObjectState): void {
-    this.state = state
-  }
-  progress(progress: ObjectState['progress'], durable: boolean): void {
-    if (durable) this.persistState({ ...this.state, progress })
-    else this.state = { ...this.state, progress }
+  updateState(state: ObjectState, durable: boolean): void {
+    if (durable) this.persistState(state)
+    else this.state = state
   }
 
   // ---- helpers

@@ -164,11 +164,9 @@ export class OwnPermit {
   /** Counts the other members of the newest roster that are serving and that are down. Excluded members are not counted. */
   otherMembers(): { group: string; serving: number; down: number } | undefined {
     const view = this.#permitView
-    if (view === undefined) return undefined
-    const { group } = view
-    const number = view.newestRoster()
-    const roster = view.roster(number)
-    if (roster === undefined) return undefined
+    const roster = this.#context.statements.currentRoster(this.#context.group)
+    if (view === undefined || roster === undefined) return undefined
+    const { group, number } = roster
     const others = roster.members.filter((peer) => peer !== view.self && !view.excluded(peer, number))
     const down = others.filter((peer) => view.down(peer) !== undefined).length
     return { group, serving: others.length - down, down }
@@ -243,8 +241,7 @@ export class OwnPermit {
   #suspend(objects: readonly Asker[]): boolean {
     const isUsed = objects.some((object) => object.wish.begun)
     if (this.state.asking === 0 || isUsed) return false
-    this.state = endAttempt(this.state, this.#permitView!.self)
-    this.#context.outbox.persist('permit', this.state)
+    this.#persist(endAttempt(this.state, this.#context.self))
     return true
   }
 }
@@ -261,8 +258,7 @@ function permitView(
   /** If a peer was told to leave, its last record may have been lost, so the peer also counts as gone if it is not connected. */
   const isGone = (peer: string): boolean =>
     hasLeft(view.get(peer)) || (statements.leaveOrders(peer).length > 0 && !context.isConnected(peer))
-  const isListed = (peer: string): boolean =>
-    statements.roster(group, statements.newestRoster(group))?.members.includes(peer) === true
+  const isListed = (peer: string): boolean => statements.currentRoster(group)?.members.includes(peer) === true
   return {
     self,
     group,

@@ -28,7 +28,7 @@ import {
 import type { JudgedPeers } from '../gossip/judged-peers.ts'
 import { changedFields } from '../protocol/annex.ts'
 import { WINDOW_MS } from '../protocol/call-sample.ts'
-import type { Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
@@ -161,7 +161,7 @@ export class ObjectTraffic {
     }
   }
 
-  onMeasured({ calls, failed, durations = [], fault }: Extract<Event, { type: 'measured' }>, now: number): void {
+  onMeasured({ calls, failed, durations = [], fault }: EventOf<'measured'>, now: number): void {
     if (calls === 0 || now < this.#countsFrom) return
     this.#history = addWindow(this.#history, { calls, failed, durations }, this.#rate.add(calls, now), fault)
     this.#dueAt = now

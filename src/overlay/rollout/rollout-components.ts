@@ -39,6 +39,7 @@ export interface FellowMember {
 }
 
 export class ObjectHost {
+  readonly context: PeerContext
   readonly guards: Guards
   readonly #callees: Callees
   readonly conditions: LocalConditions
@@ -47,7 +48,6 @@ export class ObjectHost {
   readonly adopted: AdoptedClasses
   readonly pieces: PieceTransfer
   readonly history: PeerHistory
-  readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #membership: Membership
   /**
@@ -67,7 +67,7 @@ export class ObjectHost {
     snapshot: ReadonlyMap<string, unknown>
   ) {
     const { view, census, clock, ownRecord, history } = gossip
-    this.#context = context
+    this.context = context
     this.#gossip = gossip
     this.pieces = pieces
     this.history = history
@@ -85,38 +85,28 @@ export class ObjectHost {
     return this.#gossip.census
   }
   get self(): string {
-    return this.#context.self
-  }
-  /** The permissions that the operator grants to confined code, or undefined if code is not confined. */
-  get allowed(): readonly string[] | undefined {
-    return this.#context.allowed
+    return this.context.self
   }
   get labels(): Readonly<Record<string, string>> {
-    return this.#context.init.labels
+    return this.context.init.labels
   }
   get log(): UpgradeLog {
-    return this.#context.log
+    return this.context.log
   }
   get statements(): StatementSet {
-    return this.#context.statements
+    return this.context.statements
   }
   get outbox(): Outbox {
-    return this.#context.outbox
-  }
-  get drainMs(): number {
-    return this.#context.limits.drainMs
-  }
-  get duplicates(): readonly string[] | undefined {
-    return this.#context.duplicates
+    return this.context.outbox
   }
   /** This is created on demand, because few schedules have custom code. */
   get customSchedules(): CustomSchedules {
-    this.#customSchedules ??= new CustomSchedules(this.#context, this.#gossip, this.pieces)
+    this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces)
     return this.#customSchedules
   }
 
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
-    return new ObjectTraffic(owner, this.#context, this.#gossip.view.judged, this.#histories?.get(owner.state.object))
+    return new ObjectTraffic(owner, this.context, this.#gossip.view.judged, this.#histories?.get(owner.state.object))
   }
   /** Returns undefined if earlier processes have stored nothing about the object's calls. */
   restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {
@@ -130,7 +120,7 @@ export class ObjectHost {
   }
   /** Whether another object of this peer is in the middle of an upgrade. */
   isOtherBusy(name: string): boolean {
-    for (const object of this.#context.hosted) if (object.state.object !== name && object.busy) return true
+    for (const object of this.context.hosted) if (object.state.object !== name && object.busy) return true
     return false
   }
 
@@ -153,12 +143,12 @@ export class ObjectHost {
 
   /** Whether this peer knows other peers, but belongs to no group. */
   get lacksGroup(): boolean {
-    return this.#context.group === null && !this.#observing().#membership.isAlone
+    return this.context.group === null && !this.#observing().#membership.isAlone
   }
 
   /** Whether this peer belongs to a group and knows other peers, but has no roster. In that case it cannot tell who the members are. */
   get lacksRoster(): boolean {
-    const { group, statements } = this.#context
+    const { group, statements } = this.context
     return group !== null && statements.newestRoster(group) === 0 && !this.isPermitNeedless
   }
 
@@ -167,9 +157,9 @@ export class ObjectHost {
    * same group that host the object.
    */
   fellowMembers(object: string): FellowMember[] {
-    const { self, group, statements } = this.#context
+    const { self, group, statements } = this.context
     const { view } = this.#observing().#gossip
-    const roster = group === null ? undefined : statements.roster(group, statements.newestRoster(group))
+    const roster = statements.currentRoster(group)
     const isFellow = (record: PeerRecord): boolean =>
       record.group === group && object in record.objects && !isWrittenOff(record, statements)
     const peers =
@@ -181,20 +171,20 @@ export class ObjectHost {
         peer,
         record: view.get(peer),
         annex: view.annexes.get(peer)?.annex ?? NO_FIELDS,
-        isConnected: this.#context.isConnected(peer)
+        isConnected: this.context.isConnected(peer)
       }))
   }
 
   /** Publishes in this peer's annex that an object has applied a rollback, and did not merely join the cluster at that version. */
   publishRollback(object: string, version: number): void {
-    const { annex } = this.#context
-    this.#context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
+    const { annex } = this.context
+    this.context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
   }
 
   /** Publishes a server's progress with `upstart finish` in this peer's annex. */
   publishFinish(object: string, step: FinishStep): void {
-    const { annex } = this.#context
-    this.#context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
+    const { annex } = this.context
+    this.context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
   }
 
   /** Returns why an object must wait for another class to upgrade first, or undefined if it need not wait (S49). */
@@ -209,12 +199,12 @@ export class ObjectHost {
    * are called only by the conditions that need them.
    */
   facts(entry: Entry, object: string): ConstraintFacts {
-    const { log, statements, generator, time, init } = this.#context
+    const { log, statements, generator, time, init } = this.context
     return {
       approved: statements.approved(entry.hash),
-      now: this.#context.unixTime(),
+      now: this.context.unixTime(),
       labels: init.labels,
-      place: (salt) => this.#context.hash53(`${entry.hash} ${init.peer} ${salt}`) / 2 ** 53,
+      place: (salt) => this.context.hash53(`${entry.hash} ${init.peer} ${salt}`) / 2 ** 53,
       random: () => generator.fraction(),
       classes: () =>
         log

@@ -11,7 +11,7 @@ import type { Reason } from '../../schedule/verdict.ts'
 import { finishTarget } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { FinishStep } from '../protocol/annex.ts'
-import type { Event } from '../protocol/events.ts'
+import type { Done } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
 
@@ -99,7 +99,7 @@ export class ServerFinish {
     return state.serving && !isReplaced && state.version <= this.#owner.host.log.head.version
   }
 
-  onDone({ ok, declined, reason, version }: Extract<Event, { type: 'done' }>, now: number): void {
+  onDone({ ok, declined, reason, version }: Done, now: number): void {
     if (version !== this.#current.version) return
     this.#isRunning = false
     this.#retryAt = now + (declined === true ? NOT_YET_MS : BROKEN_MS)

@@ -9,7 +9,7 @@ import { peersInReason } from '../../format.ts'
 import type { Reason, Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
-import type { Event } from '../protocol/events.ts'
+import type { Done } from '../protocol/events.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
@@ -17,8 +17,6 @@ import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
 import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
 import { ServerTurn } from './server-turn.ts'
-
-type Done = Extract<Event, { type: 'done' }>
 
 /** The committed version, if it is a server. */
 interface RunningServer {

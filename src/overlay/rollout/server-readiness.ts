@@ -3,7 +3,7 @@
  * server serves only while it is ready, so the other members count a server that is running but not ready as down.
  */
 import type { Reason } from '../../schedule/verdict.ts'
-import type { Event } from '../protocol/events.ts'
+import type { EventOf } from '../protocol/events.ts'
 
 /**
  * A member counts as down after its first failed probe, but it installs a rollback without a permit only after this long. The
@@ -11,7 +11,7 @@ import type { Event } from '../protocol/events.ts'
  */
 const STRANDED_MS = 10_000
 
-export type ReadinessEvent = Extract<Event, { type: 'readiness' }>
+export type ReadinessEvent = EventOf<'readiness'>
 
 export class ServerReadiness {
   #isReady = false

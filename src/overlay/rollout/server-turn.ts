@@ -9,7 +9,7 @@
 import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
 import { type Wait, wait } from '../../schedule/verdict.ts'
-import type { Event, HostCommand } from '../protocol/events.ts'
+import type { Done, HostCommand } from '../protocol/events.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
 
 /** How often a waiting leader checks whether it is still the leader. */
@@ -30,7 +30,6 @@ const UNCERTAIN: ReadonlySet<string> = new Set([
   ...['any', 'not', 'custom', 'hook']
 ])
 
-type Done = Extract<Event, { type: 'done' }>
 type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' }>
 
 export interface ServerTurnInit {

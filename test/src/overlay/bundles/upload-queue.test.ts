@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { UploadQueue } from '../../../../src/overlay/bundles/upload-queue.ts'
+import { OPEN_FLEET } from '../../../../src/overlay/protocol/admission.ts'
 import { Outbox } from '../../../../src/overlay/protocol/outbox.ts'
 
 const BUNDLE = 'b'.repeat(64)
@@ -7,7 +8,7 @@ const BYTES = 262_144
 
 /** A queue whose last piece took so long, ms; and what it does as `a sends 1`, `a waits 1`, `a lacks 1`. */
 function queue(eachMs = 2000, choose = (index: number): number => index) {
-  const outbox = new Outbox()
+  const outbox = new Outbox({ admission: OPEN_FLEET })
   const uploads = new UploadQueue(outbox, { choose: ({ index }) => choose(index), countHolders: () => 1 })
   const piece = (to: string, index: number) => ({ to, bundle: BUNDLE, index })
   uploads.add(piece('first', 0), BYTES, -eachMs)

@@ -33,13 +33,12 @@ function viewOf(...records: PeerRecord[]): View {
 describe('view (SPEC O3, O11)', () => {
   it('O11: it finds the peer that was silent longest, but neither itself nor its group', () => {
     const view = viewOf(record('peer-self'), record('peer-own', 1, 'own'), record('peer-a'), record('peer-b'))
-    assert.equal(view.longestSilent(3000), undefined)
-    assert.equal(view.longestSilent(10_000), 'peer-a')
+    assert.deepEqual(view.longestSilent(), { peer: 'peer-a', seenAt: 3000 })
     view.markSeen('peer-a', 5000)
     view.markSeen('peer-b', 100)
-    assert.equal(view.longestSilent(10_000), 'peer-b')
+    assert.equal(view.longestSilent()?.peer, 'peer-b')
     view.put(signed(record('peer-b', 2)), 20_000)
-    assert.equal(view.longestSilent(10_000), 'peer-a')
+    assert.equal(view.longestSilent()?.peer, 'peer-a')
   })
 
   it('O11: a dropped record is not accepted again, but a newer one is', () => {

@@ -78,7 +78,7 @@ describe('peers that cannot be dialled (SPEC O30)', () => {
 
   it('requests back off for each of many peers, most of which are off at once', () => {
     let sent = 0
-    const outbox = { send: () => ++sent }
+    const outbox = { sendMessage: () => ++sent }
     const context = { self: 'peerOne', addresses: [], connected: ['peerTwo'], outbox } as unknown as PeerContext
     const reversal = new ConnectionReversal(context, {} as AddressBook)
     const hour = 60 * MINUTE_MS

@@ -1,0 +1,30 @@
+/** Helpers for caches and for other maps that must not grow without a limit. */
+
+/** The part of `Map` and `SmallMap` that these helpers use. Both iterate in insertion order. */
+interface OrderedMap<K, V> extends Pick<Map<K, V>, 'size' | 'keys' | 'delete'> {
+  set(key: K, value: V): unknown
+}
+
+/** Sets an entry, and evicts the oldest entry if the map then exceeds `maxSize`. An existing key keeps its age. */
+export function setBounded<K, V>(map: OrderedMap<K, V>, key: K, value: V, maxSize: number): void {
+  map.set(key, value)
+  if (map.size > maxSize) map.delete(map.keys().next().value!)
+}
+
+/** Like `setBounded`, but an existing key becomes the newest, so the least recently set entry is evicted. */
+export function setAsNewest<K, V>(map: OrderedMap<K, V>, key: K, value: V, maxSize: number): void {
+  map.delete(key)
+  setBounded(map, key, value, maxSize)
+}
+
+/** Caches the results of `compute` by the identity of its argument, which must be immutable. A result lives as long as its argument. */
+export function memoize<K extends object, V extends object>(compute: (key: K) => V): (key: K) => V {
+  const results = new WeakMap<K, V>()
+  return (key) => {
+    const known = results.get(key)
+    if (known !== undefined) return known
+    const result = compute(key)
+    results.set(key, result)
+    return result
+  }
+}
