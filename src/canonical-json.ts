@@ -51,7 +51,7 @@ const FIRST_OF_UPGRADE = 'entry.json\0'
 
 const ANOTHER_FILE = 'use a different file'
 
-export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy or create it again' }
+export const EMPTY_FILE = { problem: 'it is empty', fix: 'copy or create the file again' }
 
 /**
  * Guesses what an unexpected file actually contains, and returns the problem with a suggested fix. Returns undefined if the
@@ -74,7 +74,8 @@ export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string }
 
 /** @throws Refusal Oversize if there are more than `limit` bytes */
 export function checkSize({ byteLength }: Uint8Array, limit: number, what: string): void {
-  if (byteLength > limit) throw new Refusal('Oversize', `${what}: ${byteLength} bytes, the limit is ${limit}`)
+  if (byteLength > limit)
+    throw new Refusal('Oversize', `${what}: it has ${byteLength} bytes, but the limit is ${limit}`)
 }
 
 /** Decodes JSON of at most `limit` bytes. The size is checked before parsing. */
@@ -85,7 +86,7 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
   } catch (cause) {
     const { problem, fix } = mistakenFor(bytes) ?? {
       problem: 'it is not valid UTF-8 JSON, and may be truncated',
-      fix: 'download or create it again'
+      fix: 'download or create the file again'
     }
     throw new Refusal('Malformed', `${what}: ${problem}`, { fix, cause })
   }

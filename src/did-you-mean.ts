@@ -3,7 +3,7 @@ import { distance } from 'fastest-levenshtein'
 
 const plain = (name: string): string => name.toLowerCase().replaceAll(/[^a-z0-9]/g, '')
 const withoutDigits = (name: string): string => name.replaceAll(/\d+/g, '')
-const lettersOf = (name: string): string => [...name].sort().join('')
+const sortLetters = (name: string): string => [...name].sort().join('')
 
 /** Whether `meant` is an abbreviation of `known` made by omitting letters, such as "grp" for "group". */
 function isShortened(meant: string, known: string): boolean {
@@ -17,10 +17,10 @@ function isShortened(meant: string, known: string): boolean {
  * Returns the edit distance between two names. A missing or extra suffix, reordered letters and an abbreviation each count as a
  * single mistake.
  */
-function mistakesIn(meant: string, known: string): number {
+function countMistakes(meant: string, known: string): number {
   if (meant === known) return 0
-  const isBeginning = meant.length > 2 && (known.startsWith(meant) || meant.startsWith(known))
-  const isOne = isBeginning || lettersOf(meant) === lettersOf(known) || isShortened(meant, known)
+  const isPrefix = meant.length > 2 && (known.startsWith(meant) || meant.startsWith(known))
+  const isOne = isPrefix || sortLetters(meant) === sortLetters(known) || isShortened(meant, known)
   return isOne ? 1 : distance(meant, known)
 }
 
@@ -29,7 +29,7 @@ export function nearest(mistaken: string, names: readonly string[]): string | nu
   const meant = plain(mistaken).slice(0, 64)
   if (meant === '') return null
   const [best, second] = names
-    .map((name) => ({ name, mistakes: mistakesIn(meant, plain(name)), isOther: !plain(name).startsWith(meant) }))
+    .map((name) => ({ name, mistakes: countMistakes(meant, plain(name)), isOther: !plain(name).startsWith(meant) }))
     .sort((a, b) => a.mistakes - b.mistakes || Number(a.isOther) - Number(b.isOther))
   // Suggest nothing for a tie between numbered names. For example, web-1 and web-2 are equally close to web-9.
   if (

@@ -58,9 +58,9 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   NotCommitted: {
     meaning:
-      'A new version called a mutator of another object before its own upgrade was committed. Or a member of a replicated class was asked for its vote before it had caught up; the other members respond in the meantime.',
+      'A new version called a mutator of another object before its own upgrade was committed. The error also occurs if a member of a replicated class is asked for its vote before it has caught up. The other members respond in the meantime.',
     retry: 'no',
-    fix: 'Make the call later: `start()` and `health()` may only call observers.'
+    fix: 'Make the call later. `start()` and `health()` may only call observers.'
   },
   NoSuchMethod: {
     meaning: 'The class has no such method at this version. The call was not executed.',
@@ -75,7 +75,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   Cancelled: {
     meaning: 'The caller cancelled the call. It may have been executed, unless its field `executed` is `no`.',
     retry: 'only with the same call id; observers can always be retried',
-    fix: 'Nothing.'
+    fix: 'No action is needed.'
   },
   PayloadTooLarge: {
     meaning: 'The arguments or the result are too large for one call.',
@@ -89,9 +89,9 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   NotStateless: {
     meaning:
-      "An adapter on the caller's node made more than one call to its delegate. The first may have been executed.",
+      "An adapter on the caller's node made more than one call to its delegate. The first call may have been executed.",
     retry: 'no',
-    fix: 'Replace the upgrade with one that declares the method without `stateless`.'
+    fix: 'Replace the upgrade with an upgrade that declares the method without `stateless`.'
   },
   Forbidden: {
     meaning:
@@ -103,7 +103,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     meaning:
       'The called peer serves different versions than the calling peer assumed. This error occurs only between peers. The call was not executed.',
     retry: 'peers retry automatically',
-    fix: 'Nothing.'
+    fix: 'No action is needed.'
   }
 }
 
@@ -208,7 +208,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     retry: 'no',
     fix: 'Provide the kind of file that the message asks for. If the file is damaged, copy or create it again.'
   },
-  Oversize: { meaning: 'The input exceeds a limit, which the message names.', retry: 'no', fix: 'Make it smaller.' },
+  Oversize: {
+    meaning: 'The input exceeds a limit, which the message names.',
+    retry: 'no',
+    fix: 'Make the input smaller.'
+  },
   WrongFleet: {
     meaning: 'The input belongs to another fleet.',
     retry: 'no',
@@ -216,9 +220,9 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   },
   Unsigned: { meaning: 'The input has no signature.', retry: 'no', fix: 'Sign it with `upstart sign FILE --key KEY`.' },
   WrongSignature: {
-    meaning: 'A signature does not verify, or its key does not have that role.',
+    meaning: 'A signature does not verify, or its key does not have the required role.',
     retry: 'no',
-    fix: 'Sign with a key that has the role: `upstart root show` lists them.'
+    fix: 'Sign with a key that has the role. `upstart root show` lists the keys of each role.'
   },
   UnknownKey: {
     meaning: 'The input is signed with a key that is not in any known root. A newer root may contain the key.',
@@ -233,7 +237,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   WrongPassphrase: {
     meaning: 'The passphrase does not decrypt the key, or the file was changed.',
     retry: 'yes, with the correct passphrase',
-    fix: 'Enter it again, or restore the key from a backup.'
+    fix: 'Enter the passphrase again, or restore the key from a backup.'
   },
   UnderThreshold: {
     meaning: 'The signatures are valid, but there are fewer than the role requires.',
@@ -292,14 +296,15 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Install a release that supports it, or correct the name.'
   },
   Equivocation: {
-    meaning: 'Two different statements have the same keys and number. Peers follow the more cautious one.',
+    meaning:
+      'Two different statements have the same signing keys and sequence number. Peers follow the more cautious one.',
     retry: 'no',
     fix: 'Sign a new statement, and find out who else has the key.'
   },
   DamagedStore: {
     meaning: 'The data directory is damaged or incomplete. It was not changed.',
     retry: 'no',
-    fix: 'Restore a backup, or start the peer without data if its group has the state.'
+    fix: 'Restore a backup. If the other members of its group have the state, you can instead start the peer without data.'
   },
   DiskFailure: {
     meaning: 'The disk could not be read or written. Its data may be intact.',
@@ -324,7 +329,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   Locked: {
     meaning: 'Another `upstart-peer` uses the data directory.',
     retry: 'yes, after the other peer has exited',
-    fix: 'Stop it, or use another directory.'
+    fix: 'Stop the other peer, or use another directory.'
   },
   NoSpace: {
     meaning: 'The disk is full, or bundles use their whole quota. The old version keeps serving.',
@@ -334,16 +339,16 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   Quarantined: {
     meaning: 'The upgrade needs the state of a future adapter that missed calls.',
     retry: 'no',
-    fix: '`upstart retry VERSION --discard-future` starts it again without its state.'
+    fix: 'Run `upstart retry VERSION --discard-future` to restart the adapter without its state.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',
     retry: 'no',
-    fix: 'Run the command in the message: it shows the shortest history that fails.'
+    fix: 'Run the command in the message to see the shortest history that fails.'
   },
   StillNeeded: {
     meaning: 'A peer or a class of the fleet still needs the version.',
-    retry: 'yes, when `upstart status` shows that it is unused',
+    retry: 'yes, when `upstart status` shows that the version is unused',
     fix: 'Wait, or pass `--force`.'
   },
   Unreachable: {
@@ -354,7 +359,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   Usage: {
     meaning: 'The command line or the configuration is wrong.',
     retry: 'no',
-    fix: 'Correct it as the message says; `upstart help COMMAND` has examples.'
+    fix: 'Correct the mistake that the message describes. `upstart help COMMAND` shows examples.'
   }
 }
 
@@ -429,8 +434,8 @@ const MAX_NAME_LENGTH = 64
 export function encodeError(thrown: unknown, maxMessageLength = Number.POSITIVE_INFINITY): ErrorFields {
   const error = thrown instanceof Error ? thrown : new Error(String(thrown))
   const family = error instanceof CallError ? 'call' : error instanceof Refusal ? 'refusal' : 'other'
-  const { name, message } = textsOf(error, maxMessageLength)
-  return { family, name, message: withOutcome(error, message, maxMessageLength), ...hintsOf(error) }
+  const { name, message } = truncateStrings(error, maxMessageLength)
+  return { family, name, message: withOutcome(error, message, maxMessageLength), ...validHints(error) }
 }
 
 /**
@@ -449,19 +454,22 @@ function withOutcome(error: Error, message: string, maxLength: number): string {
  * plain Error.
  */
 export function decodeError(fields: ReceivedFields, maxMessageLength = Number.POSITIVE_INFINITY): Error {
-  const { name, message } = textsOf(fields, maxMessageLength)
+  const { name, message } = truncateStrings(fields, maxMessageLength)
   if (fields.family === 'call' && CALL_ERROR_NAMES.has(name))
-    return new CallError(name as CallErrorName, message, hintsOf(fields))
+    return new CallError(name as CallErrorName, message, validHints(fields))
   if (fields.family === 'refusal') return receivedRefusal(name, message)
   return Object.assign(new Error(message), { name })
 }
 
-function textsOf({ name, message }: ReceivedFields, maxMessageLength: number): Pick<ErrorFields, 'name' | 'message'> {
+function truncateStrings(
+  { name, message }: ReceivedFields,
+  maxMessageLength: number
+): Pick<ErrorFields, 'name' | 'message'> {
   return { name: String(name).slice(0, MAX_NAME_LENGTH), message: String(message).slice(0, maxMessageLength) }
 }
 
 /** Returns the hints that are valid and drops the rest, since hosted code can attach any value to an error. */
-function hintsOf({ retryAfterMs, serves }: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves'> {
+function validHints({ retryAfterMs, serves }: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves'> {
   return {
     ...(typeof retryAfterMs === 'number' && retryAfterMs >= 0 ? { retryAfterMs } : {}),
     ...(isRange(serves) ? { serves } : {})

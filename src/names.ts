@@ -11,10 +11,10 @@ const RESERVED = new Set(['constructor', 'prototype', 'then', 'toString', 'value
 /** A class or method name. Every valid name is also safe to use as a property name. */
 export const nameSchema = z
   .string()
-  .regex(/^[A-Za-z][A-Za-z0-9_]{0,63}$/, 'a name is a letter followed by at most 63 letters, digits or _')
-  .refine((name) => !RESERVED.has(name), 'this name is reserved by the language')
+  .regex(/^[A-Za-z][A-Za-z0-9_]{0,63}$/, 'a name must be a letter followed by at most 63 letters, digits or _')
+  .refine((name) => !RESERVED.has(name), 'this name is reserved in JavaScript')
 
-export const hashSchema = z.string().regex(/^[0-9a-f]{64}$/, 'a hash is 64 lower-case hex digits')
+export const hashSchema = z.string().regex(/^[0-9a-f]{64}$/, 'a hash must be 64 lower-case hex digits')
 
 /** A relative POSIX path. It must not contain empty, `.` or `..` segments, or any control or reserved characters. */
 export const pathSchema = z
@@ -33,8 +33,10 @@ export const labelsSchema = z
   .record(z.string().max(64), z.string().max(64))
   .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`)
 
-export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id is 8 to 64 letters and digits')
-export const groupSchema = z.string().regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group is 1 to 64 letters, digits, _ . -')
+export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id must be 8 to 64 letters and digits')
+export const groupSchema = z
+  .string()
+  .regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group name must be 1 to 64 letters, digits, _ . or -')
 
 /**
  * The name by which operators refer to a peer. It appears in tables, on command lines and in other peers' logs, so it must not

@@ -42,7 +42,8 @@ export class Generator {
 
   /** Returns a uniformly distributed integer from 0 to bound − 1, without modulo bias. `bound` must be between 1 and 2³². */
   below(bound: number): number {
-    if (!(bound >= 1 && bound <= 0x1_0000_0000)) throw new RangeError(`a bound is 1 to 2^32, not ${bound}`)
+    if (!(bound >= 1 && bound <= 0x1_0000_0000))
+      throw new RangeError(`the bound must be between 1 and 2^32, but is ${bound}`)
     const limit = 0x1_0000_0000 - (0x1_0000_0000 % bound)
     let drawn = this.bits()
     while (drawn >= limit) drawn = this.bits()

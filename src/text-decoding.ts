@@ -7,7 +7,7 @@ import { Refusal } from './errors.ts'
  * @throws Refusal Malformed if the file is neither valid UTF-8 nor valid UTF-16
  */
 export function decodeText(name: string, bytes: Uint8Array): string {
-  const encoding = encodingOf(bytes)
+  const encoding = detectEncoding(bytes)
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch {
@@ -28,7 +28,7 @@ export function tryParseJson(text: string): unknown {
 }
 
 /** Detects the encoding from the byte-order mark, or from a zero byte in the first character, which is typical of UTF-16. */
-function encodingOf(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
+function detectEncoding(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
   if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0)) return 'utf-16be'

@@ -10,7 +10,7 @@ export function announce(peer: Components, now: number): void {
   const { context, gossip, membership } = peer
   const { ownRecord, census, antiEntropy, view } = gossip
   const { neighbours, fleet } = context
-  const present = contentOf(peer)
+  const present = buildContent(peer)
   const hadChanged = ownRecord.hasChanged
   const change = ownRecord.update(present, now)
   // The census also counts changes that have not been signed yet, so it must be updated when an unsigned change is reverted.
@@ -31,7 +31,7 @@ export function announce(peer: Components, now: number): void {
 /** The members of a cluster also act on each other's versions, log heads and reasons (SPEC X6, X8). */
 const isServer = ({ server }: HostedObject): boolean => server !== undefined
 
-function contentOf({ context, host }: Components): RecordContent {
+function buildContent({ context, host }: Components): RecordContent {
   const { log, addresses, annex, hosted } = context
   const objects: Record<string, ObjectRecord> = {}
   for (const object of hosted) objects[object.state.object] = object.record()

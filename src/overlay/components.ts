@@ -39,7 +39,7 @@ export class Components {
   obstacleToLeaving(): string | undefined {
     const unready = this.objects.all.find((object) => !object.busy && object.state.awaitsReady === true)
     if (unready !== undefined)
-      return `waits until ${unready.state.object} is ready after its upgrade; if it never will be, undo or replace its version`
+      return `waits until ${unready.state.object} is ready after its upgrade; if it cannot become ready, undo or replace its version`
     const busy = this.objects.all.find((object) => object.busy)
     return this.host.departure.obstacle(this.host.permit.state, busy?.state.object) ?? this.retention.soleCopy
   }

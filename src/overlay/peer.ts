@@ -111,8 +111,8 @@ export class Peer {
   /** The status of a peer that was told to leave the fleet, or undefined if it was not. */
   get leaving(): string | undefined {
     const { departure } = this.#host
-    if (departure.isAway) return 'it has left; "upstart return" on its host lets it join again'
-    return departure.isOrdered ? (this.#components.obstacleToLeaving() ?? 'sends its last record') : undefined
+    if (departure.isAway) return 'it has left the fleet; to rejoin, run "upstart return" on its host'
+    return departure.isRequested ? (this.#components.obstacleToLeaving() ?? 'sends its last record') : undefined
   }
   get neighbours(): Neighbours {
     return this.#components.membership.neighbours
@@ -356,11 +356,11 @@ export class Peer {
   }
 
   #onPieceStored(event: EventOf<'piece-stored'>): void {
-    const guilty = this.pieces.onStored(event, this.now)
+    const faultySender = this.pieces.onStored(event, this.now)
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
-    if (guilty !== undefined)
+    if (faultySender !== undefined)
       this.#context.outbox.blame(
-        guilty,
+        faultySender,
         `piece ${event.index} of bundle ${event.bundle.slice(0, 12)} does not match its hash`
       )
   }
@@ -420,11 +420,11 @@ export class Peer {
     const { ingest, roots, antiEntropy } = this.#gossip
     if (!this.admission.admits(from) && !this.admission.spend()) return
     const learned = topic === 'entry' ? ingest.receiveEntry(bytes) : ingest.receiveStatement(bytes)
-    const isStrange = learned.what === 'forged' && learned.refusal.code === 'UnknownKey'
-    if (isStrange && roots.toleratesUnknownKey(from)) return this.#askOnce(from)
+    const hasUnknownKey = learned.what === 'forged' && learned.refusal.code === 'UnknownKey'
+    if (hasUnknownKey && roots.toleratesUnknownKey(from)) return this.#pullRateLimited(from)
     this.#isAcceptable(from, learned)
     // The broadcast of this entry's parent was lost, so fetch the parent from the sender.
-    if (learned.what === 'orphan') this.#askOnce(from)
+    if (learned.what === 'orphan') this.#pullRateLimited(from)
     if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.now)
   }
 
@@ -526,7 +526,7 @@ export class Peer {
     if (delta.more) this.#gossip.antiEntropy.pull(from)
     // The delta contained entries without their parents, although an honest peer would have included the parents. Ask again,
     // subject to the rate limit.
-    else if (orphans) this.#askOnce(from)
+    else if (orphans) this.#pullRateLimited(from)
   }
 
   /** Returns false if the record is forged, in which case the sender is disconnected. */
@@ -586,10 +586,10 @@ export class Peer {
     const behind =
       !this.log.has(event.head.hash) && event.head.version >= this.log.head.version && event.head.version > 0
     if (!behind && event.statements === this.statements.digest) return
-    this.#askOnce(event.from)
+    this.#pullRateLimited(event.from)
   }
 
-  #askOnce(peer: string): void {
+  #pullRateLimited(peer: string): void {
     if (!this.neighbours.isConnected(peer) || !this.admission.admits(peer)) return
     this.#gossip.antiEntropy.pullRateLimited(peer, this.now)
   }

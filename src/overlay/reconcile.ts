@@ -134,7 +134,7 @@ export class Reconciler {
   run(now: number, woken: readonly ComponentName[] = NONE): number {
     const { departure } = this.#peer.host
     if (departure.isGone) return departure.tick(now)
-    const isLeaving = departure.isOrdered
+    const isLeaving = departure.isRequested
     if (this.#nextAt <= now) this.#wakeEarly(now)
     this.#wakeReaders(now)
     for (const name of woken) this.#wake(COMPONENT_NAMES.indexOf(name), now)

@@ -28,11 +28,11 @@ export function acceptSubmission(peer: Components, event: Injection, onLogChange
 
 /** Checks whether this peer would accept an entry once it has the bundle. The check has no side effects. */
 export function checkSubmittedEntry({ host, gossip }: Components, bytes: Uint8Array): Entry | Refusal {
-  return host.departure.isGone || host.departure.isOrdered ? leaves() : gossip.ingest.checkEntry(bytes)
+  return host.departure.isGone || host.departure.isRequested ? refuseWhileLeaving() : gossip.ingest.checkEntry(bytes)
 }
 
 function inject(peer: Components, { topic, bytes }: Injection, onLogChange: () => void): string | Refusal {
-  if (peer.host.departure.isGone) return leaves()
+  if (peer.host.departure.isGone) return refuseWhileLeaving()
   switch (topic) {
     case 'entry':
       return injectEntry(peer, bytes, onLogChange)
@@ -46,7 +46,7 @@ function inject(peer: Components, { topic, bytes }: Injection, onLogChange: () =
 function injectEntry(peer: Components, bytes: Uint8Array, onLogChange: () => void): string | Refusal {
   const { log } = peer.context
   const { pieces } = peer.retention
-  if (peer.host.departure.isOrdered) return leaves()
+  if (peer.host.departure.isRequested) return refuseWhileLeaving()
   const known = log.size
   const result = peer.gossip.ingest.injectEntry(bytes)
   if (result instanceof Refusal) return result
@@ -67,5 +67,7 @@ function injectStatement({ context, gossip }: Components, bytes: Uint8Array): st
 const becomes = (isNew: boolean): string =>
   isNew ? 'is accepted and being distributed' : `${PHRASES.alreadyKnown}, and is being sent again`
 
-const leaves = (): Refusal =>
-  new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', { fix: 'send it to another peer' })
+const refuseWhileLeaving = (): Refusal =>
+  new Refusal('Unreachable', 'this peer is leaving the fleet, or has left it', {
+    fix: 'send the request to another peer'
+  })

@@ -11,6 +11,7 @@ import {
   countTime,
   type Evaluation,
   earlier,
+  NOT_UPGRADED,
   type Progress,
   type Verdict,
   type Wait,
@@ -78,7 +79,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     const { missing, canSkip } = missingPeers(cohort, rules)
     const first = missing[0]
     if (first === undefined || (canSkip && (progress[patience] ?? 0) >= PATIENCE_MS)) continue
-    const sentence = `waits for ${describe(cohort, rules)}; ${nameAndReason(first, 'does not run it yet')}`
+    const sentence = `waits for ${describe(cohort, rules)}; ${nameAndReason(first, NOT_UPGRADED)}`
     if (!canSkip) return waits(without(progress, counting), sentence, undefined, missing)
     progress = countTime({ progress, passedMs }, patience, counting, PATIENCE_MS, PATIENCE)
     const leftMs = PATIENCE_MS - progress[patience]!

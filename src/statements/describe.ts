@@ -29,7 +29,7 @@ export function describeStatement(
     case 'forget':
       return `peers may delete the bundle of upgrade ${short(body.target)}`
     case 'approve':
-      if (finishes !== undefined) return `upgrade ${finishes} is to be finished`
+      if (finishes !== undefined) return `upgrade ${finishes} will be finished`
       return `upgrade ${short(body.target)} is approved`
     case 'retry':
       return `upgrade ${short(body.target)} may be tried again by ${body.peer === null ? 'every peer on which it failed' : nameOrShortId(body.peer)}`

@@ -29,7 +29,7 @@ export const statementBodySchema = z.discriminatedUnion('what', [
       .array(peerIdSchema)
       .min(1)
       .max(MAX_GROUP_MEMBERS)
-      .refine((m) => new Set(m).size === m.length, 'each member once')
+      .refine((m) => new Set(m).size === m.length, 'a member is listed more than once')
   }),
   /**
    * Stops peers from beginning the upgrade `target`, or any upgrade if `target` is null. `of` limits the pause to one peer, to

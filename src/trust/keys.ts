@@ -44,7 +44,7 @@ export function privateKeyFromSeed(seed: Uint8Array): KeyObject {
 export function rawPublicKey(key: KeyObject): Uint8Array {
   if (key.asymmetricKeyType !== 'ed25519') {
     throw new Refusal('Malformed', `the key is ${key.asymmetricKeyType}, but only Ed25519 keys are supported`, {
-      fix: 'make one with "upstart keygen"'
+      fix: 'create an Ed25519 key with "upstart keygen"'
     })
   }
   return fromString(key.export({ format: 'jwk' }).x as string, 'base64url')
@@ -82,7 +82,7 @@ export function publicKeyOfPeer(peer: string): KeyObject {
   }
   const prefix = bytes.subarray(0, PEER_ID.length)
   if (bytes.length !== PEER_ID.length + 32 || !PEER_ID.every((byte, at) => byte === prefix[at])) {
-    throw new Refusal('Malformed', `${peer} is not the id of an Ed25519 peer; those begin with 12D3KooW`)
+    throw new Refusal('Malformed', `${peer} is not the id of an Ed25519 peer; Ed25519 peer ids begin with 12D3KooW`)
   }
   return publicKeyFromRaw(bytes.subarray(PEER_ID.length))
 }

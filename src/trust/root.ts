@@ -35,7 +35,9 @@ const MAX_ROOT_VERSION = 1_000_000
 const publicKeySchema = z.strictObject({
   keytype: z.literal('ed25519', 'only Ed25519 keys are supported'),
   scheme: z.literal('ed25519'),
-  keyval: z.strictObject({ public: z.string().regex(/^[0-9a-f]{64}$/, '32 bytes in lower-case hex') })
+  keyval: z.strictObject({
+    public: z.string().regex(/^[0-9a-f]{64}$/, 'a public key must be 64 lower-case hex digits')
+  })
 })
 
 const roleSchema = z
@@ -44,7 +46,7 @@ const roleSchema = z
       .array(hashSchema)
       .min(1)
       .max(MAX_SIGNATURES)
-      .refine((ids) => new Set(ids).size === ids.length, 'each key once'),
+      .refine((ids) => new Set(ids).size === ids.length, 'a key is listed more than once'),
     threshold: z.int().min(1)
   })
   .refine((role) => role.threshold <= role.keyids.length, 'the threshold is above the number of keys')
@@ -57,7 +59,7 @@ const rolesSchema = z
 const vouched = z
   .array(hashSchema)
   .max(MAX_VOUCHED)
-  .refine((hashes) => new Set(hashes).size === hashes.length, 'each hash once')
+  .refine((hashes) => new Set(hashes).size === hashes.length, 'a hash is listed more than once')
 
 /** Links a root to its parent, and lists the hashes of the older entries and statements that remain valid. */
 const rotationSchema = z.strictObject({ fleet: hashSchema, parent: hashSchema, entries: vouched, statements: vouched })
@@ -68,7 +70,9 @@ const rootSchema = z.strictObject({
   signed: z
     .strictObject({
       _type: z.literal(MetadataKind.Root),
-      spec_version: z.string().regex(/^1\.\d{1,3}(\.\d{1,3})?$/, 'TUF specification 1.x'),
+      spec_version: z
+        .string()
+        .regex(/^1\.\d{1,3}(\.\d{1,3})?$/, 'only version 1.x of the TUF specification is supported'),
       version: z.int().min(1).max(MAX_ROOT_VERSION),
       expires: expiresSchema,
       consistent_snapshot: z.boolean(),
@@ -77,7 +81,7 @@ const rootSchema = z.strictObject({
         .refine((keys) => Object.keys(keys).length <= 4 * MAX_SIGNATURES, 'too many keys')
         .refine(
           (keys) => Object.entries(keys).every(([id, key]) => keyIdOf(key) === id),
-          'a key id is the sha-256 of its key'
+          'a key id must be the SHA-256 hash of its key'
         ),
       roles: rolesSchema,
       [ROTATION_FIELD]: rotationSchema.optional(),
@@ -160,8 +164,8 @@ export function checkSignatures(
     const key = root?.metadata.signed.keys[keyid]
     if (key === undefined) {
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
-      const newer = isKnown ? '' : ', or give newer roots of the fleet ("upstart root show --out")'
-      const text = `${what}: key ${short} does not have the role "${role}" in ${nameOf(roots)}`
+      const newer = isKnown ? '' : ', or provide the newer roots of the fleet, which "upstart root show --out" exports'
+      const text = `${what}: key ${short} does not have the role "${role}" in ${formatRoots(roots)}`
       throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, {
         fix: `sign with a key that has this role${newer}`
       })
@@ -175,7 +179,7 @@ export function checkSignatures(
   }
 }
 
-const nameOf = (roots: readonly ParsedRoot[]): string => `root ${roots.map((one) => one.version).join(' or ')}`
+const formatRoots = (roots: readonly ParsedRoot[]): string => `root ${roots.map((one) => one.version).join(' or ')}`
 
 /** Counts the signatures made by keys of the role, and returns the count with the role's threshold. The signatures are not verified. */
 export function countSignatures(
@@ -197,7 +201,9 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
   const found = Object.keys(metadata.signatures).length
   const { threshold } = countSignatures(root, role, metadata)
   if (found === 0)
-    throw new Refusal('Unsigned', `${what}: it has no signature and needs ${threshold}`, { fix: 'use "upstart sign"' })
+    throw new Refusal('Unsigned', `${what}: it has no signature and needs ${threshold}`, {
+      fix: 'sign it with "upstart sign"'
+    })
   try {
     root.metadata.verifyDelegate(role, metadata)
   } catch (cause) {
@@ -217,9 +223,9 @@ function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, 
 export function openRoot(bytes: Uint8Array): ParsedRoot {
   const root = parseRoot(bytes)
   if (root.version !== 1) {
-    const text = `root.json: this is root ${root.version}, and trust begins with root 1`
+    const text = `root.json: this is root ${root.version}, but the chain of trust must begin with root 1`
     throw new Refusal('StaleParent', text, {
-      fix: `give the fleet's first root.json, or all its roots, as "upstart root show --out" writes them`
+      fix: `provide the fleet's first root.json, or the file with all roots that "upstart root show --out" writes`
     })
   }
   checkThreshold(root, 'root', root.metadata, 'root.json')
@@ -230,15 +236,15 @@ export function openRoot(bytes: Uint8Array): ParsedRoot {
 export function checkNext(before: ParsedRoot, next: ParsedRoot): void {
   const what = `root ${next.version}`
   if (next.rotation?.parent !== before.hash || next.version !== before.version + 1) {
-    const text = `${what}: it continues root ${next.rotation?.parent.slice(0, 12)}, but root ${before.version} here is ${before.hash.slice(0, 12)}`
+    const text = `${what}: its parent is ${next.rotation?.parent.slice(0, 12)}, but the known root ${before.version} is ${before.hash.slice(0, 12)}`
     throw new Refusal('StaleParent', text, { fix: 'create it again from the root that this peer has' })
   }
   const { metadata } = next
   if (Object.keys(metadata.signatures).length === 0)
     throw new Refusal(
       'Unsigned',
-      `${what}: it has no signature, and needs those of root ${before.version} and its own`,
-      { fix: 'use "upstart sign"' }
+      `${what}: it has no signature, and must be signed with both its own root keys and the root keys of root ${before.version}`,
+      { fix: 'sign it with "upstart sign"' }
     )
   checkSignatures([before, next], 'root', metadata, what)
   for (const root of [before, next]) {
@@ -283,16 +289,18 @@ export function signRoot(init: RootInit, signers: readonly Signer[]): Uint8Array
     keys,
     roles: { ...listedRoles, snapshot: listedRoles['root'], timestamp: listedRoles['root'] },
     ...(roles.admission === undefined ? { [OPEN_FIELD]: true } : {}),
-    ...(after === undefined ? {} : { [ROTATION_FIELD]: rotationOf(after) })
+    ...(after === undefined ? {} : { [ROTATION_FIELD]: buildRotation(after) })
   }
   return addRootSignatures(encode({ signatures: [], signed }), signers)
 }
 
-function rotationOf({ root, entries, statements }: NonNullable<RootInit['after']>): Rotation {
+function buildRotation({ root, entries, statements }: NonNullable<RootInit['after']>): Rotation {
   for (const [what, hashes] of Object.entries({ entries, statements })) {
     if (hashes.length <= MAX_VOUCHED) continue
     const text = `a root can vouch for at most ${MAX_VOUCHED} ${what}, not ${hashes.length}`
-    throw new Refusal('Oversize', text, { fix: 'make several roots in a row, and change the keys in the last' })
+    throw new Refusal('Oversize', text, {
+      fix: 'create several consecutive roots, and change the keys only in the last root'
+    })
   }
   return { fleet: root.fleet, parent: root.hash, entries: [...entries].sort(), statements: [...statements].sort() }
 }

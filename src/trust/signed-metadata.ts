@@ -26,18 +26,18 @@ export const TICKET_FIELD = 'x-upstart-ticket'
 
 export const expiresSchema = z
   .string()
-  .regex(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/, 'a time is written like 2030-01-31T12:00:00Z')
+  .regex(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/, 'a time must have the form 2030-01-31T12:00:00Z')
   .refine((time) => !Number.isNaN(Date.parse(time)), 'there is no such date')
 
 export const signaturesSchema = z
   .array(
     z.strictObject({
       keyid: hashSchema,
-      sig: z.string().regex(/^[0-9a-f]{128}$/, 'an Ed25519 signature is 128 lower-case hex digits')
+      sig: z.string().regex(/^[0-9a-f]{128}$/, 'an Ed25519 signature must be 128 lower-case hex digits')
     })
   )
   .max(MAX_SIGNATURES)
-  .refine((list) => new Set(list.map((one) => one.keyid)).size === list.length, 'one signature per key')
+  .refine((list) => new Set(list.map((one) => one.keyid)).size === list.length, 'a key has signed more than once')
 
 export const byKeyId = (a: { keyid: string }, b: { keyid: string }): number => (a.keyid < b.keyid ? -1 : 1)
 
@@ -53,7 +53,10 @@ const entrySchema = z.strictObject({
   signatures: signaturesSchema,
   signed: z
     .strictObject({ ...targetsFields, [UPGRADE_FIELD]: manifestSchema })
-    .refine((signed) => signed.version === signed[UPGRADE_FIELD].version, 'the version is that of the upgrade')
+    .refine(
+      (signed) => signed.version === signed[UPGRADE_FIELD].version,
+      'the version must equal the version of the upgrade'
+    )
 })
 
 const statementSchema = z.strictObject({
@@ -62,7 +65,7 @@ const statementSchema = z.strictObject({
     .strictObject({ ...targetsFields, [STATEMENT_FIELD]: statementBodySchema })
     .refine(
       (signed) => signed.version === signed[STATEMENT_FIELD].sequence,
-      'the version is the sequence of the statement'
+      'the version must equal the sequence number of the statement'
     )
 })
 
@@ -70,7 +73,10 @@ const ticketSchema = z.strictObject({
   signatures: signaturesSchema,
   signed: z
     .strictObject({ ...targetsFields, [TICKET_FIELD]: ticketBodySchema })
-    .refine((signed) => signed.version === signed[TICKET_FIELD].number, 'the version is the number of the ticket')
+    .refine(
+      (signed) => signed.version === signed[TICKET_FIELD].number,
+      'the version must equal the number of the ticket'
+    )
 })
 
 /** Signed metadata that matches its schema. Its signatures have not been verified. */
@@ -99,7 +105,7 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   const signatures = shape.signatures.toSorted(byKeyId)
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {
-    throw new Refusal('Oversize', `${what}: it has ${bytes.byteLength} bytes, and the limit is ${limit}`, {
+    throw new Refusal('Oversize', `${what}: it has ${bytes.byteLength} bytes, but the limit is ${limit}`, {
       fix: 'shorten its strings, or split it'
     })
   }
@@ -195,8 +201,8 @@ export function documentKind(bytes: Uint8Array): DocumentKind {
   if (value?.signed?.[UPGRADE_FIELD] !== undefined) return 'entry'
   if (value?.signed?.[STATEMENT_FIELD] !== undefined) return 'statement'
   if (value?.signed?.[TICKET_FIELD] !== undefined) return 'ticket'
-  throw new Refusal('Malformed', 'this is neither an upgrade entry, a statement nor a ticket', {
-    fix: 'make one with "upstart pack", "upstart roster" or "upstart admit"'
+  throw new Refusal('Malformed', 'this file is not an upgrade entry, a statement or a ticket', {
+    fix: 'create such a file with "upstart pack", "upstart roster" or "upstart admit"'
   })
 }
 

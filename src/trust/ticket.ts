@@ -25,7 +25,7 @@ export const ticketBodySchema = z.strictObject({
     .array(nameSchema)
     .min(1)
     .max(MAX_TICKET_CLASSES)
-    .refine((names) => new Set(names).size === names.length, 'each class once')
+    .refine((names) => new Set(names).size === names.length, 'a class is listed more than once')
     .nullable(),
   /** The labels that the peer may claim, or null if it may choose its own. */
   labels: z
@@ -61,7 +61,7 @@ export interface PeerClaims {
 /** @throws Refusal NotAdmitted if the ticket does not allow the peer's claims. */
 export function checkTicket(ticket: Ticket, { peer, labels, objects }: PeerClaims): void {
   const refuse = (text: string): never => {
-    throw new Refusal('NotAdmitted', `peer ${peer}: ${text}`, { fix: 'make another ticket with "upstart admit"' })
+    throw new Refusal('NotAdmitted', `peer ${peer}: ${text}`, { fix: 'create a new ticket with "upstart admit"' })
   }
   if (ticket.peer !== peer) refuse(`its ticket is for peer ${ticket.peer}`)
   if (ticket.as !== 'member') refuse('its ticket is for an operator, not for a peer')
@@ -69,5 +69,5 @@ export function checkTicket(ticket: Ticket, { peer, labels, objects }: PeerClaim
   const object = classes === null ? undefined : objects.find((name) => !classes.includes(name))
   if (object !== undefined) refuse(`its ticket does not allow it to host ${object}`)
   const label = admitted === null ? undefined : Object.keys(labels).find((name) => labels[name] !== admitted[name])
-  if (label !== undefined) refuse(`its ticket does not have its label ${label}=${labels[label]}`)
+  if (label !== undefined) refuse(`its ticket does not allow the label ${label}=${labels[label]}`)
 }

@@ -164,7 +164,7 @@ class RootChain implements Trust {
     this.#checkFleet(found.content.fleet, 'ticket')
     if (!this.isPrivate)
       throw new Refusal('WrongSignature', 'ticket: this fleet is open and has no tickets', {
-        fix: 'start the peer without one'
+        fix: 'start the peer without a ticket'
       })
     checkThreshold(this.root, 'admission', found.metadata, 'ticket')
     const ticket = { ...found.content, expires: found.expires, text }
@@ -180,20 +180,20 @@ class RootChain implements Trust {
     const known = this.roots[version - 1]
     if (known?.hash === next.hash) return this
     if (version > newest + 1) {
-      const text = `root ${version}: the newest root here is ${newest}`
-      throw new Refusal('StaleParent', text, { fix: `give root ${newest + 1} first` })
+      const text = `root ${version}: the newest known root is ${newest}`
+      throw new Refusal('StaleParent', text, { fix: `provide root ${newest + 1} first` })
     }
     checkNext(this.roots[version - 2]!, next)
     if (known === undefined) return new RootChain([...this.roots, next])
-    const text = `there are two roots ${version}, ${known.hash.slice(0, 12)} and ${next.hash.slice(0, 12)}: this peer keeps the first`
-    throw new Refusal('Fork', text, { fix: 'the holders of its keys must find out who signed the second' })
+    const text = `there are two roots with version ${version} (${known.hash.slice(0, 12)} and ${next.hash.slice(0, 12)}), and this peer keeps the first`
+    throw new Refusal('Fork', text, { fix: 'the holders of the root keys must find out who signed the second root' })
   }
 
   #checkFleet(found: string, what: string): void {
     const { fleet } = this
     if (found === fleet) return
-    const text = `${what}: it is for fleet ${found.slice(0, 16)}…, and this is fleet ${fleet.slice(0, 16)}…`
-    throw new Refusal('WrongFleet', text, { fix: "make it for this fleet's root.json" })
+    const text = `${what}: it is for fleet ${found.slice(0, 16)}…, but this is fleet ${fleet.slice(0, 16)}…`
+    throw new Refusal('WrongFleet', text, { fix: "create it again with this fleet's root.json" })
   }
 
   #entry(bytes: Uint8Array): Entry {

@@ -113,12 +113,12 @@ export function refusedPermission(target: LineageVersion, allowed: readonly stri
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
   if (findServer(target.upgrade) !== undefined && allowed.includes(OUTSIDE_NETWORK))
-    return `version ${target.version} is a server and needs the network of the host${PHRASES.notAllowed}; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in its --allow`
+    return `version ${target.version} is a server and needs the network of the host${PHRASES.notAllowed}; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in the peer's --allow`
   const refused = missingPermissions(needs, allowed)
   if (refused.length === 0) return undefined
   const what = refused.map((one) => (one === NETWORK ? 'the network' : one)).join(', ')
   const flags = refused.map((one) => `--allow ${one}`).join(' ')
-  return `version ${target.version} needs ${what}${PHRASES.notAllowed}; add it to "allow" in its configuration file, or restart it with ${flags}`
+  return `version ${target.version} needs ${what}${PHRASES.notAllowed}; add the permission to "allow" in the peer's configuration file, or restart the peer with ${flags}`
 }
 
 function callsOf(one: LineageVersion | undefined): { className: string; version: number }[] {

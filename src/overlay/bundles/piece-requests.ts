@@ -213,7 +213,7 @@ export class PieceRequests {
     const hasPromises = this.#bundles.some(({ requests }) => requests.some(isPromised))
     for (const bundle of wanted.sort((a, b) => a.priority - b.priority)) {
       if (this.#isReusing(bundle)) continue
-      const sources = this.#sourcesOf(bundle, now)
+      const sources = this.#listSources(bundle, now)
       for (; room > 0 && sources.some(isFree); room--) {
         const choice = choosePiece(unrequested(bundle), sources, this.#context.generator)
         if (choice === undefined) break
@@ -242,7 +242,7 @@ export class PieceRequests {
     return hasSome
   }
 
-  #sourcesOf(bundle: Bundle, now: number): Source[] {
+  #listSources(bundle: Bundle, now: number): Source[] {
     const most = this.#mostRequests(bundle)
     const sources: Source[] = []
     bundle.holders.forEach((pieces, peer) => {

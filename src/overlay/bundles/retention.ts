@@ -2,6 +2,10 @@
  * Decides which bundles a peer fetches, keeps and deletes (SPEC B1 to B6). A peer stores the bundles that it needs itself. It
  * also stores the bundles for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or return after
  * downtime.
+ *
+ * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
+ * is full, unneeded bundles are deleted at once, followed by the bundles that are kept for other peers. A needed bundle is
+ * never deleted.
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'

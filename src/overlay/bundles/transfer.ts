@@ -11,7 +11,7 @@ import type { Membership } from '../membership/membership.ts'
 import type { EventOf } from '../protocol/events.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { showsBundle } from '../protocol/version-status.ts'
+import { impliesBundle } from '../protocol/version-status.ts'
 import { announcementAt, EarlyAnnouncements, hasNews, needsNews } from './announcements.ts'
 import {
   type Bundle,
@@ -58,7 +58,7 @@ export class PieceTransfer {
   readonly #stored = new SmallMap<string, Stored>()
   /** The time of the next call to `ask`. */
   #askAt = NEVER
-  /** Increases when pieces arrive that this peer may not need: from an operator, or in response to an outdated request. */
+  /** Counts arrivals of pieces that this peer may not need. Such pieces come from an operator, or follow an outdated request. */
   arrivals = 0
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -217,9 +217,9 @@ export class PieceTransfer {
     const isLeaving = statements.leaveOrders(peer).length > 0
     for (const bundle of this.#bundles.values()) {
       const entry = log.at(bundle.version)
-      const hasAll = entry?.manifest.bundle.sha256 === bundle.table.sha256 && showsBundle(theirs, entry, log)
+      const hasAll = entry?.manifest.bundle.sha256 === bundle.table.sha256 && impliesBundle(theirs, entry, log)
       if (hasAll) this.noteSeeder(peer, bundle.table.sha256)
-      if (bundle.held.size === 0 || (hasAll && !isLeaving && showsBundle(own, entry, log))) continue
+      if (bundle.held.size === 0 || (hasAll && !isLeaving && impliesBundle(own, entry, log))) continue
       if (this.#maySend(peer, bundle)) outbox.sendMessage(peer, createHaveMessage(bundle))
     }
   }

@@ -2,6 +2,9 @@
  * The queue of pieces that other peers have requested (SPEC O7). Only a few pieces are handed to the driver at a time, because
  * concurrent pieces share the bandwidth and would all arrive late. A queued request can be withdrawn, and its receiver is told
  * how long it will wait. All times are in milliseconds.
+ *
+ * The rarest requested piece is sent first. The most recently served quarter of the receivers is skipped, so that no receiver
+ * starves.
  */
 import type { Outbox } from '../protocol/outbox.ts'
 

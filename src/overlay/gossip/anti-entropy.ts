@@ -271,7 +271,7 @@ export class AntiEntropy {
       this.#exchanges.set(from, 'met')
       this.#onOtherSide(now)
     }
-    const theirs = scopeOf(digest)
+    const theirs = readScope(digest)
     if (theirs.records === 'all') this.#schedule.onFullExchange(now)
     const order = this.#roots.compare(digest.root)
     const knowsTheirRoot = order === 'same' || order === 'behind'
@@ -392,8 +392,8 @@ export class AntiEntropy {
   }
 
   /**
-   * By now, some neighbours are spreading the updates. This peer tells the remaining neighbours only while its schedule waits
-   * for other peers.
+   * Drops the pending updates once the rounds are slow, because some neighbours are already spreading them. A peer whose
+   * schedule waits for other peers keeps its updates, and still tells the remaining neighbours.
    */
   #stopSpreading(): void {
     if (!this.#context.awaitsOthers()) this.#updates = undefined
@@ -401,7 +401,7 @@ export class AntiEntropy {
   }
 }
 
-const scopeOf = ({ slice, room }: Digest): Scope => ({
+const readScope = ({ slice, room }: Digest): Scope => ({
   statements: slice !== undefined && slice[0] >= slice[1] ? 'none' : 'all',
   records: room === 0 ? 'known' : 'all'
 })

@@ -181,8 +181,8 @@ export class ClockSkew {
     this.#isReported = true
     const by = `${formatDuration(Math.round(Math.abs(aheadMs) / 60_000) * 60_000)} ${aheadMs > 0 ? 'forward' : 'back'}`
     const isSigned = this.hostTimeAt(now) < this.#context.signedAt
-    const cause = isSigned ? 'it now shows a time before a known signature' : 'the neighbours do not agree'
-    const text = `the host's clock went ${by}, and ${cause}: this peer ignores the change; correct the host's clock`
+    const cause = isSigned ? 'the new time is earlier than a known signature' : 'the clocks of its neighbours disagree'
+    const text = `the host's clock jumped ${by}, but this peer ignores the change because ${cause}; correct the host's clock`
     this.#context.outbox.alarm('ClockJumped', text)
   }
 }

@@ -8,12 +8,12 @@ import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
 import { hashOf, type PeerTable } from './peer-table.ts'
 
 /** The role of a peer from this peer's point of view. `judged-peers.ts` decides which peers are pinned. */
-export type Role = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
+export type ViewRole = 'self' | 'member' | 'neighbour' | 'pinned' | 'stranger'
 
 export interface Roles {
   /** Half of a view may be pinned. This set lets the search for a stranger skip the pinned peers without reading their records. */
   readonly pinned: ReadonlySet<string>
-  of(record: PeerRecord): Role
+  of(record: PeerRecord): ViewRole
 }
 
 type Records = PeerTable<SignedRecord>
@@ -36,7 +36,7 @@ export const evictionRankOf = (signed: SignedRecord, salt: number): number =>
 /** Returns undefined if the view has only the peer's own record. */
 export function chooseVictim(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
   // The choice within a role is fixed, so that a record that was refused is not accepted later in place of another record.
-  const last = (role: Role): SignedRecord | undefined =>
+  const last = (role: ViewRole): SignedRecord | undefined =>
     records.values.findLast(({ record }) => roles.of(record) === role)
   return worstStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')
 }

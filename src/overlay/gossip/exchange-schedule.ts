@@ -51,7 +51,7 @@ export class ExchangeSchedule {
     return this.#intervalMs >= this.#context.limits.roundMaxMs
   }
 
-  /** Resets the back-off. After a broadcast, a large fleet waits longer: gossip retries lost messages for some seconds anyway. */
+  /** Resets the back-off. After a broadcast, a large fleet waits longer: gossipsub retries lost messages for several seconds. */
   restart(cause: 'change' | 'broadcast', now: number): void {
     const { fleet, limits } = this.#context
     const factor = cause === 'broadcast' && fleet.comparesSamples ? LARGE_GROWTH : 1

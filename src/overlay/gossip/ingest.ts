@@ -1,6 +1,9 @@
 /**
  * Verifies received entries, statements, records and annexes before they are stored or forwarded (SPEC T, O6). Refusals are
  * returned instead of thrown, so that `Peer` can decide whether to blame the sender.
+ *
+ * A sender of malformed or wrongly signed data is disconnected. Data that is signed with replaced keys is ignored without
+ * blame. A correctly signed entry that breaks a rule of the upgrade log raises an alarm.
  */
 import { attempt, Refusal } from '../../errors.ts'
 import type { Statement } from '../../statements/statement.ts'
@@ -133,7 +136,7 @@ export class Ingest {
   }
 
   #lapsed(what: string): Refusal {
-    const text = `${what} is signed by keys of an earlier root, which root ${this.#roots.head.version} does not cover`
+    const text = `${what} is signed with keys of an earlier root, and root ${this.#roots.head.version} no longer accepts these keys`
     return new Refusal('Lapsed', text, { fix: 'create it again, and sign it with keys of the newest root' })
   }
 
@@ -151,11 +154,11 @@ export class Ingest {
     const unknown = entry.manifest.replaces?.find((hash) => !this.#context.log.has(hash))
     if (unknown !== undefined) {
       const text = `version ${entry.version} replaces entry ${unknown.slice(0, 12)}, which is not known here`
-      return new Refusal('StaleParent', text, { fix: 'inject it at a peer that knows it' })
+      return new Refusal('StaleParent', text, { fix: 'inject the upgrade at a peer that knows the replaced entry' })
     }
     if (fork.length > 0) {
       const branches = fork.map((one) => one.hash.slice(0, 12)).join(' and ')
-      const text = `${on}the log forks into ${branches} at version ${fork[0]!.version}`
+      const text = `${on}the upgrade log forks into ${branches} at version ${fork[0]!.version}`
       return new Refusal('StaleParent', text, { fix: 'pack an upgrade on one branch that replaces both entries' })
     }
     const newest = `the newest entry is version ${head.version} (${head.hash.slice(0, 12)})`
@@ -185,14 +188,14 @@ export class Ingest {
       if (body.number !== newest + 1) {
         return new Refusal(
           'StaleParent',
-          `roster ${body.number} of group ${body.group}: the newest known here is ${newest}`,
+          `roster ${body.number} of group ${body.group}: the newest roster on this peer is ${newest}`,
           { fix: `sign roster ${newest + 1}` }
         )
       }
     }
     if (body.what === 'resume' && this.#context.statements.get(body.lifts)?.body.what !== 'pause') {
       return new Refusal('Malformed', `no pause ${body.lifts.slice(0, 12)} is known here`, {
-        fix: 'give the hash of a pause that "upstart status" shows'
+        fix: 'specify the hash of a pause that "upstart status" shows'
       })
     }
     const added = this.#addStatement(statement)

@@ -10,7 +10,7 @@ import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, type PeerRecord } from '../protocol/record.ts'
-import { holdsReady, statusIn } from '../protocol/version-status.ts'
+import { isReadyFor, statusIn } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
 import { countsFor, mayWriteOff, type PanelListener, PanelRanking } from './panel-ranking.ts'
 import { placeOf } from './places.ts'
@@ -51,7 +51,7 @@ export class JudgedPeers implements PanelListener {
   /** The panels of older upgrades, which schedules still evaluate. The least recently used panel comes first. */
   #unpinned: SmallMap<string, PanelRanking> | undefined
   #news: string[] = NONE
-  /** The time since which the peer has had a neighbour, as far as schedules have seen. */
+  /** The time since which the peer has had a neighbour, as observed by the evaluations of schedules. */
   #connectedSince: number | undefined
 
   constructor(context: PeerContext, view: Records, named: NamedSets) {
@@ -176,7 +176,7 @@ export class JudgedPeers implements PanelListener {
     if (readiness.length === 0) return false
     const last = this.#view.get(self)
     const isReady = (record: typeof present | undefined, { object, entry }: Judged): boolean =>
-      record?.objects[object] !== undefined && holdsReady(record, object, entry)
+      record?.objects[object] !== undefined && isReadyFor(record, object, entry)
     return readiness.some((one) => isReady(last, one) !== isReady(present, one))
   }
 
@@ -253,7 +253,7 @@ export class JudgedPeers implements PanelListener {
         (of === 'group' ? record.group === group : this.#context.isNeighbour(record.peer))
       if (!isCounted || !countsFor(object, record, statements)) continue
       counts.known += 1
-      if (holdsReady(record, object, entry)) counts.ready += 1
+      if (isReadyFor(record, object, entry)) counts.ready += 1
     }
     if (of === 'group' && group !== null) counts.known = Math.max(counts.known, this.#countMembers(group))
     return counts

@@ -1,5 +1,5 @@
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { newestKeptEntry } from '../protocol/snapshot.ts'
+import { newestStoredVersion } from '../protocol/snapshot.ts'
 
 const KEY = 'named'
 /** This exceeds the total number of sets in the newest schedules, because one schedule names at most 16 sets. */
@@ -26,7 +26,7 @@ export class NamedSets {
     this.#context = context
     this.#known = (snapshot.get(KEY) as number[] | undefined) ?? []
     const peer = snapshot.get('peer') as { notedAfter?: number } | undefined
-    this.before = peer === undefined ? 0 : (peer.notedAfter ?? newestKeptEntry(snapshot))
+    this.before = peer === undefined ? 0 : (peer.notedAfter ?? newestStoredVersion(snapshot))
   }
 
   /** Notes that the set has a member. */

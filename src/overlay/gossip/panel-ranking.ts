@@ -23,7 +23,7 @@ export interface PanelListener extends PinListener {
 export const mayWriteOff = (statements: StatementSet): boolean =>
   statements.mayHave('leave') || statements.mayHave('exclude')
 
-/** S9: a peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator. */
+/** A peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator (S9). */
 export function countsFor(object: string, record: PeerRecord, statements: StatementSet): boolean {
   if (record.objects[object] === undefined || hasLeft(record)) return false
   return !mayWriteOff(statements) || !isWrittenOff(record, statements)

@@ -1,4 +1,9 @@
-/** Rankings of peers. Every peer computes the same order, so that all views pin the same records (SPEC O9, O25). */
+/**
+ * Rankings of peers. Every peer computes the same order, so that all views pin the same records (SPEC O9, O25).
+ *
+ * Peers are ordered by their place, which is a hash of the upgrade and the peer id (`places.ts`). The peers with the lowest
+ * places are pinned.
+ */
 import type { Candidate } from '../../schedule/peer-sample.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -124,7 +129,7 @@ export abstract class Ranking {
   }
 }
 
-/** O25: the peers whose objects are the most versions behind. Each missing version lowers a peer's place by one. */
+/** Ranks the peers whose objects are the most versions behind (O25). Each missing version lowers a peer's place by one. */
 export class FurthestBehind extends Ranking {
   protected rank(record: PeerRecord): number | undefined {
     const behind = versionsBehind(record, this.context.log.schema)

@@ -1,6 +1,9 @@
 /**
  * This peer's copy of the chain of trust roots (SPEC T13 to T16, O27). As in TUF, each root signs the next root, and a peer
  * never returns to an older root.
+ *
+ * If two valid roots have the same version, the peer keeps the root that it saw first and raises an alarm. It also raises an
+ * alarm two weeks before the newest root expires, and again at the expiry.
  */
 import { attempt, Refusal } from '../../errors.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
@@ -122,7 +125,7 @@ export class Roots {
     if (next instanceof Refusal) return next
     const { root } = next
     if (next === this.#trust)
-      return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, which already knew the given root`
+      return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, and the peer already knew the submitted root`
     if (root.expires <= this.#context.unixTime() && root.version > this.#trust.root.version)
       return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'create a root with a later expiry' })
     this.receive(bytes)
@@ -172,8 +175,8 @@ export class Roots {
     this.#warned = warning
     const text =
       time >= expires
-        ? `root ${version} has expired: objects keep serving, but peers accept no new upgrade until its key holders sign the next root ("upstart root rotate")`
-        : `root ${version} expires at ${new Date(expires).toISOString()}: after that, peers accept no new upgrade; have its key holders sign the next root ("upstart root rotate")`
+        ? `root ${version} has expired, so peers accept no new upgrades, although objects keep serving; have the key holders sign the next root with "upstart root rotate"`
+        : `root ${version} expires at ${new Date(expires).toISOString()}, and peers will then accept no new upgrades; have the key holders sign the next root with "upstart root rotate"`
     this.#context.outbox.alarm(time >= expires ? 'RootExpired' : 'RootExpires', text)
     return next
   }

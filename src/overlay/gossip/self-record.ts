@@ -6,11 +6,12 @@
  * `duplicate-election.ts` decides which of them stays.
  */
 import { Refusal } from '../../errors.ts'
+import { NOT_UPGRADED } from '../../schedule/verdict.ts'
 import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { boundedObjects, type ObjectRecord, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
-import { gotWorse } from '../protocol/version-status.ts'
+import { callsGotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
 
 export const SNAPSHOT_FORMAT = 1
@@ -67,7 +68,7 @@ export class SelfRecord {
     if (meta.format !== SNAPSHOT_FORMAT) {
       throw new Refusal(
         'DamagedStore',
-        `the snapshot has format ${meta.format}, this release reads ${SNAPSHOT_FORMAT}`,
+        `the snapshot has format ${meta.format}, but this release reads format ${SNAPSHOT_FORMAT}`,
         { fix: 'use the release that wrote it, or a newer one' }
       )
     }
@@ -213,6 +214,10 @@ export class SelfRecord {
 /** The kinds of reason that concern many peers. Their text names a changing selection of those peers. */
 const OF_MANY: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass', 'any', 'guard', 'label'])
 
+/** These match the parts of a reason that change often. The first group matches timestamps, which are kept. */
+const FIGURES = /(\d{4}-\d\d-\d\dT[\d:]+Z)|\d+/g
+const FIGURES_AND_PEERS = new RegExp(`${FIGURES.source}|…\\w+( ${NOT_UPGRADED}.*$)?`, 'g')
+
 /** Says which peers need a changed record soon. The other peers receive it through anti-entropy. */
 export interface RecordChange {
   /** The peer's group acts on permit changes, and on a member that starts or stops serving. */
@@ -232,7 +237,7 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     const before = last.objects[name]
     if (now === before) continue
     if (before?.serving !== now.serving) forGroup = true
-    const isHealthChanged = before?.crashes !== now.crashes || gotWorse(before?.calls) !== gotWorse(now.calls)
+    const isHealthChanged = before?.crashes !== now.crashes || callsGotWorse(before?.calls) !== callsGotWorse(now.calls)
     if (!same(before?.failed, now.failed) || isHealthChanged || isDown(before) !== isDown(now)) forAll = true
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
@@ -251,9 +256,7 @@ const isDown = (one: ObjectRecord | undefined): boolean =>
  */
 function isEquivalent(a: ObjectRecord, b: ObjectRecord): boolean {
   const kind = a.why?.kind ?? ''
-  const figures = OF_MANY.has(kind)
-    ? /(\d{4}-\d\d-\d\dT[\d:]+Z)|…\w+( does not run it yet.*$)?|\d+/g
-    : /(\d{4}-\d\d-\d\dT[\d:]+Z)|\d+/g
+  const figures = OF_MANY.has(kind) ? FIGURES_AND_PEERS : FIGURES
   const plain = (reason: string) => reason.replace(figures, (_, moment?: string) => moment ?? '#')
   return (
     isSameState(a, b) &&

@@ -16,7 +16,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isNewer, type PeerRecord, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import { Annexes, type AnnexStamp, NO_ANNEXES } from './annexes.ts'
 import type { Census } from './census.ts'
-import { chooseVictim, evictionRankOf, type Role, type Roles, rankOf, worstStranger } from './eviction.ts'
+import { chooseVictim, evictionRankOf, type Roles, rankOf, type ViewRole, worstStranger } from './eviction.ts'
 import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
@@ -245,7 +245,7 @@ export class View {
     return { pinned: this.judged.pinned, of: (record) => this.#roleOf(record) }
   }
 
-  #roleOf(record: PeerRecord): Role {
+  #roleOf(record: PeerRecord): ViewRole {
     if (record.peer === this.#context.self) return 'self'
     if (this.#isMember(record)) return 'member'
     if (this.#context.isNeighbour(record.peer)) return 'neighbour'

@@ -18,7 +18,7 @@ import {
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerRecord } from '../protocol/record.ts'
-import { gotWorse, statusIn } from '../protocol/version-status.ts'
+import { callsGotWorse, statusIn } from '../protocol/version-status.ts'
 import { keyOf } from './census-line.ts'
 
 /** Only this many of the newest upgrades of each kind are watched. */
@@ -54,7 +54,7 @@ export function isAlarming(schema: Schema, record: PeerRecord): boolean {
     if (seen === undefined) continue
     const { state } = statusIn(record, object, entry)
     if (state === 'failed' || state === 'sick') return true
-    if (seen.version === entry.version && gotWorse(seen.calls)) return true
+    if (seen.version === entry.version && callsGotWorse(seen.calls)) return true
   }
   return false
 }

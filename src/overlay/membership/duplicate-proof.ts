@@ -47,7 +47,10 @@ export class Inquiry {
   receive(bytes: Uint8Array): Attestation {
     const answer = this.#form.open(bytes)
     if (answer.peer !== this.#peer || answer.over !== this.#form.hash(this.#chain.at(-1)!))
-      throw new Refusal('Malformed', `the attestation is not a response to the challenge that ${this.#peer} was sent`)
+      throw new Refusal(
+        'Malformed',
+        `the attestation is not a response to the challenge that was sent to ${this.#peer}`
+      )
     this.#answers.push(answer)
     this.#chain.push(bytes)
     return answer

@@ -76,7 +76,12 @@ export class GroupSearch {
   disconnectDialled(): void {
     const peer = this.#dialled
     if (this.#context.isNeighbour(peer) || !this.#context.isConnected(peer)) return
-    this.#context.outbox.send({ type: 'disconnect', peer, reason: 'it was asked for members of a group', blame: false })
+    this.#context.outbox.send({
+      type: 'disconnect',
+      peer,
+      reason: 'the connection was only needed to search for group members',
+      blame: false
+    })
   }
 
   #next(): string | undefined {

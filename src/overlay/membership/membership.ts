@@ -2,6 +2,9 @@
  * Membership as in HyParView (SPEC O2, O10 to O12). A peer has an active view of neighbours and a passive view of contacts,
  * which is refreshed by shuffles. In addition to what the HyParView paper describes, this class searches for the members of the
  * peer's group, and probes peers that have been silent for a long time.
+ *
+ * A peer that has been silent for `silentMs` (three days by default) is dialled, and its record is dropped if the dial fails.
+ * The records of neighbours and group members are never dropped for silence.
  */
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { View } from '../gossip/view.ts'

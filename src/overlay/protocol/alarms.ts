@@ -19,7 +19,7 @@ const OWN_ALARMS = {
   StateKept: {
     meaning:
       'A version failed after it had run with network access and changed its state. If clients connect to it directly, that state may hold acknowledged writes, so the peer keeps it.',
-    fix: 'Recover those writes from the directory that the alarm names, and then delete it. To prevent this, declare the program as a server.'
+    fix: 'Recover those writes from the directory that the alarm names, and then delete the directory. To prevent this situation, declare the program as a server.'
   },
   ObjectFailing: {
     meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
@@ -37,7 +37,7 @@ const OWN_ALARMS = {
   },
   SimulationQuarantined: {
     meaning: 'An adapter broke a rule and was stopped permanently. The object itself keeps serving.',
-    fix: 'Replace the version that contains the adapter. If it serves a newer version, `upstart retry VERSION --discard-future` restarts it without its state.'
+    fix: 'Replace the version that contains the adapter. If the adapter serves a newer version, `upstart retry VERSION --discard-future` restarts the adapter without its state.'
   },
   DiscardFailed: {
     meaning: 'The state of a discarded adapter could not be deleted.',
@@ -77,12 +77,12 @@ const OWN_ALARMS = {
   },
   DuplicateIdentity: {
     meaning: 'Another process runs with the identity of this peer. One of the two serves, and neither upgrades.',
-    fix: 'Stop the copy, move its data directory away, and start it again: it then creates a new identity.'
+    fix: 'Stop the duplicate process, move its data directory elsewhere, and start the process again. It then creates a new identity.'
   },
   Restored: {
     meaning:
       'The data of this peer was restored from a backup. The alarm shows the time of the backup, and clears after a day.',
-    fix: 'No action is needed if you restored it. Writes since the backup are lost, unless another member of its group has them.'
+    fix: 'No action is needed if you restored the backup. Writes since the backup are lost, unless another member of its group has them.'
   }
 } as const satisfies Record<string, AlarmMeaning>
 

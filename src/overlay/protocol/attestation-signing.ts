@@ -16,7 +16,7 @@ export function attestationForm(fleet: string, seed?: Uint8Array): AttestationFo
   return {
     hash: sha256,
     seal(attestation) {
-      if (signer === undefined) throw new Error('a form without a key cannot seal')
+      if (signer === undefined) throw new Error('an attestation cannot be signed without the peer’s key')
       return seal(encode(attestation), signer, domain)
     },
     open: (bytes) => unseal(format, keyOf, bytes)

@@ -18,7 +18,7 @@ export const ROLES = ['undecided', 'staying', 'stopped'] as const
 export const attestationSchema = z.object({
   peer: peerIdSchema,
   /** A random number that the process chose when it started. */
-  process: z.string().regex(/^[0-9a-f]{16}$/, 'a process number is 16 lower-case hex digits'),
+  process: z.string().regex(/^[0-9a-f]{16}$/, 'a process number must be 16 lower-case hex digits'),
   /** The number of attestations that the process has made, including this one. */
   count: count.min(1),
   /** The uptime of the process, measured by a monotonic clock. */

@@ -11,7 +11,7 @@ export const WINDOW_MS = 5_000
 const FIRST_BOUND_MS = 0.125
 const PER_DOUBLING = 4
 const LAST_BUCKET = 79
-/** One p99 counts as higher than another only if the difference exceeds this many standard deviations of each. */
+/** One p99 counts as higher than another only if their ranges do not overlap. Each range extends this many standard deviations. */
 const LATENCY_DEVIATIONS = 3
 
 /** The counts can be fractions, because old calls are given less weight. */

@@ -125,7 +125,7 @@ export const targetOf = (phase: Phase): number => ('target' in phase ? phase.tar
  * @param inPlace the earlier attempt whose directory a server keeps (X3). By default, the directory of this attempt is used.
  */
 export function commit(state: ObjectState, inPlace?: number): ObjectState {
-  if (state.phase.name !== 'proving') throw new Error(`commit of ${state.object} while ${state.phase.name}`)
+  if (state.phase.name !== 'proving') throw new Error(`${state.object} cannot commit in the phase ${state.phase.name}`)
   const { target, entry, attempt } = state.phase
   const next = enter(state, { name: 'activating', target, entry, attempt })
   return {
@@ -143,17 +143,17 @@ const above = <Value>(byVersion: Readonly<Record<number, Value>>, target: number
   Object.fromEntries(Object.entries(byVersion).filter(([version]) => Number(version) > target))
 
 /** Starts a rollback to the old version without recording a failure of the new version (L4). */
-export function goBack(state: ObjectState, reason: string): ObjectState {
-  if (!('attempt' in state.phase)) throw new Error(`${state.object} cannot go back while ${state.phase.name}`)
+export function beginRollback(state: ObjectState, reason: string): ObjectState {
+  if (!('attempt' in state.phase)) throw new Error(`${state.object} cannot roll back in the phase ${state.phase.name}`)
   const { target, entry, attempt } = state.phase
   return enter(state, { name: 'returning', target, entry, attempt, reason })
 }
 
 /** Records that the target version has failed, and starts a rollback unless the object was still waiting (L5). */
 export function fail(state: ObjectState, reason: string, retries: number): ObjectState {
-  const next = state.phase.name === 'waiting' ? enter(state, { name: 'idle' }) : goBack(state, reason)
+  const next = state.phase.name === 'waiting' ? enter(state, { name: 'idle' }) : beginRollback(state, reason)
   if (!('entry' in state.phase))
-    throw new Error(`${state.object} has nothing that could fail while ${state.phase.name}`)
+    throw new Error(`${state.object} has no upgrade that could fail in the phase ${state.phase.name}`)
   const { target, entry } = state.phase
   const others = state.failures.filter((one) => one.entry !== entry)
   const failures = [...others, { version: target, entry, reason, retries }].slice(-8)
@@ -163,7 +163,7 @@ export function fail(state: ObjectState, reason: string, retries: number): Objec
 /** Repeats an interrupted step in a new attempt. Returns undefined after too many interruptions (L20). */
 export function repeat(state: ObjectState): ObjectState | undefined {
   const { phase } = state
-  if (!('attempt' in phase)) throw new Error(`${state.object} has nothing to repeat while ${phase.name}`)
+  if (!('attempt' in phase)) throw new Error(`${state.object} has no step to repeat in the phase ${phase.name}`)
   const interruptions = state.interruptions + 1
   if (interruptions >= MOST_INTERRUPTIONS) return undefined
   const { target, entry } = phase

@@ -43,7 +43,10 @@ const MAX_DIGEST = 4096
 export const MAX_SLICES = 1_000_000
 
 const sketch = z
-  .custom<Uint8Array>((value) => value instanceof Uint8Array && value.byteLength === SKETCH_BYTES, 'a sketch')
+  .custom<Uint8Array>(
+    (value) => value instanceof Uint8Array && value.byteLength === SKETCH_BYTES,
+    `expected a sketch of ${SKETCH_BYTES} bytes`
+  )
   .optional()
 /** There is one line for each counted version. */
 const censusLines = z

@@ -58,7 +58,7 @@ export class PeerContext {
   allowed: readonly string[] | undefined
   /** The fields of this peer's annex. */
   annex: AnnexFields
-  /** `membership/neighbours.ts` maintains these two lists. Each change creates a new array, so callers can iterate safely. */
+  /** `membership/neighbours.ts` maintains `connected` and `neighbours`. Each change creates a new array, so callers can iterate safely. */
   connected = NO_PEERS
   #neighbours = NO_PEERS
   /** `gossip/view.ts` maintains this field. */

@@ -83,11 +83,12 @@ export function unseal<Body extends { readonly peer: string }>(
   bytes: Uint8Array
 ): Body {
   checkSize(bytes, maxBytes, what)
-  if (bytes.byteLength <= SIGNATURE_BYTES) throw new Refusal('Malformed', `${what}: shorter than its signature`)
+  if (bytes.byteLength <= SIGNATURE_BYTES)
+    throw new Refusal('Malformed', `${what}: it is too short to contain a signature and a body`)
   const json = bytes.subarray(SIGNATURE_BYTES)
   const body = parseAs(schema, decode(json, maxBytes, what), what)
   if (!verifyEd25519(keyOf(body.peer), message(domain, json), bytes.subarray(0, SIGNATURE_BYTES)))
-    throw new Refusal('WrongSignature', `${what}: not signed by ${body.peer}, the peer that it names`)
+    throw new Refusal('WrongSignature', `${what}: it names peer ${body.peer}, but is not signed by that peer`)
   return body
 }
 
@@ -123,7 +124,7 @@ export function authority(trust: Trust, peerKey: Uint8Array): Authority & { read
     opened: WeakMap<Uint8Array, Signed>,
     said: Body
   ): Uint8Array => {
-    if (said.peer !== peer) throw new Error(`a peer speaks for itself: ${peer} cannot seal the ${what} of ${said.peer}`)
+    if (said.peer !== peer) throw new Error(`peer ${peer} cannot sign the ${what} of another peer (${said.peer})`)
     const body = encode(said)
     checkSize(body, maxBytes - SIGNATURE_BYTES, what)
     const bytes = seal(body, signer, domain)

@@ -51,7 +51,7 @@ export const phaseSchema = z.enum(PHASES)
 
 const callsSchema = z
   .strictObject({ calls: z.int().min(1).max(Number.MAX_SAFE_INTEGER), failed: count })
-  .refine(({ calls, failed }) => failed <= calls, 'no more calls fail than are made')
+  .refine(({ calls, failed }) => failed <= calls, 'the number of failed calls exceeds the number of calls')
 
 export const objectRecordSchema = z.strictObject({
   /** The current version, and the first 16 hex digits of its entry's hash. The version is 0 before the first install. */

@@ -41,7 +41,7 @@ export const keptBytes = (snapshot: Snapshot, prefix: string): Uint8Array[] =>
   [...entriesUnder(snapshot, prefix)].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, value]) => value as Uint8Array)
 
 /** Returns the highest version of any entry in the snapshot, or 0 if there is none. */
-export const newestKeptEntry = (snapshot: Snapshot): number =>
+export const newestStoredVersion = (snapshot: Snapshot): number =>
   entriesUnder(snapshot, 'entry/').reduce((newest, [key]) => Math.max(newest, Number(key.split('/', 2)[1])), 0)
 
 /** Yields the state of each object that a peer with these classes hosts, including objects that are new in the upgrade log. */

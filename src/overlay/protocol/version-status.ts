@@ -29,7 +29,7 @@ export function statusIn(
 }
 
 /** Whether the peer has verified the bundle, and its object is waiting for the upgrade, is upgrading, or has upgraded. */
-export function holdsReady(record: Shows, object: string, entry: Entry): boolean {
+export function isReadyFor(record: Shows, object: string, entry: Entry): boolean {
   const { state } = statusIn(record, object, entry)
   const { phase, target } = record.objects[object]!
   if (state === 'failed' || state === 'sick') return false
@@ -40,7 +40,7 @@ export function holdsReady(record: Shows, object: string, entry: Entry): boolean
 const UNREADY: ReadonlySet<string> = new Set(['fetching', 'returning'])
 
 /** Whether the record implies that the peer has the complete bundle, because an object runs the version or is ready to install it. */
-export function showsBundle(record: Shows | undefined, { version, hash }: Entry, log: UpgradeLog): boolean {
+export function impliesBundle(record: Shows | undefined, { version, hash }: Entry, log: UpgradeLog): boolean {
   // On another branch of a fork, the same number means a different version.
   if (record === undefined || log.at(record.head.version)?.hash !== record.head.hash) return false
   const { objects } = record
@@ -56,7 +56,7 @@ export function showsBundle(record: Shows | undefined, { version, hash }: Entry,
  * Whether a peer's calls may help to trigger a guard, so that its record must spread quickly (S23). The test is deliberately
  * loose, because guards add up the calls of many peers. Use `failsMore` for a verdict on a single peer.
  */
-export function gotWorse(calls: ObjectRecord['calls']): boolean {
+export function callsGotWorse(calls: ObjectRecord['calls']): boolean {
   if (calls === undefined) return false
   const { now, before } = calls
   return now.failed > 1 + (2 * now.calls * before.failed) / before.calls || failsMore(now, before)

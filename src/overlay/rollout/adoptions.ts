@@ -81,7 +81,7 @@ export class AdoptedClasses {
     const adoption = this.#adoptions.get(object)
     if (adoption === undefined || adoption.step === 'given' || adoption.step === 'prepared') return undefined
     if (adoption.step === 'returned')
-      return `its data returns to the service that had it: upstart adopt ${object} --undo`
+      return `its data is being returned to the original service: upstart adopt ${object} --undo`
     const failure = adoption.failure === undefined ? '' : ` (${PHRASES.adoptionFailed}: ${adoption.failure})`
     return `waits for the data of the service that runs on this host: upstart adopt ${object}${failure}`
   }
@@ -116,11 +116,12 @@ export class AdoptedClasses {
           return `${name} is installed, and has the data; repeat the command to complete the adoption`
         // `upstart adopt` also cancels after a failed installation, so keep the reason for that failure.
         const failed = step === 'awaited' ? this.#adoptions.get(name)! : {}
-        object?.cancel('the adoption was given up')
+        object?.cancel('the adoption was cancelled')
         return this.#set(name, { ...failed, step: 'awaited' })
       }
       case 'begin-empty':
-        if (step !== 'awaited') return `${name} has the data of a service; take it back with --undo`
+        if (step !== 'awaited')
+          return `${name} already has the data of a service; use --undo to return the data to the service`
         return this.#forget(name)
       case 'stop':
         return step === 'returned' ? undefined : this.#stop(name, object, discardFuture === true)
@@ -129,7 +130,7 @@ export class AdoptedClasses {
         object!.start()
         return this.#set(name, { step: 'given' })
       case 'release':
-        if (step !== 'returned') return current === null ? undefined : `${name} still serves; stop it first`
+        if (step !== 'returned') return current === null ? undefined : `${name} is still serving; stop it first`
         object!.empty()
         return this.#set(name, { step: 'awaited' })
     }
@@ -145,9 +146,9 @@ export class AdoptedClasses {
     const { current, phase, futures } = object.state
     const first = adoptedVersion(this.#log, object.state.object)
     if (current.entry !== first?.entry.hash && !this.#isRolledBack(object.state, first))
-      return `version ${current.version} of ${name} is committed here, and the service cannot read its data; only an upgrade that replaces it can undo this`
+      return `version ${current.version} of ${name} is committed here, and the service cannot read its data; to roll back, ship an upgrade that replaces this version`
     if ('attempt' in phase)
-      return `version ${phase.target} of ${name} is being installed; stop that first: upstart abort ${phase.target}`
+      return `version ${phase.target} of ${name} is being installed; abort that upgrade first: upstart abort ${phase.target}`
     if (futures.length > 0 && !discardsFuture)
       return `callers of version ${futures.at(-1)} may have written data that the service cannot read; to discard that data, add --discard-future`
     this.#set(name, { step: 'returned' })
@@ -190,7 +191,7 @@ export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
-  `this peer does not wait for the data of ${name}; start a peer that has no data of this class with --adopt ${name}`
+  `this peer is not set up to adopt ${name}; pass --adopt ${name} to a peer that has no data of this class yet`
 
 /** Returns the version that reads the service's data, which is the first version that has not been replaced. */
 export const adoptedVersion = ({ schema }: UpgradeLog, object: string): LineageVersion | undefined =>

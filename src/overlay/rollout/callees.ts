@@ -63,13 +63,13 @@ export class Callees {
         continue
       if (found.serving && found.lowest <= callee.version && callee.version <= found.highest) return undefined
       areKnown = true
-      if (failureOf(found, callee) !== undefined) failed.push(record.peer)
+      if (findFailure(found, callee) !== undefined) failed.push(record.peer)
     }
     if (!areKnown || (failed.length === 0 && callee.upgrade.future !== null)) return undefined
     const reading = fleet.estimatesByCensus ? this.#census.read(callee.entry, callee.object, time) : undefined
     if (reading !== undefined && reading.reached > 0) return undefined
     const name = `${callee.className} ${callee.version}`
-    const end = failed.length === 0 ? '' : ', and some rolled back from it'
+    const end = failed.length === 0 ? '' : ', and some peers rolled it back'
     const sentence = `waits for ${name}, which its code calls: no known peer serves it${end}`
     return { kind: 'turn', sentence, peers: failed.slice(0, MAX_NAMED) }
   }
@@ -89,14 +89,15 @@ function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {
     kind: 'turn',
     sentence: `waits for ${name}, which its code calls: ${because}`
   })
-  if (hosted.version >= callee.version) return hosted.serving ? undefined : turn('it does not serve here')
-  const failure = failureOf(hosted, callee)
-  if (failure !== undefined) return turn(`it rolled back here (${failure.reason})`)
+  if (hosted.version >= callee.version)
+    return hosted.serving ? undefined : turn('that version is not serving on this peer')
+  const failure = findFailure(hosted, callee)
+  if (failure !== undefined) return turn(`that version was rolled back on this peer (${failure.reason})`)
   // If the callee has a future simulation object, the simulation object serves the calls until the callee has upgraded.
-  return callee.upgrade.future === null ? turn('it goes first') : undefined
+  return callee.upgrade.future === null ? turn('that class upgrades first') : undefined
 }
 
-const failureOf = ({ version, failed }: ObjectRecord, callee: Callee) =>
+const findFailure = ({ version, failed }: ObjectRecord, callee: Callee) =>
   version < callee.version ? failed.find((one) => one.version === callee.version) : undefined
 
 /** A cache of the callees of each upgrade, which all peers in a process share. */

@@ -104,7 +104,7 @@ export class Decision {
     if (!verdict.go && !isHastened) return verdict
     // A member leaves only after it has released its permit, and a stranded member releases its permit only after the rollback.
     const mustRecover = isStranded && state.awaitsReady === true
-    if (host.departure.isOrdered && !mustRecover)
+    if (host.departure.isRequested && !mustRecover)
       return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })
     if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
     const obstacle = this.#owner.obstacle(target.version)

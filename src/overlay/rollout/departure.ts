@@ -59,8 +59,8 @@ export class Departure {
   }
 
   /** Whether this peer has been told to leave. If so, it starts no upgrade. */
-  get isOrdered(): boolean {
-    return this.#orders().length > 0
+  get isRequested(): boolean {
+    return this.#pendingCommands().length > 0
   }
   /** The number of `leave` commands that earlier runs carried out. */
   get obeyed(): number {
@@ -82,16 +82,16 @@ export class Departure {
     // No other member remains that could need this peer's grant.
     if (others.length === 0) return undefined
     if (others.length < members.length)
-      return `waits for a roster of group ${group} without it; sign one with "upstart leave" or "upstart roster"`
+      return `waits for a roster of group ${group} that omits this peer; sign the roster with "upstart leave" or "upstart roster"`
     const successors = others.filter((peer) => this.#hasTakenOver(peer, newest))
     if (permit.adopted < newest || successors.length === 0)
-      return `waits until a member of roster ${newest} of group ${group} has adopted it: ${peersInReason(...others)}`
+      return `waits until one of these members of group ${group} has adopted roster ${newest}: ${peersInReason(...others)}`
     // This peer cannot resend the release of its permit after it has left, so members that are unreachable now must learn of
     // the release from another member.
     const uninformed = others.filter((peer) => this.#countsGrant(peer))
     const isPassedOn = successors.some((peer) => !uninformed.includes(peer))
     if (isPassedOn && !uninformed.some((peer) => this.#context.isConnected(peer))) return undefined
-    return `waits until ${peersInReason(...uninformed)} received the release of its permit`
+    return `waits for ${peersInReason(...uninformed)} to learn that it has released its permit`
   }
 
   /**
@@ -121,7 +121,7 @@ export class Departure {
   tick(now: number): number {
     if (this.#endsAt === undefined) return Number.POSITIVE_INFINITY
     if (now < this.#endsAt) return this.#endsAt
-    const hashes = this.#orders().map(({ hash }) => hash)
+    const hashes = this.#pendingCommands().map(({ hash }) => hash)
     if (hashes.length === 0) return Number.POSITIVE_INFINITY
     this.#obeyed = [...this.#obeyed, ...hashes].slice(-MAX_OBEYED)
     this.#context.outbox.persist('left', this.#obeyed)
@@ -130,7 +130,7 @@ export class Departure {
     return Number.POSITIVE_INFINITY
   }
 
-  #orders(): readonly Statement[] {
+  #pendingCommands(): readonly Statement[] {
     const stated = this.#context.statements.leaveOrders(this.#context.self)
     return stated.length === 0 ? stated : stated.filter(({ hash }) => !this.#obeyed.includes(hash))
   }

@@ -186,7 +186,7 @@ export class FutureSos {
     const loaded = this.loaded()
     if (loaded.length === 0) return
     this.#keepWithheld(this.#owner.state.futures)
-    const text = `crashed ${deaths} times; it is started without the adapter for version ${loaded.join(', ')}`
+    const text = `crashed ${deaths} times, so it is restarted without the adapter for version ${loaded.join(', ')}`
     this.#alarm('SimulationWithheld', text)
   }
 

@@ -1,6 +1,9 @@
 /**
  * Collects the evidence for guards, which is the health of an upgrade on other peers (SPEC S22). Failures are counted in the
  * view. In a fleet larger than the view, the census estimates them too (O24).
+ *
+ * This file only counts. `findHalt` in `schedule/guard.ts` compares the counts with the guard's limits. Peers that have left
+ * the fleet or were excluded are not counted.
  */
 
 import {
@@ -21,7 +24,7 @@ import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord } from '../protocol/record.ts'
 import { type TrafficReport, trafficAt } from '../protocol/traffic-report.ts'
-import { gotWorse, statusIn } from '../protocol/version-status.ts'
+import { callsGotWorse, statusIn } from '../protocol/version-status.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
@@ -148,7 +151,7 @@ export class Guards {
     // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
     // is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
-    const beside = this.#view.knownAsFailed()
+    const outsideSample = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
       // Skip the peer that the evidence is for. If that peer has rolled back, it needs evidence only after a retry, and its
       // record may not show the retry yet.
@@ -166,7 +169,7 @@ export class Guards {
         if (timely?.has(record.peer) === false) counts.mayRun += 1
         continue
       }
-      if (!runs && beside.has(record.peer)) {
+      if (!runs && outsideSample.has(record.peer)) {
         counts.failedOutsideSample += 1
         blame(record.peer, 'failed', reason)
         continue
@@ -203,7 +206,7 @@ function compare(
   all.failed += weight * (now.failed / now.calls)
   all.expected += weight * (before.failed / before.calls)
   all.before += Math.min(before.calls, MOST_WEIGHT)
-  if (!gotWorse(calls)) return false
+  if (!callsGotWorse(calls)) return false
   const why = reason === '' ? '' : `; ${reason}`
   return `${now.failed} of ${now.calls} calls fail, ${before.failed} of ${before.calls} did before${why}`
 }

@@ -11,11 +11,11 @@ import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
 import type { Done, EventOf, HostCommand } from '../protocol/events.ts'
 import {
   BEGUN,
+  beginRollback,
   commit,
   emptyObject,
   enter,
   fail,
-  goBack,
   type ObjectState,
   repeat,
   resume,
@@ -75,8 +75,11 @@ type Preparation =
 const UNPREPARED: Preparation = { name: 'none' }
 
 /** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
-const COPYING: Reason = { kind: 'turn', sentence: 'its state is copied before its group is asked for a permit' }
-const CHECKING: Reason = { kind: 'check', sentence: 'the new version is unpacked and checked while the old one runs' }
+const COPYING: Reason = { kind: 'turn', sentence: 'its state is being copied before it requests a permit' }
+const CHECKING: Reason = {
+  kind: 'check',
+  sentence: 'the new version is being unpacked and checked while the old version runs'
+}
 
 /** Most records share these arrays, so they must never be modified. */
 const NO_FAILURES: ObjectRecord['failed'] = []
@@ -320,7 +323,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return record
   }
 
-  /** Report an unready server rather than what its next upgrade is waiting for, unless only an operator can end that wait. */
+  /** An unready server's reason takes priority over the reason of its next upgrade, unless that upgrade waits for an operator. */
   get #publishedReason(): string | Reason {
     const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
     if (ofServer === undefined) return this.#reason
@@ -432,14 +435,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       const copy = this.#newCopy(target)
       // Persist the attempt number, so that it is never reused, even after a restart.
       this.persistState({ ...this.state, attempts: copy.attempt })
-      this.#orderCopy(copy, target)
+      this.#startCopy(copy, target)
     }
     return this.#preparation.name === 'copied'
   }
   #newCopy({ entry }: LineageVersion): StateCopy {
     return { attempt: this.state.attempts + 1, entry: entry.hash, hosted: this.#current.hosted }
   }
-  #orderCopy(copy: StateCopy, { version }: LineageVersion): void {
+  #startCopy(copy: StateCopy, { version }: LineageVersion): void {
     const [{ object }, { attempt }] = [this.state, copy]
     this.#preparation = { name: 'copying', copy }
     this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded(), ...this.#inPlace })
@@ -449,9 +452,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #checkCopy(target: LineageVersion | undefined): void {
     const copy = this.#copy
     if (copy === undefined) return
-    const isOfUse = this.isServing && copy.hosted === this.#current.hosted && !this.host.departure.isOrdered
+    const isOfUse = this.isServing && copy.hosted === this.#current.hosted && !this.host.departure.isRequested
     if (target === undefined || copy.entry !== target.entry.hash || !isOfUse) this.#abandon(copy.attempt)
-    else if (this.#preparation.name === 'due') this.#orderCopy(copy, target)
+    else if (this.#preparation.name === 'due') this.#startCopy(copy, target)
   }
 
   #onCopied(event: Done, now: number): void {
@@ -495,7 +498,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.#current.isRetiring) return 'adapters for retired versions are being removed'
     const stale = this.#futures.stale(target)
     if (stale > 0)
-      return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" starts it again without its state`
+      return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
     return this.host.isOtherBusy(this.state.object) ? 'another object of this node is upgrading' : undefined
   }
 
@@ -568,7 +571,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
    * the old version serves, and the upgrade requests a new permit. Returns the time of the next run.
    */
   #resume(now: number): number {
-    const isAllowed = this.state.current === null || this.host.permit.mayGoOn(now)
+    const isAllowed = this.state.current === null || this.host.permit.mayResume(now)
     if (typeof isAllowed === 'number') {
       this.reason = 'waits until members of its group confirm the permit that it held before it restarted'
       return isAllowed
@@ -576,7 +579,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#preparation = UNPREPARED
     this.reason = ''
     if (isAllowed) this.#transform()
-    else this.#rollBack('members of its group do not confirm the permit that it held before it restarted')
+    else this.#rollBack('members of its group did not confirm the permit that it held before it restarted')
     return Number.POSITIVE_INFINITY
   }
 
@@ -620,7 +623,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, entry, attempt } = this.#attempt()
     const warming = this.state.phase.name === 'warming'
     this.persistState(
-      warming ? enter(this.state, { name: 'waiting', target, entry }) : goBack(this.state, event.reason)
+      warming ? enter(this.state, { name: 'waiting', target, entry }) : beginRollback(this.state, event.reason)
     )
     this.#postpone(event.reason, now)
     this.#abandon(attempt)
@@ -658,7 +661,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, attempt } = this.#attempt()
     this.reason = `rolled back from version ${target}: ${reason}`
     this.#endAdoption(reason)
-    this.persistState(goBack(this.state, reason.slice(0, 300)))
+    this.persistState(beginRollback(this.state, reason.slice(0, 300)))
     this.#abandon(attempt)
   }
 
@@ -761,7 +764,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #attempt(): { target: number; entry: string; attempt: number } {
     const { phase } = this.state
-    if (!('attempt' in phase)) throw new Error(`${this.state.object} has no attempt while ${phase.name}`)
+    if (!('attempt' in phase)) throw new Error(`${this.state.object} has no attempt in the phase ${phase.name}`)
     return { target: phase.target, entry: phase.entry, attempt: phase.attempt }
   }
 

@@ -1,6 +1,6 @@
 /**
  * Connects one peer to the permit protocol in `permits.ts` (SPEC P). It persists the peer's state in the protocol, and decides
- * which of the peer's objects requests or holds the permit.
+ * which of the peer's objects requests or holds the permit. An object that is already down for its upgrade has priority.
  */
 
 import { PHRASES } from '../../earlier-releases.ts'
@@ -109,7 +109,7 @@ export class OwnPermit {
    * Whether an object that held a permit when this process started may continue its upgrade. While that is still unknown, it
    * returns the time at which the object will roll back if no confirmation has arrived.
    */
-  mayGoOn(now: number): boolean | number {
+  mayResume(now: number): boolean | number {
     if (this.#confirmationDeadline === undefined || this.#permitView === undefined) return true
     const isProven =
       provesPermit(this.state, this.#permitView) ?? (now >= this.#confirmationDeadline ? false : undefined)
@@ -154,7 +154,7 @@ export class OwnPermit {
   explain(unavailable: number): { sentence: string; peers: string[] } {
     if (this.#permitView === undefined) {
       const sentence =
-        'its schedule is rolling by group, the fleet has rosters, but this peer has no group; start it with --group'
+        'the schedule upgrades groups member by member and the fleet has rosters, but this peer has no group; start the peer with --group'
       return { sentence, peers: [] }
     }
     const sentence = explainPermit(this.state, this.#permitView, unavailable)

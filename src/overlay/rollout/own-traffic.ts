@@ -220,7 +220,7 @@ export class ObjectTraffic {
     const { worse } = this.#demands
     if (worse === undefined) return undefined
     if (recent.calls < Math.min(worse.calls, DEFAULT_WORSE.calls) && !failsMore(recent, baseline)) return undefined
-    return { now: countsOf(recent), before: countsOf(baseline) }
+    return { now: pickCounts(recent), before: pickCounts(baseline) }
   }
 
   /** A description of the failures if many calls fail, or more than before the upgrade. Otherwise it is an empty string. */
@@ -332,7 +332,7 @@ export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<str
   return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), value as TrafficHistory]))
 }
 
-const countsOf = ({ calls, failed }: Figures) => ({ calls, failed })
+const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 
 const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
 

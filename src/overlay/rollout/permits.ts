@@ -54,11 +54,11 @@ export const noPermits: PermitState = {
  */
 export function recallPermits(state: PermitState, said: PermitRecord, self: string): PermitState {
   const attempt = Math.max(said.released, said.asking)
-  const isGivenBack = state.asking > 0 && said.released >= state.asking
+  const isReleased = state.asking > 0 && said.released >= state.asking
   // The same record may come many times, from any neighbour.
-  if (attempt <= state.attempt && !isGivenBack) return state
+  if (attempt <= state.attempt && !isReleased) return state
   const recalled = { ...state, attempt: Math.max(state.attempt, attempt) }
-  return isGivenBack ? endAttempt(recalled, self) : recalled
+  return isReleased ? endAttempt(recalled, self) : recalled
 }
 
 /**
@@ -345,42 +345,43 @@ function grantsFor(state: PermitState, view: PermitView, members: readonly strin
   })
 }
 
-const sayDisputed = ({ group, number }: Roster): string =>
-  `roster ${number} of group ${group} is disputed: two statements name different members; sign the next roster: upstart roster --group ${group}`
+const describeDisputed = ({ group, number }: Roster): string =>
+  `roster ${number} of group ${group} is disputed, because two statements list different members; sign the next roster: upstart roster --group ${group}`
 
-const sayMissing = ({ group, number }: Roster, missing: readonly string[]): string =>
-  `roster ${number} of group ${group} was disputed, so roster ${number + 1} waits until ${peersInReason(...missing)} adopted it; exclude members that are gone for good: upstart exclude`
+const describeMissing = ({ group, number }: Roster, missing: readonly string[]): string =>
+  `roster ${number} of group ${group} was disputed, so roster ${number + 1} must first be adopted by ${peersInReason(...missing)}; exclude members that are permanently gone: upstart exclude`
 
-const sayUnreported = (missing: readonly string[]): string =>
-  `waits for reports of ${peersInReason(...missing)}: after a restart, this peer has to confirm which permits it has granted`
+const describeUnreported = (missing: readonly string[]): string =>
+  `waits for reports from ${peersInReason(...missing)}: after a restart, this peer has to confirm which permits it has granted`
 
 /** Returns a sentence that says why no permit can be requested now, or undefined if one can. */
 export function permitObstacle(state: PermitState, view: PermitView): string | undefined {
   if (view.suspended !== undefined) return view.suspended
   const newest = view.newestRoster()
-  if (state.adopted < newest) return sayUnreported(unreported(view, newest - 1))
+  if (state.adopted < newest) return describeUnreported(unreported(view, newest - 1))
   if (state.active === 0 || state.active !== state.adopted) {
     if (state.adopted === 0) return `group ${view.group} has no roster; sign one: upstart roster --group ${view.group}`
     const before = view.roster(state.adopted - 1)
     const missing = before?.disputed === true ? missingAdopters(state, state.adopted, before, view) : []
-    if (missing.length > 0) return sayMissing(before!, missing)
-    return `roster ${state.adopted} of group ${view.group} waits until a majority of roster ${state.active === 0 ? state.adopted - 1 : state.active} adopted it`
+    if (missing.length > 0) return describeMissing(before!, missing)
+    return `roster ${state.adopted} of group ${view.group} waits until a majority of roster ${state.active === 0 ? state.adopted - 1 : state.active} has adopted it`
   }
   const roster = view.roster(state.askedUnder === 0 ? state.active : state.askedUnder)
   if (roster === undefined) return `roster ${state.askedUnder} of group ${view.group} is not known`
-  if (roster.disputed) return sayDisputed(roster)
+  if (roster.disputed) return describeDisputed(roster)
   if (!roster.members.includes(view.self))
     return `this peer is not in roster ${roster.number} of group ${view.group}; sign the next roster: upstart roster --group ${view.group}`
   if (view.excluded(view.self, roster.number))
-    return `this peer is excluded from group ${view.group}; a new roster that names it admits it again`
+    return `this peer is excluded from group ${view.group}; to readmit it, sign a new roster that lists it`
   const others = roster.members.filter((peer) => peer !== view.self && !view.excluded(peer, roster.number))
   const needed = quorum(roster.members.length, state.unavailable)
   if (others.length + 1 < needed)
-    return `of roster ${roster.number} of group ${view.group} ${others.length + 1} of ${roster.members.length} are not excluded, and a permit needs ${needed} grants; sign roster ${roster.number + 1} without those excluded`
+    return `a permit needs ${needed} grants, but exclusions leave only ${others.length + 1} of the ${roster.members.length} members in roster ${roster.number} of group ${view.group}; sign roster ${roster.number + 1} without the excluded members`
   const down = others.map((peer) => ({ peer, why: view.down(peer) }))
   const missing = down.filter((one) => one.why !== undefined)
   const silent = unreported(view)
-  if (missing.length < state.unavailable) return silent.length < state.unavailable ? undefined : sayUnreported(silent)
+  if (missing.length < state.unavailable)
+    return silent.length < state.unavailable ? undefined : describeUnreported(silent)
   // `upstart doctor` parses "⟨peer⟩ ⟨why⟩" out of this sentence from peers of every release, so keep that form.
   const causes = missing.map((one) => `${peersInReason(one.peer)} ${one.why}`).join(', ')
   const members = state.unavailable === 1 ? '1 member' : `${state.unavailable} members`

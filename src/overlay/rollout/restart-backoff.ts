@@ -1,6 +1,10 @@
 /**
  * Counts the crashes of one object, to decide how long its restart is delayed and whether its future simulation objects are
  * presumed to be the cause (SPEC L4, L14, L16, L20, D28).
+ *
+ * The first restart is immediate. While the object keeps exiting within five seconds, the delay doubles from 200 ms up to 30 s.
+ * Two consecutive crashes make the object unstable, and after three crashes it is started without its future simulation
+ * objects. Serving for a minute resets the count.
  */
 
 const FIRST_RESTART_MS = 200

@@ -46,7 +46,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
     if (server?.undo !== 'while-mixed' && !isGivenUp) continue
     if (host.fellowMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
     const rule = isGivenUp
-      ? `"upstart finish ${version}" was given`
+      ? `"upstart finish ${version}" has been run`
       : `version ${version} can be undone only while the cluster is mixed`
     return `${rule}, and no member is known to run the older version`
   }

@@ -113,11 +113,11 @@ export class ServerMember {
     if (unfinished !== undefined || this.isStranded(target, now)) return unfinished
     // After an attempt that did not commit, the next attempt may reuse the permit, because the old version may never become
     // ready.
-    if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayGoOn(now) !== true))
+    if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayResume(now) !== true))
       return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const peers = this.#findMembersBehind()
     if (peers.length > 0) {
-      const sentence = `waits until ${peersInReason(...peers)} run version ${state.current.version}, so that the cluster never mixes three versions`
+      const sentence = `waits for ${peersInReason(...peers)} to reach version ${state.current.version}, so that the cluster never mixes three versions`
       return { kind: 'turn', sentence, peers }
     }
     if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined

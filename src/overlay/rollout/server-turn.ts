@@ -98,7 +98,7 @@ export class ServerTurn {
     }
     const peers = members.filter(isPreparing).map(({ peer }) => peer)
     if (peers.length === 0) return undefined
-    const waits = wait('turn', {}, `waits until ${peersInReason(...peers)} have checked the version`, leftMs)
+    const waits = wait('turn', {}, `waits for ${peersInReason(...peers)} to check the version`, leftMs)
     return { ...waits, reason: { ...waits.reason, peers } }
   }
 

@@ -7,7 +7,7 @@ import type { Progress, Verdict } from '../../schedule/verdict.ts'
 
 const PERSIST_INTERVAL_MS = 15 * 60_000
 
-const countOf = (progress: Progress): number => {
+const countKeys = (progress: Progress): number => {
   let count = 0
   for (const _ in progress) count += 1
   return count
@@ -48,7 +48,7 @@ export class SoakTimer {
     this.#lookedAt = now
     const verdict = judge(passedMs)
     const { progress } = verdict
-    const grown = progress !== known && countOf(progress) !== countOf(known)
+    const grown = progress !== known && countKeys(progress) !== countKeys(known)
     const changed = grown || hasMoved(known, progress)
     if (grown || passedMs > 0) this.#counts = changed
     if (changed || this.#isDirty) {

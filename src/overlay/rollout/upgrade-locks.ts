@@ -1,4 +1,9 @@
-/** The locks with which local programs delay upgrades of this node (SPEC S26). Each lock has a name and an expiry. */
+/**
+ * The locks with which local programs delay upgrades of this node (SPEC S26). Each lock has a name and an expiry.
+ *
+ * A lock lasts for at most a week, survives restarts, and is renewed by acquiring it again. It delays only the upgrades whose
+ * schedules contain `lock()`.
+ */
 import { Refusal } from '../../errors.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
@@ -49,7 +54,7 @@ export class UpgradeLocks {
     const others = this.held(time).filter((one) => one.name !== name)
     if (others.length >= MAX_LOCKS) {
       const names = others.map((one) => one.name).join(', ')
-      return new Refusal('Usage', `${MAX_LOCKS} locks are held already (${names})`, {
+      return new Refusal('Usage', `${MAX_LOCKS} locks are already held (${names})`, {
         fix: 'release one with "upstart unlock"'
       })
     }

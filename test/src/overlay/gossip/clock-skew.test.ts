@@ -32,6 +32,6 @@ describe('the clock of a peer among those of its neighbours (SPEC S27)', () => {
     const context = { neighbours: [], clockAheadMs: 0, timeAt: (now: number) => now }
     const clock = new ClockSkew(context as unknown as PeerContext)
     assert.equal(clock.problem(0), undefined)
-    assert.match(clock.problem(1)!, /^the clock of this peer shows 1970-01-01/)
+    assert.match(clock.problem(1)!, /1970-01-01/)
   })
 })

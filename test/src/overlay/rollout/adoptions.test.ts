@@ -28,7 +28,8 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     const peer = new LonePeer({ adopt: [OBJECT] })
     peer.inject()
     assert.deepEqual([peer.commands, object(peer).awaitsData], [[], true])
-    assert.match(object(peer).reason, /^waits for the data of the service that runs on this host: upstart adopt/)
+    assert.equal(object(peer).record().why?.kind, 'adoption')
+    assert.match(object(peer).reason, /upstart adopt/)
     const later = new LonePeer()
     later.durable.set('adoptions', peer.durable.get('adoptions'))
     later.load()
@@ -88,7 +89,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     peer.restart()
     peer.answerAll('abandon', 'transform', 'prove', 'serve', 'clean')
     assert(object(peer).isServing)
-    assert.match(order(peer, 'cancel'), /is installed, and has the data/)
+    assert.match(order(peer, 'cancel'), /is installed/)
   })
 
   it('Z7: it goes back; a restart meanwhile does not start the object', () => {
@@ -121,7 +122,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
   it('Z7: not once another version is committed, nor while one is installed; a failed one leaves the object as it is', () => {
     const peer = adopted()
     peer.inject()
-    assert.match(order(peer, 'stop'), /version 2 .* is being installed/)
+    assert.match(order(peer, 'stop'), /upstart abort 2$/)
     peer.answer('warm')
     peer.answerAll('drain', 'transform')
     peer.answer('prove', { ok: false, reason: 'no shelves' })
@@ -129,7 +130,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.deepEqual([step(peer), object(peer).isServing], ['given', true])
     peer.state({ what: 'retry', target: peer.world.entries[1]!.hash, peer: null })
     peer.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
-    assert.match(order(peer, 'stop'), /version 2 .* is committed here/)
+    assert.match(order(peer, 'stop'), /version 2 .* committed/)
   })
 
   it('Z3: a peer that hosts other classes now does not say that it has no data', () => {

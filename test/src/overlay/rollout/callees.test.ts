@@ -43,7 +43,7 @@ describe('callees go first (SPEC S49)', () => {
   it('a class upgrades after those that its new code calls', () => {
     const fleet = upgrading({ schedules: { A: MANUAL } })
     assert.deepEqual(fleet.versions(), [1, 1])
-    assert.equal(reasonOf(fleet), 'waits for Av2 2, which its code calls: it goes first')
+    assert.equal(reasonOf(fleet), 'waits for Av2 2, which its code calls: that class upgrades first')
     fleet.peer.state({ what: 'approve', target: fleet.entry.hash })
     work(fleet.peer)
     assert.deepEqual(fleet.versions(), [2, 2])
@@ -53,7 +53,7 @@ describe('callees go first (SPEC S49)', () => {
     for (const future of [false, true]) {
       const fleet = upgrading({ future, lineages: ['A', 'B'] }, A)
       assert.deepEqual(fleet.versions(), [1, 1])
-      assert.match(reasonOf(fleet), /it rolled back here \(Av1: no shelves\)$/)
+      assert.match(reasonOf(fleet), /Av2 2\b.*\(Av1: no shelves\)$/)
     }
   })
 
@@ -100,7 +100,8 @@ describe('callees go first (SPEC S49)', () => {
     }
     hears(1, { failed: [{ version: 2, reason: 'no shelves' }] })
     peer.state({ what: 'approve', target: entry.hash })
-    assert.match(reasonOf(fleet), /no known peer serves it, and some rolled back from it$/)
+    assert.match(reasonOf(fleet), /Av2 2\b/)
+    assert.equal(peer.peer.objects.get(B)!.record().why?.peers.length, 1, 'the peer that rolled back is named')
     // Operators are not told to skip a condition of the schedule, which would change nothing.
     assert.equal(peer.record?.objects[B]?.why?.kind, 'turn')
     hears(2, { version: 2, entry: entry.hash.slice(0, 16), highest: 2 })

@@ -27,7 +27,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     const member = waitingMember()
     member.inject(rolling)
     assert.deepEqual([names(member), object(member).wish.unavailable], [['copy'], null])
-    assert.match(object(member).reason, /^its state is copied before/)
+    assert.equal(object(member).record().why?.kind, 'turn')
     member.answer('copy')
     assert.equal(object(member).wish.unavailable, 1)
     assert.equal(object(member).state.phase.name, 'waiting')

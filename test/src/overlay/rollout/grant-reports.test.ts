@@ -87,10 +87,10 @@ describe('a member that started (SPEC P12)', () => {
     member.answer('copy')
     assert.equal(
       member.reason,
-      'waits for reports of …peer-b, …peer-c: after a restart, this peer has to confirm which permits it has granted'
+      'waits for reports from …peer-b, …peer-c: after a restart, this peer has to confirm which permits it has granted'
     )
     member.reports('peer-b')
-    assert.match(member.reason, /^waits for reports of …peer-c: /)
+    assert.match(member.reason, /reports [^…]*…peer-c: /)
     member.now += 1_000
     assert.deepEqual(asked(member.step({ type: 'wake' })), ['peer-c'])
     member.reports('peer-c')

@@ -39,7 +39,7 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.equal(heard(6 * MINUTE, 6 * MINUTE).problem(NOW), undefined)
     const behind = heard(6 * MINUTE, 6 * MINUTE, 0)
     assert.equal(behind.problem(NOW), 'the clock of this peer is 6m behind those of 3 neighbours')
-    assert.match(heard(-9 * MINUTE, -8 * MINUTE, -8 * MINUTE, 0).problem(NOW)!, /8m ahead of those of 4/)
+    assert.match(heard(-9 * MINUTE, -8 * MINUTE, -8 * MINUTE, 0).problem(NOW)!, / 8m ahead .* 4 /)
     assert.equal(heard(0, 0, 9 * MINUTE).problem(NOW), undefined)
     assert.equal(heard(5 * MINUTE, 5 * MINUTE, 5 * MINUTE).problem(NOW), undefined)
     assert.match(clockAmong([], { now: 5 * MINUTE }).clock.problem(5 * MINUTE)!, /shows 1970-01-01$/)
@@ -141,7 +141,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     for (let minute = 1; minute <= 10; minute++)
       assert.equal(clock.tick(NOW + minute * MINUTE), NOW + (minute + 1) * MINUTE)
     assert.deepEqual(alarms(), [
-      "the host's clock went 60m forward, and the neighbours do not agree: this peer ignores the change; correct the host's clock"
+      "the host's clock jumped 60m forward, but this peer ignores the change because the clocks of its neighbours disagree; correct the host's clock"
     ])
     const later = NOW + 11 * MINUTE
     for (const peer of ['peer-0', 'peer-1']) clock.onPeerTime(peer, later + 60 * MINUTE, later)
@@ -224,7 +224,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
   it('S27: a doubt ends with the neighbours that raised it', () => {
     const { lone, leave } = among(HOUR_MS, HOUR_MS, HOUR_MS)
     lone.inject({ when: at('2027-05-01T00:00:00Z'), constraints: [] })
-    assert.match(reason(lone), /60m behind those of 3 neighbours/)
+    assert.match(reason(lone), / 60m behind .* 3 /)
     leave()
     assert.deepEqual(names(lone), ['warm'])
   })
@@ -329,7 +329,8 @@ describe('the load of a node (SPEC S25)', () => {
     assert.deepEqual(peer.watched, [5])
     assert.equal(reason(peer), 'waits for the first measurement of its load')
     peer.step({ type: 'load', below: 5, quiet: false })
-    assert.match(reason(peer), /^waits until it has answered fewer than 5 calls/)
+    assert.equal(peer.peer.objects.get(OBJECT)!.record().why?.kind, 'quiet')
+    assert.match(reason(peer), / 5 calls/)
     peer.step({ type: 'load', below: 5, quiet: true })
     peer.passes(30_000)
     peer.step({ type: 'load', below: 5, quiet: false })

@@ -238,7 +238,11 @@ describe('one object of a peer (SPEC L)', () => {
     peer.state({ what: 'pause', target: null, of: { peer: 'peer-a' } })
     peer.state({ what: 'pause', target: null, of: { peer: 'peer-b' } })
     peer.state({ what: 'hasten', target: entry.hash })
-    assert.match(object(peer)!.reason, /^paused by statement/)
+    assert.deepEqual(object(peer)!.record().why, {
+      kind: 'pause',
+      peers: [],
+      statement: peer.world.statements[0]!.hash
+    })
     assert.deepEqual(names(peer), [])
     peer.state({ what: 'resume', lifts: peer.world.statements[0]!.hash })
     assert.deepEqual(names(peer), ['warm'])

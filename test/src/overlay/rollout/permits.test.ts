@@ -324,10 +324,7 @@ describe('permits (SPEC P)', () => {
   it('a peer that the roster does not name waits for an operator, and for no member', () => {
     const view: PermitView = { ...new Group(3, 1).view(0), self: memberName(3) }
     const state = decidePermits(noPermits, view, { unavailable: 1, begun: false })
-    assert.match(
-      explainPermit(state, view, 1),
-      /^this peer is not in roster 1 of group g; sign the next roster: upstart roster --group g$/
-    )
+    assert.match(explainPermit(state, view, 1), /not in roster 1 .*upstart roster --group g$/)
     assert.deepEqual(permitBlockers(state, view, 1), [])
   })
 
@@ -348,8 +345,8 @@ describe('permits (SPEC P)', () => {
     const wish = { unavailable: 1, begun: false }
     const decided = (newest: number) => decidePermits(decidePermits(noPermits, of(newest), wish), of(newest), wish)
     for (const [newest, reason] of [
-      [1, /^roster 1 of group g is disputed: .*; sign the next roster: upstart roster --group g$/],
-      [2, /^roster 1 of group g was disputed, so roster 2 waits until …er0002 adopted it; /]
+      [1, /^roster 1 .* disputed.*upstart roster --group g$/],
+      [2, /^roster 1 .* disputed.* roster 2 [^…]*…er0002;/]
     ] as const) {
       const state = decided(newest)
       assert.deepEqual(state.grants, [])
