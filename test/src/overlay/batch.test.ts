@@ -20,7 +20,7 @@ const persists = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.option(fc.nat(
 const wakes = fc.nat().map((at): Effect => ({ type: 'wake', at }))
 
 describe('batches (SPEC D20)', () => {
-  it('one write leaves what all writes would have, and actions keep their order', () => {
+  it('the merged write has the same result as the separate writes, and actions keep their order', () => {
     const property = fc.property(fc.array(fc.oneof(persists, wakes)), (effects) => {
       const { persist, actions } = batchOf(effects)
       const oneByOne = new Map<string, unknown>([['a', 'old']])

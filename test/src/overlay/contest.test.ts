@@ -11,7 +11,7 @@ class WatchedPeer extends LonePeer {
   }
 }
 
-describe('a peer whose key somebody else uses (SPEC I9, I10)', () => {
+describe('a peer whose key another process uses (SPEC I9, I10)', () => {
   let lone: WatchedPeer
   beforeEach(() => {
     lone = new WatchedPeer()
@@ -20,7 +20,7 @@ describe('a peer whose key somebody else uses (SPEC I9, I10)', () => {
   /** Another process with the key signs a record, which a neighbour passes on. */
   const other = (incarnation: number): void => lone.hear('peer-a', { incarnation, addresses: ['elsewhere'] })
 
-  it('I10: outlives a record that it did not sign, and says where that came from', () => {
+  it('I10: supersedes a record that it did not sign, and reports the addresses in that record', () => {
     const { incarnation } = lone.record!
     other(incarnation + 7)
     assert.ok(lone.record!.incarnation > incarnation + 7)
@@ -28,7 +28,7 @@ describe('a peer whose key somebody else uses (SPEC I9, I10)', () => {
     assert.deepEqual(told, [{ type: 'contested', addresses: ['elsewhere'] }])
   })
 
-  it('I10: the two do not outbid each other without end', () => {
+  it('I10: the two processes do not raise their incarnations forever', () => {
     let answered = lone.record!.incarnation
     let answers = 0
     other(answered + 1)
@@ -41,12 +41,12 @@ describe('a peer whose key somebody else uses (SPEC I9, I10)', () => {
       lone.passes(1_000)
     }
     assert.ok(answers > 10 && answers < 25, `${answers} answers in an hour`)
-    // Once it is known which one stays, that one speaks at once.
+    // Once it is known which process stays, that process sends its record at once.
     lone.step({ type: 'annex', fields: { duplicates: ['elsewhere'] } })
     assert.ok(lone.record!.incarnation > answered + 1)
   })
 
-  it('I9: neither begins an upgrade while another process lives, and says why', () => {
+  it('I9: starts no upgrade while the other process is alive, and says why', () => {
     lone.step({ type: 'annex', fields: { duplicates: ['/ip4/192.0.2.7/tcp/4001'] } })
     lone.inject()
     assert.deepEqual(lone.commands, [])
@@ -60,12 +60,12 @@ describe('a peer whose key somebody else uses (SPEC I9, I10)', () => {
     )
   })
 
-  it('I9: grants nothing while another process lives; what was granted counts on, and grants go on after new reports', () => {
+  it('I9: gives no grants while the other process is alive, keeps its earlier grants, and resumes after new reports', () => {
     lone = new WatchedPeer({ group: 'g' })
     lone.state({ what: 'roster', group: 'g', number: 1, members: ['peer-a', 'peer-b', 'peer-c'] })
     const asks = (peer: string, counter: number, asking: number, released = 0): void => {
       const permit = { group: 'g', adopted: 1, active: 1, asking, askedUnder: asking > 0 ? 1 : 0, unavailable: 1 }
-      // A member reports itself what it asks for (P12).
+      // A member reports its own request (P12).
       lone.hear(peer, { counter, group: 'g', permit: { ...permit, holding: false, released, grants: [] } }, peer)
     }
     asks('peer-c', 1, 0)

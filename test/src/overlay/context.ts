@@ -5,7 +5,7 @@ import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 import type { PeerInit } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { Signers } from './signers.ts'
 
-/** @param given takes the place of what the context would make: a log that several peers share, say */
+/** @param given replaces parts of the context, for example with an upgrade log that several peers share */
 export function contextOf(self: string, init: Partial<PeerInit> = {}, given: Partial<PeerContext> = {}): PeerContext {
   const none = { group: null, labels: {}, addresses: [], classes: null, bootstrap: [], seed: 1 }
   const authority = new Signers().authorityOf(() => undefined)

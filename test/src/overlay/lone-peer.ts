@@ -44,9 +44,9 @@ export class LonePeer {
   record: PeerRecord | undefined
   /** Commands to the host that no test has answered yet. */
   commands: HostCommand[] = []
-  /** Whether the upgrades that are made bring past SOs. */
+  /** Whether new upgrades include past SOs. */
   past = true
-  /** When their future SOs are started by themselves. */
+  /** The condition under which their future SOs start without a call. */
   simulate: Condition | undefined
   readonly #rivals: Entry[] = []
   #held = new Set<string>()
@@ -56,7 +56,7 @@ export class LonePeer {
   readonly #clock: { now: number }
   readonly #onStep: Surroundings['onStep']
 
-  /** @param admitted by this ticket, to a private fleet */
+  /** @param admitted the ticket that admits the peer to a private fleet */
   constructor(init: Partial<PeerInit> = {}, admitted?: Partial<Ticket>, around: Surroundings = {}) {
     this.world = around.world ?? new Signers()
     this.authority = around.authority
@@ -82,7 +82,7 @@ export class LonePeer {
     return ok ? text : `${refusal}: ${text}`
   }
 
-  /** The signer's next upgrade of the one class A, injected here with its bundle. */
+  /** Injects the next upgrade of class A at this peer, together with its bundle. */
   inject(schedule = FREELY, replaces?: Entry[], needs?: Needs): Entry {
     const entry = this.world.makeEntry({
       lineages: ['A'],
@@ -98,7 +98,7 @@ export class LonePeer {
     return entry
   }
 
-  /** An operator's statement, injected here. */
+  /** Injects an operator's statement at this peer. */
   state(said: { what: StatementBody['what'] } & Record<string, unknown>): Effect[] {
     this.#sequence += 1
     const common = { format: 1, fleet: this.world.fleet, sequence: this.#sequence, note: '' }
@@ -106,7 +106,7 @@ export class LonePeer {
     return this.step({ type: 'inject', request: 9, topic: 'statement', bytes })
   }
 
-  /** A neighbour passes on the record of a peer that runs nothing, unless it says otherwise. */
+  /** Delivers another peer's record through a neighbour. By default, that peer runs no object. */
   hear(peer: string, said: Partial<PeerRecord> = {}, from = 'peer-n'): void {
     const head = { version: 0, hash: this.world.fleet }
     const known = { format: 1 as const, peer, incarnation: 1, counter: 1, head, group: null, labels: {} }
@@ -121,7 +121,7 @@ export class LonePeer {
     return hash53(text)
   }
 
-  /** A second upgrade on the same parent, heard of by broadcast. */
+  /** Delivers a second upgrade with the same parent by broadcast. */
   fork(entry: Entry, change: Partial<Entry> = {}): Entry {
     const rival = this.world.signed({ ...entry, hash: hash64(`rival of ${entry.hash}`), ...change })
     this.#rivals.push(rival)
@@ -136,7 +136,7 @@ export class LonePeer {
     return effects
   }
 
-  /** The oldest command must be this one; its completion is told. */
+  /** Asserts that this is the oldest pending command, and completes it. */
   answer(
     command: HostCommandName,
     outcome: { ok: boolean; again?: boolean; interrupted?: boolean; reason: string; stale?: number[] } = {
@@ -168,13 +168,13 @@ export class LonePeer {
     this.step({ type: 'wake' })
   }
 
-  /** A new process on what is durable, which has not joined its fleet. */
+  /** Creates a new process from the durable state, without joining the fleet. */
   load(): void {
     this.commands = []
     this.peer = this.#make()
   }
 
-  /** A new process on what is durable. */
+  /** Starts a new process from the durable state. */
   restart(): void {
     this.load()
     this.boot()
@@ -185,7 +185,7 @@ export class LonePeer {
     this.step({ type: 'boot', bundles })
   }
 
-  /** Version 1 serves. */
+  /** Installs version 1 and lets it serve. */
   installed(): Entry {
     const entry = this.inject()
     this.answerAll('warm', 'transform', 'prove', 'serve', 'clean')

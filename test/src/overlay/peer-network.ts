@@ -68,7 +68,7 @@ export class PeerNetwork {
     return [...this.#members.values()].flatMap(({ driver }) => driver.alarms)
   }
 
-  /** What one peer has of another's annex. */
+  /** Returns one peer's copy of another peer's annex. */
   annex(at: string, of: string): Annex | undefined {
     return this.signedAnnex(at, of)?.annex
   }
@@ -95,7 +95,7 @@ export class PeerNetwork {
     this.step(other, { type: 'disconnected', peer: one })
   }
 
-  /** The peer stops for good. */
+  /** Stops the peer permanently. */
   remove(name: string): void {
     this.#members.delete(name)
     for (const pairs of [this.#ways, this.#links])

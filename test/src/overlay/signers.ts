@@ -25,7 +25,7 @@ export interface EntryRequest {
   needs?: Needs | undefined
   /** Schedules of single lineages. */
   schedules?: Record<string, Schedule>
-  /** Lineage → the lineages whose new version its code calls. @default none */
+  /** For each lineage, the lineages whose new version its code calls. @default none */
   calls?: Record<string, string[]>
   pieces: number
   /** Whether the class upgrades bring a future and a past SO. */
@@ -36,7 +36,7 @@ export interface EntryRequest {
 }
 
 interface Root extends TrustedRoot {
-  /** Hashes of what earlier keys signed and stays valid. */
+  /** The hashes of the documents that earlier keys signed and that remain valid. */
   readonly vouches: ReadonlySet<string>
 }
 
@@ -128,7 +128,7 @@ export class Signers {
   }
 
   sealRecord(record: PeerRecord): SignedRecord {
-    // A peer that changes a record after it was signed is found.
+    // This detects a peer that modifies a record after signing it.
     return this.#sign('record', (bytes) => signedRecord(structuredClone(record), bytes, hash53))
   }
 

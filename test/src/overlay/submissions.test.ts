@@ -3,7 +3,7 @@ import type { Refusal } from '../../../src/errors.ts'
 import { LonePeer } from './lone-peer.ts'
 
 describe('injections', () => {
-  it('T5: who injects the same once more is told that nothing new follows', () => {
+  it('T5: a repeated injection gets a response that says that it was already known', () => {
     const lone = new LonePeer()
     const { bytes } = lone.installed()
     const effects = lone.step({ type: 'inject', request: 7, topic: 'entry', bytes })

@@ -26,7 +26,7 @@ const setOf = (statements: readonly Statement[]): StatementSet => {
 const UPGRADE = hashOf(999)
 
 describe('statements (SPEC T)', () => {
-  it('a pause stands until its expiry, or until a resume names it, in any order of arrival', () => {
+  it('a pause applies until it expires or a resume names it, in any order of arrival', () => {
     const pause = statement(1, { what: 'pause', target: UPGRADE })
     const whole = statement(2, { what: 'pause', target: null })
     const resume = statement(3, { what: 'resume', lifts: pause.hash })
@@ -42,7 +42,7 @@ describe('statements (SPEC T)', () => {
     assert.deepEqual(setOf([resume, whole, pause]).pauses(UPGRADE, 0), [whole])
   })
 
-  it('a pause of a peer, a label or a class holds what fits all that it names, and only that', () => {
+  it('a pause that is limited to a peer, a label or a class applies only to objects that match all its limits', () => {
     const pause = statement(1, { what: 'pause', target: null, of: { labels: { region: 'eu' }, class: 'KV' } })
     const who = { peer: 'peer00001', labels: { region: 'eu', rack: '7' }, classes: ['KV', 'KV2'] }
     const set = setOf([pause])
@@ -57,7 +57,7 @@ describe('statements (SPEC T)', () => {
     assert.deepEqual(setOf([resume, pause]).pauses(UPGRADE, 0, who), [])
   })
 
-  it('T7: of two operators in two partitions the more cautious wins, and a replay changes nothing', () => {
+  it('T7: if operators in two partitions disagree, the more cautious statement wins, and a replay changes nothing', () => {
     const [mine, theirs] = [
       statement(1, { what: 'pause', target: UPGRADE }),
       statement(2, { what: 'pause', target: null })
@@ -97,7 +97,7 @@ describe('statements (SPEC T)', () => {
     assert.deepEqual(set.pauses(UPGRADE, 0), [one])
   })
 
-  it('two rosters of one number with other members are disputed, whatever came first', () => {
+  it('two rosters with the same number and different members are disputed, in any order of arrival', () => {
     const one = statement(1, { what: 'roster', group: 'g', number: 1, members: ['peer00001', 'peer00002'] })
     const same = statement(2, { what: 'roster', group: 'g', number: 1, members: ['peer00002', 'peer00001'] })
     const other = statement(3, { what: 'roster', group: 'g', number: 1, members: ['peer00001', 'peer00003'] })
@@ -141,7 +141,7 @@ describe('statements that several peers of one process hold (SPEC T8)', () => {
     statement(12, { what: 'revoke', peer: 'peer00001', upTo: 3 })
   ]
 
-  /** All that a peer may ask. */
+  /** Returns the results of all queries that a peer can make. */
   const meaningOf = (set: StatementSet) => [
     [...set.all()].map(({ hash }) => hash).sort(),
     all.map(({ hash }) => [set.has(hash), set.get(hash)?.hash]),
@@ -151,7 +151,7 @@ describe('statements that several peers of one process hold (SPEC T8)', () => {
     [set.excluded('g', 'peer00001', 1), set.excludedAnywhere('peer00001')]
   ]
 
-  it('property: what a peer holds means to it what it would mean if it were alone', () => {
+  it('property: a peer with a shared index gets the same results as a peer with its own index', () => {
     const heard = fc.array(fc.record({ peer: fc.nat(2), one: fc.constantFrom(...all) }), { maxLength: 40 })
     fc.assert(
       fc.property(heard, (events) => {
@@ -166,7 +166,7 @@ describe('statements that several peers of one process hold (SPEC T8)', () => {
 })
 
 describe('statements that stop, retry and exclude (SPEC T)', () => {
-  it('an abort stands for good; a retry counts for its peer, or for all', () => {
+  it('an abort is permanent, and a retry counts for its peer or for all peers', () => {
     const set = setOf([
       statement(1, { what: 'abort', target: UPGRADE }, { expires: 0 }),
       statement(2, { what: 'retry', target: UPGRADE, peer: null }),
@@ -179,7 +179,7 @@ describe('statements that stop, retry and exclude (SPEC T)', () => {
     assert.equal(set.retries(hashOf(7), 'peer00001'), 0)
   })
 
-  it('an exclusion holds up to its roster, whatever came first', () => {
+  it('an exclusion applies up to its roster, in any order of arrival', () => {
     const exclude = (serial: number, roster: number) =>
       statement(serial, { what: 'exclude', group: 'g', peer: 'peer00001', roster })
     for (const order of [
@@ -206,13 +206,13 @@ describe('statements that stop, retry and exclude (SPEC T)', () => {
     assert.ok(!setOf([roster(1), without, roster(3), excluded]).excludedAnywhere('peer00001'))
   })
 
-  it('B6: a forget is of one entry, and does not expire', () => {
+  it('B6: a forget applies to one entry, and does not expire', () => {
     const set = setOf([statement(1, { what: 'forget', target: UPGRADE }, { expires: 0 })])
     assert.ok(set.forgotten(UPGRADE))
     assert.ok(!set.forgotten(hashOf(7)))
   })
 
-  it('peers that share an index open the statements of a common list once, and differ from then on', () => {
+  it('peers that share an index verify a common list of statements once, and are independent afterwards', () => {
     const all = [1, 2, 3].map((serial) => statement(serial, { what: 'forget', target: hashOf(100 + serial) }))
     const bytes = new Map<Uint8Array, Statement>(all.map((one) => [new Uint8Array([one.body.sequence]), one]))
     const stored = [...bytes.keys()].map((one, at): [string, unknown] => [`statement/${at}`, one])

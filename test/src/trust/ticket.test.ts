@@ -9,7 +9,7 @@ import { FAR, testFleet, testSigner } from '../upgrade/fleet.ts'
 
 const ADMISSION = [testSigner(7), testSigner(8)]
 
-/** Of the fleet of all tests, where two of two admit. */
+/** These belong to the fleet that all tests use, in which both admission keys must sign a ticket. */
 function privateFleet() {
   const holders = (...signers: typeof ADMISSION) => ({ keys: signers.map(({ key }) => key), threshold: signers.length })
   const [root, operator] = [testSigner(1), testSigner(5)]
@@ -25,7 +25,7 @@ function privateFleet() {
 const seedOf = (n: number) => new Uint8Array(32).fill(n)
 const peerOf = (n: number) => peerIdOf(privateKeyFromSeed(seedOf(n)))
 
-describe('upgrade: tickets', () => {
+describe('trust: tickets', () => {
   const trust = privateFleet()
   const body = (change: Partial<TicketBody> = {}): TicketBody => ({
     format: 1,
@@ -45,7 +45,7 @@ describe('upgrade: tickets', () => {
     return result.code
   }
 
-  it('A1: a root says that a fleet is open, or who admits; never both or neither', () => {
+  it('A1: a root either declares the fleet open or lists admission keys, but never both or neither', () => {
     assert.equal(trust.isPrivate, true)
     const { rootBytes } = testFleet()
     assert.equal(openTrust(rootBytes).isPrivate, false)
@@ -64,7 +64,7 @@ describe('upgrade: tickets', () => {
     )
   })
 
-  it('A2: it counts with the signatures of the role, added one after another, and with no others', () => {
+  it('A2: a ticket is valid only with the signatures of the admission role, which can be added one at a time', () => {
     const opened = trust.openTicket(ticket({ classes: ['Kv'], labels: { zone: 'a' } }))
     assert.deepEqual([opened.peer, opened.number, opened.classes], [peerOf(40), 3, ['Kv']])
     const half = signTicket(body(), FAR, [ADMISSION[0]!])
@@ -101,7 +101,7 @@ describe('upgrade: tickets', () => {
     )
   })
 
-  it('A3: only the role that admits revokes', () => {
+  it('A3: only the admission role can revoke tickets', () => {
     const said = {
       format: 1,
       fleet: trust.fleet,
@@ -118,7 +118,7 @@ describe('upgrade: tickets', () => {
     )
   })
 
-  it('A5: it covers its own peer, as a member, with its labels and objects', () => {
+  it('A5: a ticket admits only its own peer, as a member, with the listed labels and objects', () => {
     const covers = (text: string, labels: Record<string, string>, objects: string[] = [], peer = peerOf(40)) => {
       const found = attempt(() => checkTicket(trust.openTicket(text), { peer, labels, objects }))
       return found instanceof Refusal ? found.code : 'covered'

@@ -37,7 +37,7 @@ function manifestWith(change: (manifest: any) => void): Manifest {
 }
 
 describe('trust: the root', () => {
-  it('T2: the fleet is named by the signed part, whoever else signs', () => {
+  it('T2: the id of the fleet depends on the signed part, not on the signatures', () => {
     const init = {
       roles: {
         root: { keys: [a.key, b.key], threshold: 1 },
@@ -96,7 +96,7 @@ describe('trust: the root', () => {
 })
 
 describe('trust: entries', () => {
-  it('T3: enough signatures of the release role open an entry; two of any three give the same one', () => {
+  it('T3: an entry is valid with enough signatures of the release role, and any two of three keys give the same entry', () => {
     const entry = trust.openEntry(good)
     assert.equal(entry.version, 1)
     assert.equal(entry.parent, trust.fleet)
@@ -118,7 +118,7 @@ describe('trust: entries', () => {
     assert.equal(trust.openEntry(second).hash, trust.openEntry(good).hash)
   })
 
-  it('T3: a key without the role, or a signature that does not verify, spoils the whole', () => {
+  it('T3: a key without the role or an invalid signature invalidates the whole entry', () => {
     refuses('UnknownKey', () => trust.openEntry(addSignature(good, outsider)))
     refuses('WrongSignature', () => trust.openEntry(addSignature(good, operator)))
     refuses('UnknownKey', () => trust.openEntry(signEntry(testManifest(trust.fleet), FAR, [outsider])))
@@ -132,7 +132,7 @@ describe('trust: entries', () => {
     refuses('WrongSignature', () => trust.openEntry(three))
   })
 
-  it('T3: a changed text is no longer signed', () => {
+  it('T3: changing the content invalidates the signatures', () => {
     const bytes = changed(good, (entry) => {
       entry.signed['x-upstart-upgrade'].description = 'else'
     })
@@ -145,7 +145,7 @@ describe('trust: entries', () => {
     refuses('WrongFleet', () => trust.openEntry(signEntry(testManifest(other.trust.fleet), FAR, [a, b])))
   })
 
-  it('T10: oversize, truncated and foreign bytes', () => {
+  it('T10: oversize, truncated and foreign bytes are refused', () => {
     refuses('Oversize', () => trust.openEntry(new Uint8Array(MAX_ENTRY_BYTES + 1)))
     refuses('Oversize', () => {
       const large = manifestWith((manifest) => {
@@ -168,7 +168,7 @@ describe('trust: entries', () => {
     refuses('Malformed', () => trust.openEntry(Uint8Array.of(0xff, 0xfe)))
   })
 
-  it('T10: nothing beside the named fields; no path out of the bundle; no name of the prototype', () => {
+  it('T10: unknown fields, paths outside the bundle and names of prototype properties are refused', () => {
     for (const change of [
       (manifest: any) => {
         manifest.extra = 1
@@ -221,7 +221,7 @@ describe('trust: entries', () => {
     )
   })
 
-  it('T10: a schedule of a later release is told apart', () => {
+  it('T10: a schedule from a later release is recognised as such', () => {
     for (const schedule of [
       { when: { kind: 'all', of: [{ kind: 'moonphase' }] }, constraints: [] },
       { when: { kind: 'immediately' }, constraints: [{ kind: 'tides' }] }
@@ -238,7 +238,7 @@ describe('trust: entries', () => {
     }
   })
 
-  it('T12: expiry is asked for by whoever injects; opening does not look at it', () => {
+  it('T12: expiry is checked only at injection, not when an entry is opened', () => {
     const bytes = signEntry(testManifest(trust.fleet), 5000, [a, b])
     assert.equal(trust.openEntry(bytes).version, 1)
     assert.equal(trust.expired(bytes, 4999), false)
@@ -285,7 +285,7 @@ describe('trust: entries', () => {
 describe('trust: statements', () => {
   const body: StatementBody = { format: 1, fleet: trust.fleet, sequence: 7, note: '', what: 'pause', target: null }
 
-  it('T3: operators sign statements, and only they', () => {
+  it('T3: only operators can sign statements', () => {
     const statement = trust.openStatement(signStatement(body, FAR, [operator]))
     assert.deepEqual(statement.keys, [operator.keyid])
     assert.deepEqual(statement.body, body)
@@ -300,7 +300,7 @@ describe('trust: statements', () => {
 })
 
 describe('canonical encoding', () => {
-  it('U4: what is hashed is what is signed, for every value without fractions and without names that are whole numbers', () => {
+  it('U4: the hashed text equals the signed text for every value without fractions or integer keys', () => {
     const text = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.string({ unit: fc.constantFrom('\\', '"', '\n', 'é', '\ud800', '\u2028', 'n') })
@@ -325,7 +325,7 @@ describe('canonical encoding', () => {
     )
   })
 
-  it('U4: names that are whole numbers are signed in the order of TUF, in schedules, pauses and tickets', () => {
+  it("U4: integer keys are signed in TUF's order, in schedules, pauses and tickets", () => {
     const { trust, release, operator, admission } = testFleet(0, FAR, true)
     const labels = { 9: 'a', 10: 'b' }
     const manifest = testManifest(trust.fleet)
@@ -339,7 +339,7 @@ describe('canonical encoding', () => {
     trust.openTicket(new TextDecoder().decode(signTicket(ticket, FAR, [admission])))
   })
 
-  it('U4: any JSON value comes back, and its encoding does not depend on the order of keys', () => {
+  it('U4: any JSON value survives a round trip, and its encoding does not depend on the order of keys', () => {
     fc.assert(
       fc.property(fc.jsonValue({ noUnicodeString: false }), (value) => {
         const plain = JSON.parse(JSON.stringify(value))
@@ -354,7 +354,7 @@ describe('canonical encoding', () => {
 })
 
 describe('signers', () => {
-  it('are deterministic: one key, one id, one signature', () => {
+  it('are deterministic, so a key always has the same id and gives the same signature', () => {
     assert.equal(testSigner(9).keyid, testSigner(9).keyid)
     assert.deepEqual(testSigner(9).sign(good), testSigner(9).sign(good))
     assert.notEqual(testSigner(9).keyid, testSigner(8).keyid)

@@ -15,8 +15,8 @@ const holding = (): PiecesByHolder =>
     ['other', PieceSet.none(COUNT).with(3)]
   ])
 
-describe('what neighbours hold of a bundle (SPEC O7)', () => {
-  it('a piece that was not announced shows a lost announcement', () => {
+describe('the pieces that neighbours have (SPEC O7)', () => {
+  it('a neighbour that sends an unannounced piece is assumed to have all pieces', () => {
     const holders = holding()
     noteSent(holders, 'other', 3, COUNT)
     assert.equal(holders.get('other')!.size, 1)
@@ -24,14 +24,14 @@ describe('what neighbours hold of a bundle (SPEC O7)', () => {
     assert.ok(holders.get('other')!.isWhole)
   })
 
-  it('a lack takes one piece from one neighbour', () => {
+  it('a lack message removes one piece from one neighbour', () => {
     const holders = holding()
     noteMissing(holders, 'seeder', 3)
     assert.deepEqual([countHoldersOf(holders, 3), holders.get('seeder')!.size], [1, COUNT - 1])
     assert.ok(PieceSet.all(COUNT).has(3))
   })
 
-  it('a lack of an unknown piece, or of an unknown peer, changes nothing', () => {
+  it('a lack message for an unknown piece or from an unknown peer changes nothing', () => {
     const holders = holding()
     noteMissing(holders, 'seeder', 1000)
     noteMissing(holders, 'stranger', 3)

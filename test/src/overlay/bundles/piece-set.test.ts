@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 
-/** Several sets of one bundle, as lists; some are empty or whole. */
+/** Generates several sets of pieces of one bundle, as lists. Some of them are empty or complete. */
 const bundles = fc.integer({ min: 1, max: 70 }).chain((count) => {
   const all = Array.from({ length: count }, (_, index) => index)
   const list = fc.oneof(fc.subarray(all), fc.subarray(all), fc.constantFrom([], all))
@@ -18,7 +18,7 @@ function forAll(check: (all: number[], lists: number[][], sets: PieceSet[]) => v
 }
 
 describe('piece set', () => {
-  it('has what was added and not removed', () =>
+  it('contains the pieces that were added and not removed', () =>
     forAll((all, [a, b], [set]) => {
       const left = b!.reduce((rest, index) => rest.without(index), set!)
       const expected = a!.filter((index) => !b!.includes(index))
@@ -29,7 +29,7 @@ describe('piece set', () => {
       assert.deepEqual([...set!], a)
     }))
 
-  it('survives its bits, and counts its pieces in order', () =>
+  it('survives a round trip through its bit field, and lists its pieces in order', () =>
     forAll((all, [a], [set]) => {
       assert.deepEqual([...PieceSet.of(set!.bits, all.length)], a)
       assert.deepEqual(
@@ -38,7 +38,7 @@ describe('piece set', () => {
       )
     }))
 
-  it('compares with another like a list', () =>
+  it('gives the same results as a list when it is compared with another set', () =>
     forAll((all, [a, b], [x, y]) => {
       const isInB = (index: number) => b!.includes(index)
       const rest = a!.filter((index) => !isInB(index))
@@ -51,7 +51,7 @@ describe('piece set', () => {
       assert.deepEqual(found, [rest.length === 0, rest.length === 0, !a!.some(isInB)])
     }))
 
-  it('finds the pieces that others have, and the rarest', () =>
+  it('finds the pieces that other sets have, and the rarest pieces', () =>
     forAll((_, [a, ...lists], [set, ...others]) => {
       const holders = (index: number) => lists.filter((list) => list.includes(index)).length
       const fewest = Math.min(...a!.map(holders))

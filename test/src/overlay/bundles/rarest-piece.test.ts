@@ -3,7 +3,7 @@ import { choosePiece } from '../../../../src/overlay/bundles/piece-requests.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
 import { Generator } from '../../../../src/prng.ts'
 
-/** Some pieces of `count`, each with this probability. */
+/** Returns a random subset of `count` pieces, which contains each piece with the given probability. */
 function some(count: number, share: number, random: Generator): PieceSet {
   let pieces = PieceSet.none(count)
   for (let index = 0; index < count; index++) if (random.chance(share)) pieces = pieces.with(index)
@@ -11,7 +11,7 @@ function some(count: number, share: number, random: Generator): PieceSet {
 }
 
 describe('the next piece to request (SPEC O7)', () => {
-  it('is one of the missing pieces with the fewest holders that a free neighbour has, and each of these comes', () => {
+  it('is chosen at random among the rarest missing pieces that a free neighbour has', () => {
     const random = new Generator(7)
     for (let round = 0; round < 300; round++) {
       const count = 1 + random.below(100)
@@ -36,7 +36,8 @@ describe('the next piece to request (SPEC O7)', () => {
         assert.ok(!busy.has(choice.from) && holders(choice.index).some(([peer]) => peer === choice.from))
       }
       assert.ok([...chosen].every((index) => rarest.has(index)))
-      // Twelve draws for each piece leave a tenth of them out only by a rare chance, and the generator is seeded.
+      // With twelve draws for each piece, it is very unlikely that a tenth of the pieces is missed. The generator is also
+      // seeded.
       assert.ok(chosen.size >= 0.9 * rarest.size, `${chosen.size} of ${rarest.size}`)
     }
   })

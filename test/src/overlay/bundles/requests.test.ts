@@ -1,4 +1,4 @@
-/** Requests of pieces that neighbours do not send at once: thin lines, and neighbours that lie (SPEC O7). */
+/** Tests requests for pieces that neighbours do not send at once, because their links are slow or they lie (SPEC O7). */
 import assert from 'node:assert/strict'
 import { PieceTransfer } from '../../../../src/overlay/bundles/transfer.ts'
 import { Membership } from '../../../../src/overlay/membership/membership.ts'
@@ -13,7 +13,10 @@ const TABLE = {
 }
 const { sha256: bundle } = TABLE
 
-/** A peer that fetches from neighbours which hold all; `told` are its messages since the last call, as `a want 1`. */
+/**
+ * Creates a peer that fetches from neighbours with the complete bundle. `told` returns its messages since the last call, in the
+ * form `a want 1`.
+ */
 function fetching(...neighbours: string[]) {
   const { context, gossip } = gossipOf('self', {}, { neighbours })
   const pieces = new PieceTransfer(context, gossip.view, new Membership(context, gossip, undefined))
@@ -42,7 +45,7 @@ function fetching(...neighbours: string[]) {
   return { pieces, ask, arrive, promise, told }
 }
 
-describe('requests to neighbours with thin lines (SPEC O7)', () => {
+describe('requests to neighbours on slow links (SPEC O7)', () => {
   it('a promised piece is not requested elsewhere, however long it takes', () => {
     const { ask, arrive, promise } = fetching('slow')
     const first = ask(0).told
@@ -57,7 +60,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
     )
   })
 
-  it('a promise that is broken, and silence, end the request', () => {
+  it('a request is abandoned if the neighbour misses its estimate or does not respond', () => {
     const { ask, promise } = fetching('liar', 'silent')
     const requests = ask(0).told
     const ofLiar = requests.filter(({ to }) => to === 'liar')
@@ -68,7 +71,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
     assert.deepEqual([...givenUp(16_000)], ['liar'])
   })
 
-  it('what a neighbour delays again and again is withdrawn there, and requested elsewhere once it confirms that', () => {
+  it('a request that a neighbour keeps delaying is withdrawn, and moves once the neighbour confirms the withdrawal', () => {
     const { pieces, ask, arrive, promise, told } = fetching('liar', 'honest')
     let requests = ask(0).told
     const [delayed] = requests.filter(({ to }) => to === 'liar')
@@ -78,7 +81,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
       for (const { to, kind, index } of requests) {
         if (kind === 'withdraw' && index === delayed!.index) withdrawn.push(now)
         if (to === 'honest' && kind === 'want') arrive('honest', index, now + 100)
-        // It promises all the time, and answers withdrawals.
+        // The neighbour keeps sending estimates, and responds to withdrawals.
         if (to === 'liar' && kind === 'want') promise('liar', index, 1000, now)
         if (to === 'liar' && kind === 'withdraw') pieces.onLack('liar', { kind: 'lack', bundle, index }, now)
       }
@@ -88,7 +91,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
     assert.ok(withdrawn.length > 0)
   })
 
-  it('the last piece is requested elsewhere soon, though the neighbour that promised it does not confirm the withdrawal', () => {
+  it('the last piece is soon requested elsewhere, even if the slow neighbour does not confirm the withdrawal', () => {
     const { pieces, ask, arrive, promise } = fetching('dead')
     const last = COUNT - 1
     for (let index = 0; index < last; index++) arrive('dead', index, 0)
@@ -102,7 +105,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
     assert.ok(ask(next).told.some(({ to, kind }) => to === 'other' && kind === 'want'))
   })
 
-  it('a late piece is stored, withdrawn where it was requested since, and shows how long its sender takes', () => {
+  it('a late piece is stored, cancels the newer request for it, and updates the response time of its sender', () => {
     const { ask, arrive, told } = fetching('old', 'other')
     const [first] = ask(0).told.filter(({ to }) => to === 'old')
     const again = ask(10_000).told.filter(({ kind, index }) => kind === 'want' && index === first!.index)
@@ -120,7 +123,7 @@ describe('requests to neighbours with thin lines (SPEC O7)', () => {
     assert.equal(isGivenUp(80_000), true)
   })
 
-  it('answers that arrived while this peer did not run are read before their requests are given up', () => {
+  it('responses that arrived while this peer was not running are read before their requests time out', () => {
     const { ask, arrive } = fetching('busy', 'other')
     const requests = ask(0).told
     assert.deepEqual(ask(15_000).told, [])

@@ -44,7 +44,7 @@ class OldHand {
       this.denied.push(effect.message.bundle)
   }
 
-  /** The disk, or the quota, is too full for a piece of it. */
+  /** Reports that the disk or the quota is too full for a piece of the bundle. */
   findsNoRoom(version: number): void {
     const [bundle, full] = [this.bundle(version), true]
     const event = { type: 'piece-stored', bundle, index: 0, from: 'peer-n', outcome: 'failed', full } as const
@@ -64,7 +64,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual(hand.removed, [])
   })
 
-  it('B2, B3, B5: in a large fleet it keeps few; the others are removed after `keepMs`, and neighbours learn it', () => {
+  it('B2, B3, B5: in a large fleet a peer keeps few bundles, removes the others after `keepMs`, and tells its neighbours', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -91,7 +91,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.holds(1), false)
   })
 
-  it('B8: on a full disk idle bundles are removed at once, one by one, and needed ones never', () => {
+  it('B8: on a full disk, idle bundles are removed at once, one by one, but needed bundles are never removed', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -102,13 +102,13 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual([hand.removed.sort(), hand.holds(3)], [[hand.bundle(1), hand.bundle(2)].sort(), true])
   })
 
-  it('B8: after them bundles that are kept for others are removed, the oldest first, and not fetched again', () => {
+  it('B8: after the idle bundles, bundles that are kept for other peers are removed, oldest first, and are not fetched again', () => {
     const hand = new OldHand()
     hand.meet(2)
     hand.passes(60_000)
     hand.findsNoRoom(3)
     assert.deepEqual(hand.removed, [hand.bundle(1)])
-    // For a bundle that is only kept for others no other one is evicted.
+    // No bundle is evicted to make room for a bundle that is only kept for other peers.
     hand.findsNoRoom(2)
     assert.deepEqual(hand.removed, [hand.bundle(1), hand.bundle(2)])
     for (let hour = 0; hour < 5; hour++) hand.passes(HOUR_MS)
@@ -154,7 +154,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
-  it('B3: a bundle that the disk works on when its time has come is removed later', () => {
+  it('B3: a bundle that is being written when it is due for removal is removed later', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -168,7 +168,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
-  it('B1: bundles on the way to the newest version stay, however long the schedule waits', () => {
+  it('B1: the bundles on the upgrade path to the newest version are kept, however long the schedule waits', () => {
     const hand = new OldHand()
     for (const when of [manual(), after({ delay: '1h' })]) hand.peer.inject({ when, constraints: [] })
     hand.meet(200)
@@ -199,7 +199,7 @@ describe('retention of bundles (SPEC B)', () => {
     )
   })
 
-  it('B1, R3: a version of the same number on another branch has a bundle of its own', () => {
+  it('B1, R3: a version with the same number on another branch has its own bundle', () => {
     const peer = new LonePeer()
     peer.installed()
     for (let version = 2; version <= 3; version++) peer.inject({ when: manual(), constraints: [] })
@@ -213,7 +213,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual([needs(second!.hash), needs(current.entry)], [true, false])
   })
 
-  it('B1: of a replaced version only the past SO in its bundle is needed', () => {
+  it('B1: the bundle of a replaced version is needed only for its past SO', () => {
     const peer = new LonePeer()
     peer.installed()
     const second = peer.inject({ when: manual(), constraints: [] })
@@ -225,7 +225,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual([needed(1, 2), needed(2), needed()], [[2, 3], [3], [3]])
   })
 
-  it('B6: after a `forget` keepers remove the bundle, and peers that need it do not', () => {
+  it('B6: after a `forget`, keepers remove the bundle, but peers that need it keep it', () => {
     const hand = new OldHand()
     hand.meet(2)
     for (const version of [1, 3]) {

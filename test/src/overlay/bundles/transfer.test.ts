@@ -47,7 +47,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.ok(unpacked.at(-1)! > 3.5 * 3_600_000)
   })
 
-  it('O7: objects say how much of a bundle is here: at most once a second, when it is complete, and when no more comes', () => {
+  it('O7: download progress is reported at most once a second, on completion, and when the download stalls', () => {
     const { context, pieces, ask, piece } = fetching()
     const told: number[] = []
     const step = (now: number, act: () => void) => {
@@ -71,7 +71,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(told, [1000, dueAt, dueAt + 1])
   })
 
-  it('O7: what came within that second is said with the next piece, which may take long', () => {
+  it('O7: progress within that second is reported with the next piece, however late that piece arrives', () => {
     const { context, pieces } = fetching()
     const names = Array.from({ length: 64 }, (_, index) => `${index}`)
     const table = { ...TABLE, sha256: 'c'.repeat(64), pieces: names }
@@ -103,7 +103,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(lacks(), false)
   })
 
-  it('O7: a bundle that its pieces do not add up to is fetched again, three times at most', () => {
+  it('O7: a bundle that fails verification although its pieces are intact is fetched at most three times', () => {
     const { pieces, outbox } = fetching()
     for (let round = 1; round <= 3; round++) {
       pieces.onUploaded(TABLE.sha256)
@@ -140,7 +140,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(asked, [{ kind: 'want', bundle: TABLE.sha256, index: 1 }])
   })
 
-  it('O7: while no peer announces a missing piece any neighbour is asked, with back-off', () => {
+  it('O7: if no peer announces a missing piece, any neighbour is asked for it, with back-off', () => {
     const { ask, wants } = fetching()
     assert.equal(ask(0), DEFAULT_LIMITS.pieceTimeoutMs)
     assert.deepEqual(wants(), [])
@@ -150,7 +150,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.ok(asked.at(-1)! - asked.at(-2)! > asked[1]! - asked[0]!)
   })
 
-  it('O7, B3: who announced a piece and did not send it in time is asked again before it may remove the bundle', () => {
+  it('O7, B3: a neighbour whose piece timed out is asked again before it may remove the bundle', () => {
     const { context, pieces, outbox, ask } = fetching()
     context.neighbours = Array.from({ length: 30 }, (_, index) => `peer${index}`)
     pieces.onHave('peer7', { kind: 'have', bundle: TABLE.sha256, pieces: new Uint8Array([0b111]) })
@@ -210,7 +210,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(wants().length, 1, 'what was not sent is asked for again at once')
   })
 
-  it('O7: a peer that sends a piece which it did not announce is asked for the others', () => {
+  it('O7: a peer that sends an unannounced piece is asked for the other pieces', () => {
     const { pieces, outbox, ask, wants, piece } = fetching()
     ask(0)
     ask(10_000)
@@ -226,7 +226,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(wants().length, 1)
   })
 
-  it('O7: a neighbour that has sent all it holds of one bundle is asked for another, while others still send the first', () => {
+  it('O7: a neighbour that has sent all its pieces of one bundle is asked for another bundle while the first is incomplete', () => {
     const { context, pieces, ask, wants, piece } = fetching()
     context.neighbours = ['peer0001', 'peer0002']
     const next = { ...TABLE, sha256: 'c'.repeat(64), pieces: ['4', '5', '6'].map((digit) => digit.repeat(64)) }
@@ -261,7 +261,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(outbox.drain(), [])
   })
 
-  it('O7: announcements of bundles that the log does not name yet are stored, sixteen for each neighbour', () => {
+  it('O7: announcements of bundles that are not in the upgrade log yet are stored, up to sixteen for each neighbour', () => {
     const { pieces, ask, wants } = fetching()
     pieces.onUploaded(TABLE.sha256)
     const have = (bundle: string) => pieces.onHave('peer0001', { kind: 'have', bundle, pieces: Uint8Array.of(0b111) })
@@ -292,7 +292,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(known.filter(({ sha256 }) => pieces.isSeeder('peer0001', sha256)).length, 16)
   })
 
-  it('O7, O12: a neighbour that announced a part of a bundle before the log named it does not hold all', () => {
+  it('O7, O12: a neighbour that announced part of a bundle before its entry arrived does not count as having all of it', () => {
     const { pieces } = fetching()
     const table = { ...TABLE, sha256: 'c'.repeat(64), pieces: Array.from({ length: 20 }, (_, index) => `${index}`) }
     const lengths = { peer0001: 0, peer0002: 1, peer0003: 2, peer0004: 3, peer0005: 4 }
@@ -303,7 +303,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(seeders, ['peer0004', 'peer0005'])
   })
 
-  it('O7, O12: a neighbour that holds all of a bundle gets it announced only if it is to leave', () => {
+  it('O7, O12: a bundle is announced to a neighbour that has all of it only if that neighbour is leaving', () => {
     const { context, pieces, outbox } = fetching()
     context.neighbours = ['peer0001', 'peer0002', 'peer0003']
     const leave = {
@@ -324,7 +324,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(told, ['peer0002', 'peer0003'])
   })
 
-  it('O7: nor is it announced to one that said so before the log named the bundle', () => {
+  it('O7: a bundle is not announced to a neighbour that announced all of it before its entry arrived', () => {
     const { pieces, outbox } = fetching()
     const next = { ...TABLE, sha256: 'c'.repeat(64) }
     pieces.onHave('peer0001', { kind: 'have', bundle: next.sha256, pieces: Uint8Array.of(0b111) })
@@ -334,7 +334,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(outbox.drain(), [])
   })
 
-  it('O7, O12: a new neighbour is told of what its record does not show it to hold; of everything if it is to leave', () => {
+  it('O7, O12: a new neighbour is told of the bundles that its record does not imply, or of all bundles if it is leaving', () => {
     const peer = new LonePeer()
     const entry = peer.installed()
     const isTold = (name: string, object: Partial<ObjectRecord>, head = { version: 1, hash: entry.hash }) => {
@@ -366,7 +366,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.equal(isTold('leaves', runs), true)
   })
 
-  it('O7: a new neighbour whose disk may lose a bundle is told of it by those that run a later version', () => {
+  it('O7: peers that run a later version announce a bundle to a new neighbour, which may have lost it', () => {
     const peer = new LonePeer()
     const first = peer.installed()
     const second = peer.inject()
@@ -411,7 +411,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.deepEqual(stored(2, 1002), { told: 1, waitsMs: Number.POSITIVE_INFINITY })
   })
 
-  it('O7: pieces that three neighbours have announced wait for a rare one, or a second', () => {
+  it('O7: the announcement of pieces that three neighbours have waits for a rare piece, or for one second', () => {
     const { context, pieces, outbox, piece } = fetching()
     context.neighbours = ['a', 'b', 'c', 'd']
     const table = { ...TABLE, sha256: 'c'.repeat(64), pieces: Array.from({ length: 8 }, (_, index) => `${index}`) }

@@ -1,4 +1,4 @@
-/** Hours for uploads (SPEC B9). A lone peer's time begins at midnight. */
+/** Tests the upload hours (SPEC B9). The clock of a lone peer starts at midnight. */
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -17,14 +17,14 @@ function meetNeighbour(peer: LonePeer): void {
   peer.step({ type: 'message', from: 'peer-b', message: { kind: 'neighbour', what: 'ask', urgent: true } })
 }
 
-/** Its entry comes, and no piece of its bundle. */
+/** Delivers the entry of an upgrade, but no piece of its bundle. */
 function hearOfUpgrade(peer: LonePeer): Entry {
   const entry = peer.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
   peer.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes: entry.bytes })
   return entry
 }
 
-/** Requests for pieces in so many hours. The neighbour lacks them all. */
+/** Counts the requests for pieces in the given number of hours. The neighbour has none of the pieces. */
 function wantsIn(peer: LonePeer, hours: number): number {
   let wants = 0
   for (const end = peer.now + hours * HOUR_MS; peer.now < end; peer.now += 60_000)
@@ -36,7 +36,7 @@ function wantsIn(peer: LonePeer, hours: number): number {
   return wants
 }
 
-/** It serves version 2, and its neighbour runs `version`. */
+/** Creates a peer that serves version 2, with a neighbour that runs `version`. */
 function sender(version: number, replaces = false) {
   const peer = peerWithHours()
   const first = peer.installed()
@@ -45,7 +45,7 @@ function sender(version: number, replaces = false) {
   const runs = { version, entry: '', lowest: version, highest: version, phase: 'idle', target: 0, serving: true }
   peer.hear('peer-b', { objects: { [OBJECT]: { ...runs, reason: '', failed: [] } as ObjectRecord } }, 'peer-b')
   const { sha256 } = entry.manifest.bundle
-  /** Whether a piece is sent that the neighbour requests. */
+  /** Whether the peer sends a piece that the neighbour requests. */
   const sends = (): boolean =>
     peer
       .step({ type: 'message', from: 'peer-b', message: { kind: 'want', bundle: sha256, index: 0 } })
@@ -57,7 +57,7 @@ const announces = (effects: Effect[]): boolean =>
   effects.some((effect) => effect.type === 'send' && effect.message.kind === 'have')
 
 describe('upload hours (SPEC B9)', () => {
-  it('the bundle of an upgrade is sent within them only', () => {
+  it('the bundle of an upgrade is sent only during the upload hours', () => {
     const { sends, at } = sender(1)
     at(7)
     assert.equal(sends(), false)
@@ -65,7 +65,7 @@ describe('upload hours (SPEC B9)', () => {
     assert.equal(sends(), true)
   })
 
-  it('it is announced when they begin', () => {
+  it('the bundle is announced when the upload hours begin', () => {
     const { peer, at } = sender(1)
     at(7)
     const { bytes } = peer.world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true })
@@ -74,14 +74,14 @@ describe('upload hours (SPEC B9)', () => {
     assert.equal(announces(peer.step({ type: 'wake' })), true)
   })
 
-  it('it is announced when a clock that is set right shows that they have begun', () => {
+  it('the bundle is announced when a corrected clock shows that the upload hours have begun', () => {
     const { peer, sends, at } = sender(1)
     at(7)
     assert.equal(sends(), false)
     assert.equal(announces(peer.step({ type: 'clock', aheadMs: 15 * HOUR_MS })), true)
   })
 
-  it('an upgrade that is hastened is announced and sent at once, with those before it', () => {
+  it('a hastened upgrade and the upgrades before it are announced and sent at once', () => {
     const { peer, entry, sends, at } = sender(1)
     at(7)
     assert.equal(sends(), false)
@@ -92,7 +92,7 @@ describe('upload hours (SPEC B9)', () => {
     assert.equal(entry.version, later.version - 1)
   })
 
-  it('a peer that lacks the newest bundle asks for it ever more rarely until they begin, and then as ever', () => {
+  it('a peer that lacks the newest bundle backs off until the upload hours begin, and then requests it at the usual rate', () => {
     const { peer, at } = sender(1)
     at(7)
     hearOfUpgrade(peer)
@@ -100,7 +100,7 @@ describe('upload hours (SPEC B9)', () => {
     assert.ok(day > 3 && day < 20 && night > 25, `${day} requests by day, ${night} in the first hour`)
   })
 
-  it('it asks as ever once the upgrade is hastened', () => {
+  it('a peer requests the bundle at the usual rate once the upgrade is hastened', () => {
     const { peer, at } = sender(1)
     at(7)
     const entry = hearOfUpgrade(peer)
@@ -109,7 +109,7 @@ describe('upload hours (SPEC B9)', () => {
     assert.ok(wantsIn(peer, 1) > 25)
   })
 
-  it('a peer that has no version yet asks as ever', () => {
+  it('a peer that runs no version yet requests the bundle at the usual rate', () => {
     const peer = peerWithHours()
     peer.passes(7 * HOUR_MS)
     meetNeighbour(peer)
@@ -128,7 +128,7 @@ describe('upload hours (SPEC B9)', () => {
       assert.equal(sends(), true)
     })
 
-  it('hours may pass midnight, and have a time zone', () => {
+  it('upload hours may span midnight, and may have a time zone', () => {
     assert.deepEqual(dailyWindow('22:30-06:00', 'UTC'), {
       cron: '30 22 * * *',
       timezone: 'UTC',

@@ -6,7 +6,10 @@ import { Outbox } from '../../../../src/overlay/protocol/outbox.ts'
 const BUNDLE = 'b'.repeat(64)
 const BYTES = 262_144
 
-/** A queue whose last piece took so long, ms; and what it does as `a sends 1`, `a waits 1`, `a lacks 1`. */
+/**
+ * Creates a queue whose last piece took the given number of milliseconds. Its effects are shown as `a sends 1`, `a waits 1` or
+ * `a lacks 1`.
+ */
 function queue(eachMs = 2000, choose = (index: number): number => index) {
   const outbox = new Outbox({ admission: OPEN_FLEET })
   const uploads = new UploadQueue(outbox, { choose: ({ index }) => choose(index), countHolders: () => 1 })
@@ -30,7 +33,7 @@ function queue(eachMs = 2000, choose = (index: number): number => index) {
 }
 
 describe('the queue of requested pieces (SPEC O7)', () => {
-  it('on a thin line they leave one after the other, receivers in turn; who asks again is sent it once', () => {
+  it('on a slow link, pieces are sent one at a time, receivers take turns, and a repeated request is served once', () => {
     const { want, sent, done } = queue()
     for (const index of [1, 2, 3, 3]) want('a', index)
     want('b', 4)
@@ -47,14 +50,14 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     assert.deepEqual(order, ['a sends 1', 'b sends 4', 'a sends 2', 'a sends 3'])
   })
 
-  it('on a fast line several are at the driver, so that it never idles', () => {
+  it('on a fast link, several pieces are handed to the driver, so that the link is never idle', () => {
     const { want, sent, done } = queue(2)
     for (let index = 0; index < 20; index++) want('a', index)
     sent('a', 0, 2)
     assert.equal(done().length, 9)
   })
 
-  it('after a second receivers are told how long it will be, and again when that has passed', () => {
+  it('receivers get an estimate after one second, and another when that estimate has passed', () => {
     const { uploads, want, sent, done } = queue()
     for (const to of ['a', 'b', 'c']) want(to, 1)
     assert.equal(uploads.tick(900), 1000)
@@ -67,7 +70,7 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     assert.deepEqual(done(), ['b waits 1'], 'it takes longer')
   })
 
-  it('what waits can be withdrawn; of what is being sent the receiver is told', () => {
+  it('a queued request can be withdrawn, and the receiver is told if its piece is already being sent', () => {
     const { want, sent, withdraw, done } = queue()
     want('a', 1)
     want('b', 2)
@@ -78,7 +81,7 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     assert.deepEqual(done(), [])
   })
 
-  it('a receiver that does not read holds the others up for half a minute, once', () => {
+  it('a receiver that does not read delays the others only once, for half a minute', () => {
     const { uploads, want, sent, done } = queue()
     for (const index of [1, 2]) want('hostile', index)
     for (const index of [1, 2, 3]) want('b', index)
@@ -93,7 +96,7 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     assert.deepEqual(next(), ['b sends 2', 'b sends 3'])
   })
 
-  it('a request that crosses the piece, sent in place of another one, is answered by it, and the other one is sent', () => {
+  it('if a requested piece is already in transit as a substitute, the piece that it replaced is sent instead', () => {
     for (const isSent of [false, true]) {
       const instead = new Map([[1, 7]])
       const { want, sent, done } = queue(2000, (index) => instead.get(index) ?? index)
@@ -110,13 +113,13 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     }
   })
 
-  it('one peer cannot fill it', () => {
+  it('one peer cannot fill the queue', () => {
     const { want } = queue()
     const taken = Array.from({ length: 100 }, (_, index) => want('hostile', index)).filter(Boolean)
     assert.ok(taken.length < 50 && want('b', 1))
   })
 
-  it('after a new connection a piece that was on its way is sent again', () => {
+  it('a piece that was in transit is sent again after a reconnection', () => {
     const { uploads, want, sent, done } = queue()
     want('a', 1)
     uploads.forget('a')

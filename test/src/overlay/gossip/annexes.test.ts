@@ -20,7 +20,7 @@ describe('annexes between peers (SPEC O29)', () => {
     for (const [place, name] of names.entries()) if (place > 0) fleet.join(names[place - 1]!, name)
   }
 
-  it('every peer receives an annex, its changes and its end', () => {
+  it('every peer receives an annex, its changes and its removal', () => {
     for (const name of ['peerOne', 'peerTwo', 'peerThree']) fleet.add(name)
     chain('peerOne', 'peerTwo', 'peerThree')
     fleet.run(MINUTE_MS)
@@ -103,7 +103,7 @@ describe('annexes between peers (SPEC O29)', () => {
     }
   })
 
-  it("an older annex of the same incarnation is ignored; a forged one ends its sender's session", () => {
+  it('an older annex of the same incarnation is ignored, and the sender of a forged annex is disconnected', () => {
     for (const name of ['peerOne', 'peerTwo']) fleet.add(name)
     chain('peerOne', 'peerTwo')
     say(fleet, 'peerOne', RELAYS)

@@ -35,7 +35,7 @@ const FAILED: ObjectRecord = {
   failed: [{ version: 2, reason: 'its TF threw' }]
 }
 
-/** Number of records made, which makes each unique. */
+/** The number of records made so far, which makes each record unique. */
 let records = 0
 
 class End {
@@ -68,7 +68,7 @@ class End {
     }
   }
 
-  /** Its own record says this from now on, and is signed when it is sent. */
+  /** Changes the peer's own record, which is signed when it is next sent. */
   say(object: ObjectRecord): void {
     const { ownRecord } = this.#gossip
     if (ownRecord.incarnation === 0) ownRecord.startIncarnation(0)
@@ -77,7 +77,10 @@ class End {
     ownRecord.update({ ...content, left: false, obeyed: 0 }, this.context.time)
   }
 
-  /** Rounds that it starts within this time: when, ms, with which neighbour, and the peers named in `fresh`. */
+  /**
+   * Returns the rounds that the peer starts within this time. Each has its time in milliseconds, its neighbour, and the peers
+   * listed in `fresh`.
+   */
   rounds(forMs: number): { at: number; to: string; fresh: string[] }[] {
     const begun: { at: number; to: string; fresh: string[] }[] = []
     this.context.neighbours = ['peer-b', 'peer-c']
@@ -129,7 +132,7 @@ describe('anti-entropy (SPEC O4)', () => {
     assert.ok(messages < 100, `${messages} digests`)
   })
 
-  it('O4: two peers with equal statements name none, and send none', () => {
+  it('O4: two peers with equal statements neither list nor send any statement', () => {
     const [one, other] = [new End(), new End()]
     for (const end of [one, other])
       for (let sequence = 1; sequence <= 20; sequence++) end.statements.add(statement(sequence))
@@ -163,7 +166,7 @@ describe('anti-entropy (SPEC O4)', () => {
     assert.deepEqual([answers(calm), answers(waiting)], [[], ['digest']])
   })
 
-  it('O4: equal summaries end a round in a fleet as large as the view, too, whatever is to spread', () => {
+  it('O4: equal summaries also end a round in a fleet as large as the view, even if updates are pending', () => {
     const end = End.full({ failed: true })
     end.core.greet('peer-b')
     end.core.wake(1, ['peer0001'])
@@ -177,7 +180,7 @@ describe('anti-entropy (SPEC O4)', () => {
     )
   })
 
-  it('O4: in a small fleet rounds become frequent again for a new neighbour that has another view, not for one that has the same', () => {
+  it('O4: in a small fleet, a new neighbour resets the back-off only if its view differs', () => {
     const now = 3_600_000
     for (const isSame of [true, false]) {
       const end = new End()
@@ -191,7 +194,7 @@ describe('anti-entropy (SPEC O4)', () => {
     }
   })
 
-  it('O4: a full exchange is not left out because nothing has changed, if the own record has', () => {
+  it("O4: a full exchange is not skipped if only the peer's own record has changed", () => {
     const [holder, other] = [End.full(), End.full()]
     holder.say(FAILED)
     const answers = (): string[] => {
@@ -237,7 +240,7 @@ describe('anti-entropy (SPEC O4)', () => {
     }
     const [calm, waiting] = [End.full(), End.full()]
     waiting.awaitsOthers = true
-    // Jitter is a quarter more or less.
+    // The jitter is up to 25% in either direction.
     assert.ok(longest(waiting) <= (roundMaxLargeMs / 6) * 1.25)
     assert.ok(longest(calm) > (roundMaxLargeMs / 6) * 1.25)
   })
@@ -249,13 +252,13 @@ describe('anti-entropy (SPEC O4)', () => {
       return end.messages().some((one) => one.kind === 'summary' && one.news === true)
     })
 
-  it('O4: a peer that counts who is ready asks every five minutes', () => {
+  it('O4: a peer that counts ready peers pulls every five minutes', () => {
     const end = End.full({ failed: true })
     end.objects.set('Set', { awaitsOthers: true, countsReadyPeers: true } as ObjectView)
     assert.deepEqual(minutesOfPulls(end, 0, 21), [0, 5, 10, 15, 20])
   })
 
-  it('O4: while nothing is new it asks for everything ever more rarely, and soon again after an update', () => {
+  it('O4: pulls back off while nothing is new, and become frequent again after an update', () => {
     const end = End.full({ failed: true })
     end.awaitsOthers = true
     assert.deepEqual(minutesOfPulls(end, 0, 60), [0, 5, 15, 35, 55])
@@ -263,7 +266,7 @@ describe('anti-entropy (SPEC O4)', () => {
     assert.deepEqual(minutesOfPulls(end, 60, 90), [65, 70, 80])
   })
 
-  it('O9: a change of a judged peer is followed by at least three rounds before they become rare, and each neighbour gets it once', () => {
+  it('O9: a change of a judged peer causes at least three rounds before they back off, and each neighbour receives it once', () => {
     const end = End.full({ failed: true })
     assert.ok(!end.rounds(3_600_000).some(({ fresh }) => fresh.length > 0))
     end.core.wake(0, ['peer0003'])
@@ -276,7 +279,7 @@ describe('anti-entropy (SPEC O4)', () => {
     )
   })
 
-  it('O5: after a broadcast the first round of a large fleet comes when gossip has repeated what it lost', () => {
+  it('O5: after a broadcast, the first round of a large fleet waits until gossipsub has retried lost messages', () => {
     const firstAfterBroadcast = (end: End): number => {
       // Rounds have become rare by then.
       end.rounds(3_600_000)
@@ -285,12 +288,12 @@ describe('anti-entropy (SPEC O4)', () => {
       return end.core.tick(3_600_001) - 3_600_000
     }
     const [small, large] = [firstAfterBroadcast(new End()), firstAfterBroadcast(End.full())]
-    // Jitter is a quarter more or less.
+    // The jitter is up to 25% in either direction.
     assert.ok(small <= 1_250, `${small} ms`)
     assert.ok(large >= 12_000 && large <= 20_000, `${large} ms`)
   })
 
-  it('O4: a peer requests the named records that it lacks or has older versions of, and gets only these', () => {
+  it('O4: a peer requests the listed records that it lacks or has in older versions, and receives only those records', () => {
     const [behind, current, sender] = [End.full(), End.full(), End.full({ failed: true })]
     const [newest] = sender.view.urgentStamps(['peer0003'])
     current.view.put(sender.view.signed('peer0003')!, 0)
@@ -309,7 +312,7 @@ describe('anti-entropy (SPEC O4)', () => {
     const [request] = behind.messages()
     assert.ok(request?.kind === 'request')
     assert.deepEqual(request.records, [behind.view.signed('peer0003')!.stamp])
-    // Once, though it is named 1000 times.
+    // The record is sent once, although it is listed 1000 times.
     sender.core.onRequest('peer-b', { ...request, records: Array(1000).fill(request.records[0]) }, 1)
     const [delta] = sender.messages()
     assert.ok(delta?.kind === 'delta')
@@ -318,7 +321,7 @@ describe('anti-entropy (SPEC O4)', () => {
 })
 
 describe('pending updates of records (SPEC O4)', () => {
-  it('each neighbour gets what changed since the last message to it, once', () => {
+  it('each neighbour receives each change once', () => {
     const updates = new PendingUpdates()
     updates.add('peer-1')
     updates.add('peer-2')
@@ -330,14 +333,14 @@ describe('pending updates of records (SPEC O4)', () => {
     assert.deepEqual(updates.drainFor('a'), ['peer-2', 'peer-1'])
   })
 
-  it('the oldest are evicted', () => {
+  it('the oldest updates are evicted', () => {
     const updates = new PendingUpdates()
     for (let index = 0; index < 300; index++) updates.add(`peer-${index}`)
     const sent = updates.drainFor('a')
     assert.deepEqual([sent.length, sent.at(0), sent.at(-1)], [256, 'peer-44', 'peer-299'])
   })
 
-  it('a peer that changes often displaces no other', () => {
+  it('a peer that changes often does not displace other peers', () => {
     const updates = new PendingUpdates()
     updates.add('peer-1')
     updates.add('peer-2')

@@ -33,7 +33,7 @@ class Fleet {
   /** Messages of the last round. */
   sent = 0
 
-  /** @param constraints of the schedules of all versions */
+  /** @param constraints the constraints in the schedules of all versions */
   constructor(versions: number, constraints: Constraint[] = [], when: Condition = gradual({ over: '1h' })) {
     const schedule = { when, constraints }
     for (let version = 1; version <= versions; version++)
@@ -175,7 +175,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(new Set([...fleet.members.values()].map((one) => one.census.digest)).size, 1)
   })
 
-  it('O21: a peer that reaches a later version is at once not counted at the earlier one', () => {
+  it('O21: a peer that reaches a later version immediately stops counting for the earlier version', () => {
     const fleet = settled(100)
     for (let peer = 0; peer < 100; peer++) fleet.say(`peer-${peer}`, ['run', 1], ['simulate', 2])
     for (let peer = 0; peer < 40; peer++) fleet.say(`peer-${peer}`, ['run', 2])
@@ -219,7 +219,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(known[0]! < 45 && known[1]! >= 48, `${known} of 50`)
   })
 
-  it('O21: a count that changes after a statement has come is news as much as any', () => {
+  it('O21: a count that changes after a statement has arrived still spreads quickly', () => {
     const fleet = settled(2)
     fleet.grow()
     const { census } = fleet.members.get('peer-0')!
@@ -229,7 +229,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(census.dueAt < fleet.now + EPOCH, `${census.dueAt}`)
   })
 
-  it('O21: so do those of an upgrade that all peers begin at once', () => {
+  it('O21: the counts of an upgrade that all peers start at once spread quickly', () => {
     const known = [gradual({ over: '1h' }), immediately()].map((when) => {
       const fleet = settled(300, 2, [], when)
       fleet.grow()
@@ -240,7 +240,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(known[0]! < 200 && known[1]! >= 280, `${known} of 300`)
   })
 
-  it('O21: nor do peers that join one by one when the others have upgraded', () => {
+  it('O21: counts do not spread quickly when single peers join after the others have upgraded', () => {
     const fleet = settled(300, 1, [], immediately())
     fleet.grow()
     fleet.tell(EPOCH)
@@ -254,7 +254,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(sent < 6, `${sent} messages of each peer in ten minutes`)
   })
 
-  it('O21: nor does what a new epoch counts again', () => {
+  it('O21: counts that a new epoch repeats do not spread quickly', () => {
     const fleet = settled(300, 1, [], immediately())
     fleet.grow()
     const { census } = fleet.members.get('peer-0')!
@@ -267,7 +267,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(isSlow(fleet, 'peer-0'))
   })
 
-  it('O21: nor what a peer that has just started learns from one that ran', () => {
+  it('O21: counts that a new peer learns from an established peer do not spread quickly', () => {
     const fleet = settled(300, 1, [], immediately())
     const late = fleet.join('late')
     fleet.grow()
@@ -276,7 +276,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.ok(isSlow(fleet, 'late'))
   })
 
-  it('O21: those of earlier ones do not, since peers that join may pass through them at any time', () => {
+  it('O21: the counts of earlier upgrades do not spread quickly, because new peers may pass through them at any time', () => {
     const { schema } = new Fleet(3, [], immediately()).log
     const isFast = ({ entry }: { entry: Entry }) =>
       urgentGrowthShare(schema, keyOf(OBJECT, shortHash(entry.hash))) !== undefined
@@ -362,7 +362,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.deepEqual(fleet.counts('peer-20', 1), before)
   })
 
-  it('O22: counts of the last epoch that come after a peer has entered this one are dropped when it has settled', () => {
+  it('O22: counts of the previous epoch that arrive late are dropped once the current epoch has settled', () => {
     const fleet = new Fleet(1)
     const census = fleet.join('late')
     const { context } = fleet.members.get('late')!
@@ -370,7 +370,7 @@ describe('census (SPEC O21 to O24)', () => {
     const run = EMPTY.map(() => 1)
     const message = { kind: 'census' as const, epoch: 5, digest: '', lines: [], before: [], whole: true, answer: false }
     let nextAt = Number.POSITIVE_INFINITY
-    /** Runs the census as `reconcile.ts` does: where it is woken, or its time has come. */
+    /** Runs the census as `reconcile.ts` does, when a change wakes it or its timer is due. */
     const settle = () => {
       if (context.changes.has('epoch') || nextAt <= fleet.now) nextAt = census.tick(fleet.now)
       context.changes.clear()
@@ -386,7 +386,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(census.countHosts(OBJECT), 0)
   })
 
-  it('R7: every peer knows the hour of the last call at a version, across epochs, in spite of a wrong clock', () => {
+  it('R7: every peer knows the hour of the last call to a version, across epochs and despite a wrong clock', () => {
     const fleet = settled(30)
     const entry = fleet.log.at(1)!
     const last = (name: string) => fleet.members.get(name)!.census.lastCall(OBJECT, entry)
@@ -420,7 +420,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.deepEqual(hours(4, 5, 6, 7), [hour, 0, 0, 0])
   })
 
-  it('O24: the log bounds what is counted, and a neighbour that lies can only raise counts', () => {
+  it('O24: the upgrade log limits what is counted, and a neighbour that lies can only raise counts', () => {
     const fleet = settled(10, 6)
     const { census } = fleet.members.get('peer-0')!
     const full = EMPTY.map(() => 0xff)

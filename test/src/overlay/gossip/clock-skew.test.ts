@@ -15,20 +15,20 @@ function problems(...aheadMs: number[]): (string | undefined)[] {
   return [clock.problem(NOW), clock.problem(NOW, 2)]
 }
 
-describe('the clock of a peer among those of its neighbours (SPEC S27)', () => {
-  it('three decide, and two that agree are enough to tell an operator', () => {
+describe('the clock of a peer compared with the clocks of its neighbours (SPEC S27)', () => {
+  it('a decision takes three neighbours, but two that agree are enough to warn an operator', () => {
     const text = (count: number) => `the clock of this peer is 60m behind those of ${count} neighbours`
     assert.deepEqual(problems(HOUR_MS, HOUR_MS, HOUR_MS), [text(3), text(3)])
     assert.deepEqual(problems(HOUR_MS, HOUR_MS), [undefined, text(2)])
     assert.deepEqual(problems(HOUR_MS), [undefined, undefined])
   })
 
-  it('one neighbour that is off says nothing against the others', () => {
+  it('one neighbour with a wrong clock does not outweigh the others', () => {
     assert.deepEqual(problems(0, HOUR_MS), [undefined, undefined])
     assert.deepEqual(problems(0, 0, HOUR_MS), [undefined, undefined])
   })
 
-  it('before its first event a peer knows no time, and finds no fault with it', () => {
+  it('a peer reports no clock problem before its first event', () => {
     const context = { neighbours: [], clockAheadMs: 0, timeAt: (now: number) => now }
     const clock = new ClockSkew(context as unknown as PeerContext)
     assert.equal(clock.problem(0), undefined)

@@ -41,7 +41,7 @@ class Sample {
   readonly judged: JudgedPeers
   readonly view: View
   readonly #context: PeerContext
-  /** Texts of which the peer has computed a hash. */
+  /** The strings that the peer has hashed. */
   hashed: string[] = []
   isCutOff = false
   isAlone = false
@@ -68,7 +68,7 @@ class Sample {
     for (const when of conditions) this.release(when)
   }
 
-  /** Stores what the panels want to be durable. */
+  /** Stores the values that the panels have persisted. */
   persistedTo(kept: Map<string, unknown>): void {
     for (const effect of this.#context.outbox.drain())
       if (effect.type === 'persist') for (const [key, value] of effect.put) kept.set(key, value)
@@ -124,8 +124,8 @@ const lowestOf = (entry: number, count: number, among: number): string[] =>
     .sort((a, b) => hash53(`${hashOf(entry)}/${a}`) - hash53(`${hashOf(entry)}/${b}`))
     .slice(0, count)
 
-describe('canaries that are known (SPEC O9, S9)', () => {
-  it('O9: of a thousand peers heard of in any order, the view of 32 keeps the lowest ten', () => {
+describe('known canaries (SPEC O9, S9)', () => {
+  it('O9: a view of 32 keeps the ten lowest-ranked of a thousand peers, in any order of arrival', () => {
     for (const seed of [1, 2, 3]) {
       const sample = new Sample(32, 10, [immediately(), CANARY])
       for (const index of new Generator(seed).shuffle([...Array(1000).keys()])) sample.hear(index)
@@ -134,7 +134,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     }
   })
 
-  it('O9: a view that has only judged peers exchanges them for lower ones', () => {
+  it('O9: a view that contains only judged peers replaces them with lower-ranked peers', () => {
     for (const size of [1, 4, 20]) {
       const sample = new Sample(size, size, [immediately(), CANARY])
       const others = new Generator(size).shuffle([...Array(200).keys()].slice(1))
@@ -144,7 +144,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     }
   })
 
-  it('O9: an upgrade that comes later finds them in the view, and the room is shared', () => {
+  it('O9: a later upgrade finds its canaries in the view, and the upgrades share the available room', () => {
     const sample = new Sample(64, 10, [immediately(), CANARY])
     for (let index = 0; index < 40; index++) sample.hear(index)
     sample.release(CANARY)
@@ -156,7 +156,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     )
   })
 
-  it('O9: of an upgrade that newer ones crowd out, those in the view count, and settle', () => {
+  it('O9: for an upgrade that newer upgrades displace, the canaries in the view still count and settle', () => {
     const sample = new Sample(64, 10, [CANARY, CANARY, CANARY, CANARY, CANARY, CANARY])
     for (let index = 0; index < 40; index++) sample.hear(index)
     const facts = (now: number) => sample.others(sample.entries[0]!, 'IntSet', now).panel(LOWEST)
@@ -167,14 +167,14 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.equal(facts(9000).settledMs, 8000)
   })
 
-  it('O9: they are offered to whoever lacks them, however little room it has', () => {
+  it('O9: pinned records are offered to any peer that lacks them, however little room it has', () => {
     const sample = new Sample(64, 10, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index, { version: 2 })
     const offered = sample.view.newerThan([], 8, new Generator(1)).map((one) => one.record.peer)
     assert.deepEqual(offered.sort(), lowestOf(2, 10, 60).sort())
   })
 
-  it('O9: what one of them shows is news once; what it says of itself beside that is none, nor what others show', () => {
+  it("O9: a change in a canary's state is news once, but its other changes and the changes of other peers are not", () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const low = Number(sample.lowest()[0]!.slice(4))
@@ -196,7 +196,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(sample.judged.takeChanged(), [next], 'who takes its place is news when the panel is looked at')
   })
 
-  it('O9: of the peers that a first wave is taken from only the wave and the next four are news, here and there', () => {
+  it('O9: among the candidates for a first wave, only the wave and the next four peers are news', () => {
     const newsOf = (when: Condition): number[] => {
       const sample = new Sample(64, 32, [immediately(), when])
       for (let index = 0; index < 60; index++) sample.hear(index)
@@ -220,7 +220,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(newsOf(waves([0.3, 1], { every: '1h' })), [32, below(0.3)])
   })
 
-  it('O9, S7: another upgrade makes the peers of a panel no news again, and they need not settle again', () => {
+  it('O9, S7: another upgrade does not make the peers of a panel news again, and they need not settle again', () => {
     const sample = new Sample(64, 12, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const panel = (now: number) => sample.others(sample.entries[1]!, 'IntSet', now).panel(LOWEST)
@@ -229,13 +229,13 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     sample.release(immediately())
     assert.equal(panel(5000).settledMs, 4000)
     assert.deepEqual(sample.judged.takeChanged(), [])
-    // It leaves less room for those that were there.
+    // The new upgrade leaves less room for the existing panels.
     sample.release(CANARY)
     assert.deepEqual([panel(6000).settledMs, panel(6000).judged.length], [5000, 6])
     assert.deepEqual(sample.judged.takeChanged().toSorted(), sample.lowest().toSorted())
   })
 
-  it('O9: who comes to be judged because others left is news, if it has shown anything', () => {
+  it('O9: a peer that becomes judged because others left is news if its state has changed', () => {
     const two = { version: 2, entry: hashOf(2).slice(0, 16), target: 0, phase: 'idle' as const }
     const sample = new Sample(64, 32, [immediately(), CANARY])
     for (let index = 0; index < 20; index++) sample.hear(index)
@@ -254,7 +254,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(sample.judged.takeChanged(), [nameOf(tenth)])
   })
 
-  it('O9: what a judged peer shows is news also if its record comes with a statement', () => {
+  it('O9: the state of a judged peer is also news if its record arrives together with a statement', () => {
     const sample = new Sample(64, 32, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const [first, , , , last] = sample.lowest().map((peer) => Number(peer.slice(4)))
@@ -264,7 +264,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.ok(sample.judged.takeChanged().includes(nameOf(first!)))
   })
 
-  it('S42: a version of a class that comes after the upgrade which waits for it is judged from then on', () => {
+  it('S42: a class version that arrives after the upgrade that waits for it is judged from then on', () => {
     const sample = new Sample(64, 10, [immediately(), after({ class: 'IntSet', version: 3 })])
     for (let index = 0; index < 20; index++) sample.hear(index)
     const judged = () => sample.others(sample.entries[1]!).panel({ by: 'class', class: 'IntSet', version: 3 }).judged
@@ -273,7 +273,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.equal(judged().length, 10)
   })
 
-  it('O9, S44: a new name of the class may choose another first wave, whose peers are news', () => {
+  it('O9, S44: renaming the class may select another first wave, whose peers are news', () => {
     const when = byClass({ ColorSet: canary({ count: 10, soak: '1h' }) }, CANARY)
     const sample = new Sample(64, 32, [immediately(), when])
     for (let index = 0; index < 20; index++) sample.hear(index)
@@ -283,7 +283,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.equal(sample.judged.isAwaited(tenth), true)
   })
 
-  it('O9: the place of a peer is computed once for an upgrade, not with each of its records', () => {
+  it('O9: the place of a peer is computed once for each upgrade, not once for each record', () => {
     const sample = new Sample(64, 10, [immediately(), CANARY])
     for (let index = 0; index < 40; index++) sample.hear(index)
     assert.ok(sample.hashed.length >= 40)
@@ -293,7 +293,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(sample.hashed, [])
   })
 
-  it('S8: what a record shows', () => {
+  it('S8: the state of a version is derived from a record', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     const two = { version: 2, entry: hashOf(2).slice(0, 16), target: 0, phase: 'idle' as const }
     const failed = [{ version: 2, reason: 'no such luck' }]
@@ -319,7 +319,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     })
   })
 
-  it('S9: who is excluded is none, and the next one takes its place', () => {
+  it('S9: an excluded peer is not a canary, and the next peer takes its place', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const four = lowestOf(2, 4, 60)
@@ -328,7 +328,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(sample.lowest(), four.slice(1))
   })
 
-  it('S9, O12: who is ordered to leave is none, farewell or not, until its record says that it obeyed and is back', () => {
+  it('S9, O12: a peer that was told to leave is not a canary until its record shows that it has left and returned', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const four = lowestOf(2, 4, 60)
@@ -341,7 +341,7 @@ describe('canaries that are known (SPEC O9, S9)', () => {
     assert.deepEqual(sample.lowest(), four.slice(0, 3))
   })
 
-  it('S7: who they are counts as settled from when that last changed, and never while cut off', () => {
+  it('S7: the canaries count as settled from their last change, and never while the peer is cut off', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     const settled = (now: number) => sample.others(sample.entries[1]!, 'IntSet', now).panel(LOWEST).settledMs
     const [low, middle, high] = lowestOf(2, 60, 60).map((peer) => Number(peer.slice(4)))
@@ -364,7 +364,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
   const placed = (index: number) => hash53(`${hashOf(2)}/${nameOf(index)}`) / 2 ** 53
   const zoneOf = (index: number) => ['a', 'b', 'c', 'd'][index % 4]!
 
-  it('O9: of a thousand peers in any order, a view of 32 keeps the lowest of each wave that others wait for', () => {
+  it('O9: a view of 32 keeps the lowest-ranked peers of each awaited wave, among a thousand peers in any order', () => {
     const ends = [0.2, 0.6, 1]
     for (const seed of [1, 2, 3]) {
       const sample = new Sample(32, 10, [immediately(), waves(ends, { every: 0 })])
@@ -375,12 +375,12 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
       const second = all.filter((peer) => placed(Number(peer.slice(4))) >= 0.2)
       const filter: Filter = { by: 'place', from: 200_000, to: 600_000 }
       assert.deepEqual(names(others.panel(filter).judged), second.slice(0, 5))
-      // Nobody waits for the last wave: the rest of the view is a sample of all.
+      // No peer waits for the last wave, so the rest of the view is a sample of the whole fleet.
       assert.equal(sample.view.size, 32)
     }
   })
 
-  it('O9: by label the lowest of each value are kept, and everybody in the view is judged; a changed label counts', () => {
+  it('O9: a panel by label keeps the lowest-ranked peers of each value, judges the whole view, and follows changed labels', () => {
     const sample = new Sample(32, 8, [immediately(), domains({ by: 'zone', order: ['a', ['b', 'c']] })])
     for (const index of new Generator(5).shuffle([...Array(1000).keys()]))
       sample.hear(index, {}, 1, { labels: { zone: zoneOf(index) } })
@@ -399,7 +399,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.equal(judged[0], second)
   })
 
-  it('S47: whether a set by label ever had a member is remembered, through restarts, from when the upgrade came', () => {
+  it('S47: a peer remembers across restarts whether a labelled set has had a member since the upgrade arrived', () => {
     const first = canary({ where: { zone: 'a' }, soak: '1h' })
     const filter: Filter = { by: 'label', label: 'zone', values: ['a'] }
     const kept = new Map<string, unknown>()
@@ -419,7 +419,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.deepEqual([wasKnown(later, 2), wasKnown(later, 3)], [true, false], 'each upgrade has sets of its own')
   })
 
-  it('S47: upgrades that came under a release which took no notes keep their meaning', () => {
+  it('S47: upgrades that arrived under a release without these notes keep their meaning', () => {
     const first = canary({ where: { zone: 'a' }, soak: '1h' })
     const kept = new Map<string, unknown>([
       ['peer', { format: 1, incarnation: 1 }],
@@ -431,7 +431,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.deepEqual([wasKnown(2), wasKnown(3)], [true, false])
   })
 
-  it('O9: who hosts a class is held against the version of that class; who does not is none', () => {
+  it('O9: only peers that host a class are compared with the version of that class', () => {
     const sample = new Sample(64, 10, [immediately()])
     const base = testManifest(FLEET).classes[0]!
     const schedule = { when: after({ class: 'IntSet', version: 2 }), constraints: [] }
@@ -459,7 +459,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.deepEqual(others.panel({ by: 'class', class: 'Nobody', version: 2 }).judged, [])
   })
 
-  it('O9: however many panels there are, no more is pinned than there is room for', () => {
+  it('O9: the pinned peers fit into the available room, however many panels there are', () => {
     const when = all(domains({ by: 'zone', order: ['a', 'b', 'c', 'd'] }), waves([0.1, 0.5, 1], { every: 0 }))
     const sample = new Sample(40, 12, [immediately(), when, when, when, when, when])
     for (let index = 0; index < 1000; index++)
@@ -478,7 +478,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.deepEqual([state(1, 1), state(2, 2), state(3, 3)], ['behind', 'waits', 'waits'])
   })
 
-  it('S43: of the own group all of the newest roster count, heard of or not, but not those excluded', () => {
+  it('S43: all members of the newest roster count, even without a record, unless they are excluded', () => {
     const sample = new Sample(64, 3, [immediately(), immediately()], 'g')
     const known = (): number => sample.others(sample.entries[1]!).countReady('group').known
     sample.hear(0, {}, 1, { group: 'g' })
@@ -493,7 +493,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.equal(known(), 3)
   })
 
-  it('S43: who holds the upgrade ready', () => {
+  it('S43: the peers that are ready for the upgrade are counted', () => {
     const sample = new Sample(64, 3, [immediately(), immediately()])
     const two = { version: 2, entry: hashOf(2).slice(0, 16), target: 0, phase: 'idle' as const }
     const failed = [{ version: 2, reason: '' }]
@@ -523,7 +523,7 @@ describe('the peers furthest behind (SPEC O25)', () => {
   const THREE = [immediately(), immediately(), immediately()]
   const pinnedAt = ({ judged }: Sample) => [...Array(200).keys()].filter((index) => judged.has(nameOf(index)))
 
-  it('O25: the eight furthest behind of 200 come to every small view, whichever peer knew them first', () => {
+  it('O25: the eight peers furthest behind among 200 reach every small view, whichever peer knew them first', () => {
     const peers = Array.from({ length: 200 }, () => new Sample(24, 32, THREE))
     const versionOf = (at: number) => (at % 40 === 7 ? 1 : at % 3 === 0 ? 2 : 3)
     for (const [at, sample] of peers.entries()) sample.hear(at, { version: versionOf(at) })
@@ -537,7 +537,7 @@ describe('the peers furthest behind (SPEC O25)', () => {
     assert.equal(new Set(pinned.map((indices) => indices.join())).size, 1, 'all pin the same')
   })
 
-  it('O25: one that comes nearer is replaced by the next; where all run the newest version there are none', () => {
+  it('O25: a peer that catches up is replaced by the next, and no peer is pinned once all run the newest version', () => {
     const sample = new Sample(64, 32, THREE)
     for (let index = 0; index < 20; index++) sample.hear(index, { version: 2 })
     for (let left = 20; left > 0; left--) {
@@ -555,7 +555,7 @@ describe('the peers furthest behind (SPEC O25)', () => {
 })
 
 describe('readiness that schedules count (SPEC O5, S43)', () => {
-  it('O5: is news when a counted upgrade becomes ready, and with no other', () => {
+  it('O5: is news only when an upgrade whose schedule counts it becomes ready', () => {
     const counted = signalled({ fraction: 0.5, of: 'neighbours' })
     const sample = new Sample(64, 32, [immediately(), immediately(), counted])
     let counter = 0

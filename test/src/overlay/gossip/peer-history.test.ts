@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
 describe('history of a peer (SPEC O26)', () => {
-  it('it has the times at which entries and statements were received, also after a restart', () => {
+  it('records when entries and statements were received, also across a restart', () => {
     const lone = new LonePeer()
     const at = lone.now
     const entry = lone.installed()
@@ -17,7 +17,7 @@ describe('history of a peer (SPEC O26)', () => {
     assert.deepEqual(heard(), [at, at + 60_000], 'what is read from the disk is not heard anew')
   })
 
-  it("it has each upgrade's versions, its time in each phase, and why it was rolled back", () => {
+  it("records each upgrade's versions, its time in each phase, and why it was rolled back", () => {
     const lone = new LonePeer()
     lone.installed()
     lone.inject()
@@ -36,7 +36,7 @@ describe('history of a peer (SPEC O26)', () => {
     assert.deepEqual(lone.peer.history.upgrades, [first, second])
   })
 
-  it('it is bounded to the newest 64 entries and statements and the last 32 upgrades', () => {
+  it('keeps only the newest 64 entries and statements and the last 32 upgrades', () => {
     const lone = new LonePeer()
     lone.installed()
     for (let index = 0; index < 80; index++) lone.state({ what: 'leave', peer: `peer-other-${index}` })
@@ -45,7 +45,7 @@ describe('history of a peer (SPEC O26)', () => {
     assert.equal(lone.peer.history.receivedAt(oldest!.hash), undefined)
   })
 
-  it('O20: the record contains since when an object waits, why, and by which statement', () => {
+  it('O20: the record says since when an object has been waiting, why, and for which statement', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.state({ what: 'pause', target: null })

@@ -6,7 +6,7 @@ import { Generator } from '../../../../src/prng.ts'
 const names = Array.from({ length: 4000 }, (_, index) => `12D3KooW${String(index).padStart(7, '0')}`)
 
 describe('peer table', () => {
-  it('holds what a map holds, in an order that follows from the names', () => {
+  it('behaves like a map, in an order that depends only on the peer ids', () => {
     const generator = new Generator(1)
     const table = new PeerTable<number>()
     const map = new Map<string, number>()
@@ -48,7 +48,7 @@ describe('peer table', () => {
     assert.equal(table.lastSeenAt('b'), 0)
   })
 
-  it('a list that is gone through stays as it was while peers come and go', () => {
+  it('a list does not change during iteration when peers are added or removed', () => {
     const table = new PeerTable<string>()
     for (const name of names.slice(0, 20)) table.set(name, name, 0)
     const { peers, values } = table

@@ -57,7 +57,7 @@ function restart(fleet: PeerNetwork, n: number, rootsFile = rootBytes): Peer {
 const versionsIn = (fleet: PeerNetwork): number[] => fleet.peers.map((peer) => peer.roots.head.version)
 
 describe('roots between peers', () => {
-  it('T13, O27: a peer that was off for five rotations catches up, and receives all that was signed since', () => {
+  it('T13, O27: a peer that was down for five rotations catches up, and receives everything that was signed since', () => {
     const fleet = start(3)
     const [first, second, third] = fleet.peers as [Peer, Peer, Peer]
     fleet.off.add(third.id)
@@ -78,7 +78,7 @@ describe('roots between peers', () => {
     assert.deepEqual([...new Set(fleet.alarms)], ['RootExpires'])
   })
 
-  it('T13: roots survive a restart, also those of the root file', () => {
+  it('T13: roots survive a restart, including the roots from the root file', () => {
     const fleet = start(1)
     fleet.driver(fleet.peers[0]!.id).submit('root', next(trust.root))
     restart(fleet, 1)
@@ -92,7 +92,7 @@ describe('roots between peers', () => {
     assert.deepEqual(versionsIn(fleet), [3])
   })
 
-  it('T13, T16: a peer accepts only the next root, and no expired one from an operator', () => {
+  it('T13, T16: a peer accepts only the next root, and refuses an expired root from an operator', () => {
     const fleet = start(1)
     const [peer] = fleet.peers as [Peer]
     const two = next(trust.root)
@@ -104,7 +104,7 @@ describe('roots between peers', () => {
     assert.match(fleet.driver(peer.id).submit('root', two), /^root 2 .* already knew/, 'once more is no harm')
   })
 
-  it('O27: a broadcast signed under a root that is not known yet ends no session, and arrives with the root', () => {
+  it('O27: a broadcast that is signed under an unknown root causes no disconnect, and arrives together with the root', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
     const two = trust.withRoot(next(trust.root))
@@ -131,7 +131,7 @@ describe('roots between peers', () => {
     assert(fleet.blamed.length > 0)
   })
 
-  it('T14: what lapsed stays in force where it is stored, is not passed on, and raises an alarm, until a root vouches for it', () => {
+  it('T14: lapsed data stays in force where it is stored, is not forwarded, and raises an alarm, until a root vouches for it', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
     const old = pause(1, testSigner(5))
@@ -158,7 +158,7 @@ describe('roots between peers', () => {
     assert.deepEqual(fleet.blamed, [])
   })
 
-  it('T14: an upgrade on a lapsed one reaches only the peers that store that, and causes no repeated requests', () => {
+  it('T14: an upgrade on top of a lapsed upgrade reaches only peers that store its parent, and causes no repeated requests', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
     const fresh = [testSigner(80), testSigner(81)]
@@ -207,7 +207,7 @@ describe('roots between peers', () => {
     assert.equal(second.statements.size, 0)
   })
 
-  it("T13: a forged root ends its sender's session", () => {
+  it('T13: the sender of a forged root is disconnected', () => {
     const fleet = start(2)
     const [first, second] = fleet.peers as [Peer, Peer]
     const roles = holdersByRole(trust.root)
@@ -233,7 +233,7 @@ describe('roots between peers of a private fleet', () => {
     return new TextDecoder().decode(signTicket(body, FAR, [signer]))
   }
 
-  it('A10: a peer that was off while admission got a second key learns it from the peers whose tickets that key signed', () => {
+  it('A10: a peer that was down when a second admission key was added learns it from peers whose tickets that key signed', () => {
     const two = closed.trust.withRoot(rootOf(closed.trust.root))
     const ahead = encodeRoots(two.withRoot(rootOf(two.root)))
     const tickets = [ticketOf(1, after), ticketOf(2, after), ticketOf(3, before)]

@@ -31,7 +31,7 @@ function viewOf(...records: PeerRecord[]): View {
 }
 
 describe('view (SPEC O3, O11)', () => {
-  it('O11: it finds the peer that was silent longest, but neither itself nor its group', () => {
+  it('O11: finds the peer that has been silent the longest, except for the peer itself and its group', () => {
     const view = viewOf(record('peer-self'), record('peer-own', 1, 'own'), record('peer-a'), record('peer-b'))
     assert.deepEqual(view.longestSilent(), { peer: 'peer-a', seenAt: 3000 })
     view.markSeen('peer-a', 5000)
@@ -56,7 +56,7 @@ describe('view (SPEC O3, O11)', () => {
     assert.equal(view.get('peer-a')?.counter, 4)
   })
 
-  it('O3: the bound holds while peers come and go, and a list that somebody goes through stays as it was', () => {
+  it('O3: the size limit holds while peers come and go, and a list does not change during iteration', () => {
     const { view } = gossipOf('peer-self', { limits: { view: 48, strangers: 48 } }).gossip
     const generator = new Generator(3)
     const lent: { list: readonly unknown[]; was: readonly unknown[] }[] = []
@@ -77,7 +77,7 @@ describe('view (SPEC O3, O11)', () => {
     for (const { list, was } of lent) assert.deepEqual(list, was)
   })
 
-  it('O3: who was a neighbour takes part in the sample as any other peer', () => {
+  it('O3: a former neighbour takes part in the sample like any other peer', () => {
     const self = 'peer-self'
     const { context, gossip } = gossipOf(self, { limits: { view: 8, strangers: 8 } })
     const { view } = gossip
@@ -94,7 +94,7 @@ describe('view (SPEC O3, O11)', () => {
     assert.equal(view.get(last), undefined)
   })
 
-  it('O3: members of the group are listed again when one comes or goes, not with each of their records', () => {
+  it('O3: the members of the group are listed again when a member joins or leaves, not for each of their records', () => {
     const view = viewOf(record('peer-a'), record('peer-own', 1, 'own'), record('peer-b', 1, 'own'))
     const members = view.groupMembers
     assert.deepEqual([...members].sort(), ['peer-b', 'peer-own'])

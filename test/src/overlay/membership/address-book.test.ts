@@ -6,7 +6,7 @@ const contact = (name: string) => ({ peer: name, addresses: [`/${name}`] })
 const names = (prefix: string, count: number) => Array.from({ length: count }, (_, index) => `${prefix}${index}`)
 
 describe('address book', () => {
-  it('O2: contacts of an earlier release, which stored more, are replaced by current ones', () => {
+  it('O2: the longer contact list of an earlier release is replaced by current contacts', () => {
     const { context, gossip } = gossipOf('me')
     const contacts = new AddressBook(context, gossip.view, names('gone', 32).map(contact))
     for (const name of names('alive', 20)) contacts.passive.add({ ...contact(name), lastSeenAt: 1 })

@@ -15,7 +15,7 @@ describe('peers that cannot be dialled (SPEC O30)', () => {
 
   const seeks = () => fleet.sent.filter(({ message }) => message.kind === 'seek')
 
-  it('two peers without an address of each other meet through the member that is connected with both', () => {
+  it("two peers that lack each other's address meet through a member that is connected to both", () => {
     for (const name of ['peerHub', 'homeOne', 'homeTwo']) fleet.add(name)
     fleet.relay('peerHub')
     fleet.join('homeOne', 'peerHub')
@@ -76,7 +76,7 @@ describe('peers that cannot be dialled (SPEC O30)', () => {
     assert.ok(seeks().every(({ to }) => to !== 'peerOld'))
   })
 
-  it('requests back off for each of many peers, most of which are off at once', () => {
+  it('requests back off separately for many peers, most of which are down at once', () => {
     let sent = 0
     const outbox = { sendMessage: () => ++sent }
     const context = { self: 'peerOne', addresses: [], connected: ['peerTwo'], outbox } as unknown as PeerContext
@@ -84,7 +84,7 @@ describe('peers that cannot be dialled (SPEC O30)', () => {
     const hour = 60 * MINUTE_MS
     for (let now = 0; now < hour; now += 30_000)
       for (let peer = 0; peer < 255; peer++) reversal.request(`peer${peer}`, now)
-    // After 5, 10, 20 … s, and then every ten minutes: 12 times, if each look came in time.
+    // The delays are 5, 10, 20 … seconds, and then ten minutes. That makes at most 12 requests in an hour.
     assert.ok(sent <= 12 * 255, `${sent / 255} for each`)
   })
 

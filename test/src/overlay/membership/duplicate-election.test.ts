@@ -14,7 +14,7 @@ const FORM = attestationForm(FLEET, SEED)
 const PEER = peerIdOf(privateKeyFromSeed(SEED))
 const MINUTE = 60_000
 
-/** Without signatures, which are most of the cost: for tests with many attestations and no forged ones. */
+/** This form skips signatures, which are most of the cost. It is for tests with many attestations and no forgeries. */
 const UNSIGNED: AttestationForm = {
   hash: FORM.hash,
   seal: (attestation) => new TextEncoder().encode(JSON.stringify(attestation)),
@@ -35,10 +35,7 @@ class World {
     this.form = form
   }
 
-  /**
-   * @param memberMs how long it has had neighbours
-   * @param numbers the first ones that it draws
-   */
+  /** @param memberMs how long the process has had neighbours @param numbers the first random numbers that the process draws */
   start(memberMs: number, numbers: string[] = [], gaveWay = false): Life {
     const draw = (): string => {
       this.#drawn += 1
@@ -119,20 +116,20 @@ describe('two processes with one identity (SPEC I)', () => {
     }
   })
 
-  it('I6: two connections to one process are recognised after three answers', () => {
+  it('I6: two connections to one process are recognised after three responses', () => {
     const only = world.start(MINUTE)
     assert.equal(world.inquire(only, only).proof, undefined)
     assert.equal(only.role, 'undecided')
     assert.equal(only.knows, 0)
   })
 
-  it('I6: a restart at any moment is not taken for two processes', () => {
+  it('I6: a restart at any moment is not mistaken for two processes', () => {
     for (const restartAfter of [1, 2, 3, 4]) {
       world = new World()
       const before = world.start(MINUTE)
       const after = world.start(0)
       const inquiry = world.inquiry()
-      // From the restart on the old connection is dead, so both questions go to the live process.
+      // After the restart the old connection is dead, so both challenges go to the live process.
       for (let count = 1; inquiry.next !== undefined; count++)
         inquiry.receive((count <= restartAfter ? before : after).attest(inquiry.next.chain))
       assert.equal(inquiry.proof, undefined, `after answer ${restartAfter}`)
@@ -141,7 +138,7 @@ describe('two processes with one identity (SPEC I)', () => {
     }
   })
 
-  it('I2: attestations that a neighbour stored of an earlier run prove nothing', () => {
+  it('I2: attestations that a neighbour stored from an earlier run prove nothing', () => {
     const before = world.start(MINUTE)
     const old = before.attest([world.nonce()])
     const after = world.start(0)
@@ -152,7 +149,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.throws(() => inquiry.receive(old), { name: 'Malformed' })
   })
 
-  it('I2: an answer of a process that has ended since proves nothing after half a minute', () => {
+  it('I2: a response from a process that has since exited proves nothing after half a minute', () => {
     const [one, other] = [world.start(MINUTE), world.start(0)]
     const first = one.attest([world.nonce()])
     const second = other.attest([first])
@@ -161,7 +158,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.equal(one.knows, 0)
   })
 
-  it('I2: without the key no attestation can be made, and none of another fleet counts', () => {
+  it('I2: attestations cannot be made without the key, and attestations from another fleet do not count', () => {
     const only = world.start(MINUTE)
     const mine = only.attest([world.nonce()])
     const attestation: Attestation = { ...FORM.open(mine), process: 'f'.repeat(16), over: FORM.hash(mine) }
@@ -179,7 +176,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.equal(only.knows, 1)
   })
 
-  it('a process recovers when the other one ends, but a stopped one does not', () => {
+  it('a process recovers when the other process exits, unless it has stopped', () => {
     const [original, clone] = [world.start(5 * MINUTE), world.start(0)]
     world.inquire(original, clone)
     world.now += LEASE_MS
@@ -220,7 +217,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.deepEqual([replacement.role, returned.role], ['staying', 'stopped'])
   })
 
-  it('I5: a snapshot with the memory of a running process counts as another one', () => {
+  it('I5: a snapshot that includes the memory of a running process counts as another process', () => {
     for (const saidSince of [0, 5]) {
       for (const isOriginalFirst of [true, false]) {
         world = new World()
@@ -251,7 +248,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.deepEqual([one.role, other.role], ['staying', 'stopped'])
   })
 
-  it('I3: exactly one of any number of processes stays, for any order of questions, with lost and repeated answers @long', () => {
+  it('I3: exactly one of any number of processes stays, for any order of challenges, with lost and repeated responses @long', () => {
     for (let seed = 1; seed <= 300; seed++) {
       world = new World(UNSIGNED)
       const random = new Generator(seed)

@@ -1,4 +1,4 @@
-/** Which peers are asked for members of the own group (SPEC O28). */
+/** Tests which peers are asked for the members of the peer's group (SPEC O28). */
 import assert from 'node:assert/strict'
 import type { AddressBook } from '../../../../src/overlay/membership/address-book.ts'
 import { GroupSearch } from '../../../../src/overlay/membership/group-search.ts'
@@ -6,7 +6,7 @@ import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { contextOf } from '../context.ts'
 import { LonePeer } from '../lone-peer.ts'
 
-describe('search for the own group (SPEC O28)', () => {
+describe("the search for members of the peer's group (SPEC O28)", () => {
   it('O28: it asks all connected peers, then dials others one by one, and backs off after all of them', () => {
     const connected = ['near']
     const context = contextOf('self', {}, { connected, neighbours: ['near'] })

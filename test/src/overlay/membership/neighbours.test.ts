@@ -23,7 +23,7 @@ function neighbourhood(
 }
 
 describe('neighbours (SPEC O2)', () => {
-  it('O2: asks to peers that refuse back off, but never end', () => {
+  it('O2: requests to peers that refuse back off, but never stop', () => {
     const others = Array.from({ length: 10 }, (_, index) => `other${String(index).padStart(3, '0')}`)
     const { neighbours, outbox } = neighbourhood('self0001', others)
     for (const peer of others) neighbours.onConnected(peer, 0)
@@ -40,9 +40,9 @@ describe('neighbours (SPEC O2)', () => {
     assert.ok(last >= others.length && last <= 8 * others.length && first > last, `asks in each hour: ${askedInHour}`)
   })
 
-  it('O2: a peer that is off for long is dialled every few minutes, unless this one may be cut off itself', () => {
+  it('O2: a peer that has been down for long is dialled every few minutes, unless this peer may itself be cut off', () => {
     const dialsInSecondHour = (hasNeighbour: boolean): number => {
-      // An exploration forgets the back-off of one of them now and then.
+      // An exploration occasionally resets the back-off of one of these peers.
       const gone = Array.from({ length: 20 }, (_, index) => `gone${String(index).padStart(4, '0')}`)
       const { neighbours, outbox } = neighbourhood('self0001', gone, 20)
       if (hasNeighbour) {
@@ -65,7 +65,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.ok(many > 5 * some, `${many} dials of each`)
   })
 
-  it('O2: as many peers are dialled as are missing, and another one for each that is slow', () => {
+  it('O2: one peer is dialled for each missing neighbour, and one more for each slow dial', () => {
     const others = Array.from({ length: 20 }, (_, index) => `other${String(index).padStart(3, '0')}`)
     const { neighbours, outbox } = neighbourhood('self0001', others, 3)
     const dialledAt = (now: number): string[] => {
@@ -81,10 +81,10 @@ describe('neighbours (SPEC O2)', () => {
     assert.equal(dialledAt(6000).length, 2)
   })
 
-  it('O2: lost neighbours are replaced when a quarter is missing, up to as many as before', () => {
+  it('O2: lost neighbours are replaced once a quarter of them is missing, up to the original number', () => {
     const others = Array.from({ length: 20 }, (_, index) => `other${String(index).padStart(3, '0')}`)
     const { neighbours, outbox } = neighbourhood('self0001', others)
-    /** Everybody who is dialled accepts. */
+    /** Makes every dialled peer accept. */
     const settle = (now: number): number => {
       for (let effects = [...dueAt(now)]; effects.length > 0; effects = [...dueAt(now)])
         for (const effect of effects) {
@@ -106,7 +106,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.deepEqual(sizes, [7, 6, 8, 7])
   })
 
-  it('O2: a bootstrap peer that comes late is dialled until then, and becomes a neighbour, though none is missing', () => {
+  it('O2: a bootstrap peer that starts late is dialled until it responds, and becomes a neighbour although none is missing', () => {
     const dialsOf = (comesAt: number, untilMs: number, fleet = WITHIN_VIEW) => {
       const { context, neighbours, outbox } = neighbourhood('self0001', [], 2, ['seed0001'])
       context.fleet = fleet
@@ -145,7 +145,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.ok(large.isNeighbour && large.dials.length <= 5, `${large.dials.length} dials in a large fleet`)
   })
 
-  it('O2: a wanted peer that does not answer dials is unreachable; one that refuses is not', () => {
+  it('O2: a wanted peer is unreachable if it does not respond to dials, but not if it refuses', () => {
     const { neighbours, outbox, view } = neighbourhood('self0001', ['gone0001', 'busy0001'])
     const putRecord = (peer: string, counter: number, left?: true): void => {
       const record = { peer, incarnation: 1, counter, addresses: [], objects: {}, group: null, left }
@@ -177,7 +177,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.equal(neighbours.isUnreachable('gone0001'), false)
   })
 
-  it('O2: the ask of a peer with few neighbours is urgent, since together they may be an island', () => {
+  it('O2: the request of a peer with few neighbours is urgent, because they may be cut off together', () => {
     const others = Array.from({ length: 10 }, (_, index) => `other${String(index).padStart(3, '0')}`)
     const { neighbours, outbox, book } = neighbourhood('self0001')
     const urgency: boolean[] = []
@@ -194,7 +194,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.deepEqual(urgency, [true, true, true, true, false, false, false, false])
   })
 
-  it('O2: a full peer accepts an urgent ask, and evicts another neighbour', () => {
+  it('O2: a peer at capacity accepts an urgent request, and evicts another neighbour', () => {
     const { neighbours, outbox } = neighbourhood('self0001')
     const ask = (number: number, urgent: boolean) => {
       const peer = `other${String(number).padStart(3, '0')}`
@@ -214,7 +214,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.ok(neighbours.has('other051'))
   })
 
-  it('O2: the accepted peer learns which neighbour was evicted for it, and asks that one next; only the side that dialled asks', () => {
+  it('O2: the accepted peer learns which neighbour was evicted and asks that peer next, and only the dialling side asks', () => {
     const others = Array.from({ length: DEFAULT_LIMITS.degreeMax }, (_, index) => `other${index}`)
     const [full, newcomer] = [neighbourhood('full0001', others), neighbourhood('newcomer')]
     for (const other of others) full.neighbours.onMessage(other, { kind: 'neighbour', what: 'ask', urgent: false }, 0)
@@ -231,7 +231,7 @@ describe('neighbours (SPEC O2)', () => {
     assert.deepEqual(newcomer.outbox.drain(), [{ type: 'connect', peer: leave.to, addresses: [`/${leave.to}`] }])
   })
 
-  it('O2: a late accept is answered by leave if the slot is taken, else it counts', () => {
+  it('O2: a late accept counts if the slot is still free, and gets a leave otherwise', () => {
     const { neighbours, outbox } = neighbourhood('self0001', [], 2)
     const told = () =>
       outbox

@@ -85,7 +85,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(messageSchema.safeParse(long).success, false)
   })
 
-  it('O10: the passive view is bounded, without the peer itself, neighbours, long silent peers and those without an address', () => {
+  it('O10: the passive view is bounded, and omits the peer itself, neighbours, silent peers and peers without an address', () => {
     const fixture = new Fixture([name(1)])
     const { contacts } = shuffleOf([0, 1, 2, 3, 4, 5, 6], true)
     fixture.shuffles.onMessage(name(1), { kind: 'shuffle', answer: true, contacts }, 10_000)
@@ -101,7 +101,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(other.passive.size, 0)
   })
 
-  it('O10: contacts that come too often, or in answer to no shuffle, are ignored', () => {
+  it('O10: contacts are ignored if they arrive too often or respond to no shuffle', () => {
     const fixture = new Fixture([name(1)])
     fixture.shuffles.onMessage(name(1), shuffleOf([2], false), 10_000)
     assert.equal(fixture.passive.size, 0)
@@ -113,7 +113,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(fixture.passive.size, 2)
   })
 
-  it('O10: the contacts of an answer replace those that were sent', () => {
+  it('O10: the contacts in a response replace the contacts that were sent', () => {
     const fixture = new Fixture([name(1)])
     for (const number of [10, 11, 12, 13]) fixture.passive.add({ peer: name(number), addresses: ['/x'], lastSeenAt: 0 })
     const { to, now } = fixture.begin()
@@ -141,7 +141,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(fixture.view.lastSeenAt(name(2)), 19_000)
   })
 
-  it('O10: a peer that lost a neighbour shuffles soon if it has few contacts, else within an hour or so', () => {
+  it('O10: a peer that lost a neighbour shuffles soon if it has few contacts, and otherwise within about an hour', () => {
     const waits = [1, 2].map((contacts) => {
       const fixture = new Fixture([name(1)])
       for (let number = 10; number < 10 + contacts; number++)

@@ -78,7 +78,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.throws(() => new Member({ as: 'operator' }), { name: 'NotAdmitted' })
   })
 
-  it('A4: the first message contains the ticket; requests of a peer without one are not answered', () => {
+  it('A4: the first message contains the ticket, and requests from a peer without a ticket get no response', () => {
     const member = new Member()
     assert.deepEqual(kindsTo(member.connect('x'), 'x')[0], 'ticket')
     const effects = [
@@ -100,7 +100,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.equal(member.peer.view.get('x'), undefined)
   })
 
-  it('A4: a valid ticket admits a peer, whether it comes alone or in the record of an ask', () => {
+  it('A4: a valid ticket admits a peer, whether it arrives alone or in the record of a neighbour request', () => {
     const member = new Member()
     member.connectMember('b')
     assert.equal(member.peer.neighbours.has('b'), true)
@@ -110,7 +110,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.deepEqual([...member.peer.view.all()].map(({ record }) => record.peer).sort(), ['b', 'c', 'peer-a'])
   })
 
-  it('A4: the ticket of another peer, of an operator or of no fleet ends the session', () => {
+  it('A4: a peer is disconnected if its ticket is for another peer, for an operator, or for no fleet', () => {
     const member = new Member()
     member.connect('x')
     const shows = (ticket: string) => blamed(member.receive('x', { kind: 'ticket', ticket }))
@@ -120,7 +120,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.equal(member.peer.admission.admits('x'), false)
   })
 
-  it('A4: statements of peers without a ticket are accepted at a limited rate, their records are not', () => {
+  it('A4: statements from peers without a ticket are accepted at a limited rate, but their records are not accepted', () => {
     const member = new Member()
     member.connect('x')
     member.connect('y')
@@ -184,7 +184,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.equal(member.peer.admission.own?.number, 2)
   })
 
-  it('A9: a ticket raises one alarm a week before its expiry, one at it, and one when it is revoked', () => {
+  it('A9: a ticket raises an alarm a week before its expiry, at its expiry, and when it is revoked', () => {
     const member = new Member({ expires: Date.UTC(2027, 0, 9) })
     member.passes(1)
     assert.deepEqual(member.alarms, [])

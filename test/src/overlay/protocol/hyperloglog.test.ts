@@ -1,4 +1,4 @@
-/** Sketches of how many peers there are (SPEC O21), by the production hash. */
+/** Tests the sketches that count peers (SPEC O21), with the production hash. */
 import assert from 'node:assert/strict'
 import {
   checksum,
@@ -14,7 +14,7 @@ import { authority } from '../../../../src/overlay/protocol/record-signing.ts'
 import { Generator } from '../../../../src/prng.ts'
 import { testFleet } from '../../upgrade/fleet.ts'
 
-/** A sketch of peers that no other one has. */
+/** Returns a sketch of peers that are in no other sketch. */
 function sketchOf(peers: number, generator: Generator): Sketch {
   const registers = Uint8Array.from(EMPTY)
   let sketch: Sketch = registers
@@ -28,8 +28,8 @@ function sketchOf(peers: number, generator: Generator): Sketch {
 const rms = (errors: readonly number[]): number =>
   Math.sqrt(errors.reduce((total, error) => total + error ** 2, 0) / errors.length)
 
-describe('overlay/sketch (SPEC O21)', () => {
-  it('three of both epochs of a version take less than 2 KB', () => {
+describe('HyperLogLog sketches (SPEC O21)', () => {
+  it('the three sketches of a version in both epochs take less than 2 KB', () => {
     assert.ok(SKETCH_BYTES * 3 * 2 <= 2048)
   })
 
@@ -45,14 +45,14 @@ describe('overlay/sketch (SPEC O21)', () => {
     assert.ok(errors[1]! < 0.04, `${errors[1]} at 10 peers`)
   }).timeout(30_000)
 
-  it('a million peers are still told within 5 %, registers being full or not', () => {
+  it('a million peers are estimated within 5 %, even if some registers are saturated', () => {
     const generator = new Generator(9)
-    // Merging sketches of many parts is what a fleet does; the registers are the same as of one long list.
+    // A fleet merges many partial sketches. The result has the same registers as a sketch of the whole list.
     const errors = Array.from({ length: 6 }, () => estimate(sketchOf(1_000_000, generator)) / 1_000_000 - 1)
     assert.ok(rms(errors) <= 0.06, `${errors}`)
   }).timeout(60_000)
 
-  it('peer ids hashed as in production spread as evenly as chance', () => {
+  it('peer ids are distributed uniformly by the production hash', () => {
     const { trust } = testFleet()
     const { hash53 } = authority(trust, new Uint8Array(32).fill(7))
     const errors = Array.from({ length: 20 }, (_, fleet) => {
@@ -63,7 +63,7 @@ describe('overlay/sketch (SPEC O21)', () => {
     assert.ok(rms(errors) <= 0.07, `${errors}`)
   })
 
-  it('a union has the higher of each register, wherever in a message a sketch begins', () => {
+  it('a union has the maximum of each register, at any offset of a sketch in a message', () => {
     const generator = new Generator(8)
     const ranks = (sketch: Sketch) => Array.from(sketch).flatMap((byte) => [byte & 15, byte >> 4])
     for (let begins = 0; begins < 4; begins++) {
@@ -76,13 +76,13 @@ describe('overlay/sketch (SPEC O21)', () => {
     }
   })
 
-  it('a sketch never changes, though one in a message may be a Buffer', () => {
+  it('a sketch is never modified, even if it is a Buffer from a message', () => {
     const received = Buffer.alloc(SKETCH_BYTES)
     const own = withElement(received, elementOf(12345))
     assert.deepEqual([estimate(received), Math.round(estimate(own))], [0, 1])
   })
 
-  it('merging is idempotent, in any order, and says by identity that nothing is new', () => {
+  it('merging is idempotent and commutative, and returns the same object if nothing is new', () => {
     const generator = new Generator(1)
     const [a, b, c] = [sketchOf(50, generator), sketchOf(70, generator), sketchOf(20, generator)] as const
     const all = union(union(a, b), c)

@@ -40,7 +40,7 @@ const running = (name: PhaseName = 'idle'): ObjectState => ({
 })
 
 describe('the life cycle (SPEC L)', () => {
-  it('L7: what the table does not name is a defect', () => {
+  it('L7: a transition that is not in the table throws', () => {
     for (const from of PHASES) {
       for (const to of PHASES) {
         const act = () => enter(running(from), phase(to, 3))
@@ -50,14 +50,14 @@ describe('the life cycle (SPEC L)', () => {
     }
   })
 
-  it('L2: the commit alone changes what is current, and uses up the future SO', () => {
+  it('L2: only the commit changes the current version, and it consumes the future SO', () => {
     const after = commit(running('proving'))
     assert.deepEqual(after.current, { version: 2, entry: ENTRY, attempt: 2 })
     assert.deepEqual(after.futures, [])
     for (const name of PHASES) if (name !== 'proving') assert.throws(() => commit(running(name)))
   })
 
-  it('L4, L5: going back keeps the old version and remembers the entry that failed', () => {
+  it('L4, L5: a rollback keeps the old version and records the entry that failed', () => {
     for (const name of PHASES.filter((one) => TRANSITIONS[one].includes('returning'))) {
       const after = fail(running(name), 'it broke', 1)
       assert.deepEqual(after.current, running().current)
@@ -66,7 +66,7 @@ describe('the life cycle (SPEC L)', () => {
     assert.throws(() => fail(running('activating'), 'too late', 0), /illegal transition/)
   })
 
-  it('L3, L4: a restart serves the old version before the drain and the new one after the commit, and goes on between', () => {
+  it('L3, L4: a restart serves the old version before the drain, the new version after the commit, and resumes in between', () => {
     for (const name of PHASES) {
       const { serve, state } = resume(running(name), 0)
       const between = name === 'draining' || name === 'transforming' || name === 'proving'
@@ -76,7 +76,7 @@ describe('the life cycle (SPEC L)', () => {
     }
   })
 
-  it('L20: what is cut short by restarts again and again has failed here, and the old version serves', () => {
+  it('L20: an upgrade that restarts keep interrupting fails on this peer, and the old version serves', () => {
     let state = running('draining')
     for (let restart = 1; restart < MOST_INTERRUPTIONS; restart++) {
       const resumption = resume(state, 0)

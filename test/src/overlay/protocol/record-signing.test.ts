@@ -28,7 +28,7 @@ function recordOf(peer: string): PeerRecord {
 }
 
 describe('sealed records', () => {
-  it('T11: what a peer seals, others open; the key is in the id', () => {
+  it('T11: other peers verify a sealed record with the key in its peer id', () => {
     assert.match(one.peer, /^12D3KooW/)
     assert.equal(peerIdOf(publicKeyOfPeer(one.peer)), one.peer)
     const bytes = one.sealRecord(recordOf(one.peer))
@@ -36,7 +36,7 @@ describe('sealed records', () => {
     assert.equal(two.openRecord(bytes), two.openRecord(bytes))
   })
 
-  it('T11: a peer cannot speak for another', () => {
+  it('T11: a peer cannot sign for another peer', () => {
     assert.throws(() => one.sealRecord(recordOf(two.peer)), { name: 'Error' })
     const bytes = one.sealRecord(recordOf(one.peer))
     const text = new TextDecoder('latin1').decode(bytes).replace(one.peer, two.peer)
@@ -57,7 +57,7 @@ describe('sealed records', () => {
     }
   })
 
-  it('O3: the fullest record can be sealed, and is opened by others', () => {
+  it('O3: the largest possible record can be sealed, and other peers can open it', () => {
     const failed = Array.from({ length: 12 }, (_, i) => ({ version: i + 2, reason: '\u001b[31m火'.repeat(100) }))
     const object = {
       version: 1,

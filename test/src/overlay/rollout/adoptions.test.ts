@@ -1,4 +1,4 @@
-/** SPEC Z1 to Z3, Z7: what the core makes of the orders of `upstart adopt`, and of restarts between them. */
+/** Tests how the core handles the commands of `upstart adopt`, and restarts between them (SPEC Z1 to Z3, Z7). */
 import assert from 'node:assert/strict'
 import type { AdoptionOrder, Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
@@ -8,7 +8,7 @@ const waiting = (init: Partial<PeerInit> = {}) => new LonePeer({ adopt: [OBJECT]
 const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!
 const step = (peer: LonePeer) => peer.peer.adoptions.get(OBJECT)?.step
 
-/** @returns why it is refused; empty if it is not */
+/** @returns why the command is refused, or an empty string if it is accepted */
 function order(peer: LonePeer, what: AdoptionOrder, discardFuture = false): string {
   const effects = peer.step({ type: 'adopt', request: 7, name: OBJECT, order: what, discardFuture })
   const answer = effects.find((one): one is Extract<Effect, { type: 'answer' }> => one.type === 'answer')!
@@ -24,7 +24,7 @@ function adopted(init: Partial<PeerInit> = {}): LonePeer {
 }
 
 describe('classes that begin with the data of a service (SPEC Z)', () => {
-  it('Z1: the wait outlives the setting; what was installed before is not adopted', () => {
+  it('Z1: the wait continues without the setting, and an installed class is not adopted', () => {
     const peer = new LonePeer({ adopt: [OBJECT] })
     peer.inject()
     assert.deepEqual([peer.commands, object(peer).awaitsData], [[], true])
@@ -39,7 +39,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.match(order(installed, 'install'), /--adopt /)
   })
 
-  it('Z2: the first version is installed on it, though there is a later one', () => {
+  it('Z2: the first version is installed on the data, even if a later version exists', () => {
     const peer = waiting()
     peer.inject()
     peer.inject()
@@ -51,7 +51,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.equal(transform?.command === 'transform' && transform.adopted, true)
   })
 
-  it('Z4: the process is started before the data is there, and not again', () => {
+  it('Z4: the process starts before the data arrives, and is not started again', () => {
     const peer = waiting()
     peer.inject()
     assert.equal(order(peer, 'prepare'), '')
@@ -81,7 +81,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.deepEqual(peer.peer.adoptions.get(OBJECT), { step: 'awaited' })
   })
 
-  it('Z6: a peer that was told to install goes on by itself after a crash', () => {
+  it('Z6: a peer that was told to install resumes by itself after a crash', () => {
     const peer = waiting()
     peer.inject()
     order(peer, 'install')
@@ -92,7 +92,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.match(order(peer, 'cancel'), /is installed/)
   })
 
-  it('Z7: it goes back; a restart meanwhile does not start the object', () => {
+  it('Z7: the data is returned, and a restart in the meantime does not start the object', () => {
     const peer = adopted()
     assert.equal(order(peer, 'stop'), '')
     peer.answer('drain')
@@ -110,7 +110,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert(object(peer).awaitsData)
   })
 
-  it('Z7: the object serves again if the data stays', () => {
+  it('Z7: the object serves again if the data is not returned after all', () => {
     const peer = adopted()
     order(peer, 'stop')
     peer.answer('drain')
@@ -119,7 +119,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert(object(peer).isServing)
   })
 
-  it('Z7: not once another version is committed, nor while one is installed; a failed one leaves the object as it is', () => {
+  it('Z7: the data is not returned once another version is committed or being installed, but a failed version is no obstacle', () => {
     const peer = adopted()
     peer.inject()
     assert.match(order(peer, 'stop'), /upstart abort 2$/)
@@ -133,7 +133,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.match(order(peer, 'stop'), /version 2 .* committed/)
   })
 
-  it('Z3: a peer that hosts other classes now does not say that it has no data', () => {
+  it('Z3: a peer that now hosts other classes does not claim to have no data', () => {
     const classes = [OBJECT]
     const peer = adopted({ classes })
     classes[0] = 'Other'
@@ -142,7 +142,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.equal(step(peer), 'given')
   })
 
-  it('there is no service after all', () => {
+  it('the object starts empty if there is no service after all', () => {
     const peer = waiting()
     peer.inject()
     assert.equal(order(peer, 'begin-empty'), '')

@@ -1,4 +1,4 @@
-/** Callees go first (SPEC S49): B is a class whose new version calls that of A. */
+/** Tests that callees upgrade first (SPEC S49). The new version of class B calls the new version of class A. */
 import assert from 'node:assert/strict'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { type Condition, MILLION, type Schedule } from '../../../../src/schedule/schedule.ts'
@@ -10,7 +10,7 @@ const FREELY: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 const MANUAL: Schedule = { when: { kind: 'manual' }, constraints: [] }
 const [A, B] = ['Av1', 'Bv1']
 
-/** The host does what it is told, but for the proof of one object. */
+/** Completes all commands to the host successfully, except for the `prove` command of the object `fails`. */
 function work(peer: LonePeer, fails?: string): void {
   while (peer.commands.length > 0) {
     const { command, object } = peer.commands[0]!
@@ -39,8 +39,8 @@ function upgrading(request: Partial<EntryRequest> = {}, fails?: string, classes:
 }
 const reasonOf = ({ peer }: { peer: LonePeer }, object = B) => peer.peer.objects.get(object)!.reason
 
-describe('callees go first (SPEC S49)', () => {
-  it('a class upgrades after those that its new code calls', () => {
+describe('callees upgrade first (SPEC S49)', () => {
+  it('a class upgrades after the classes that its new code calls', () => {
     const fleet = upgrading({ schedules: { A: MANUAL } })
     assert.deepEqual(fleet.versions(), [1, 1])
     assert.equal(reasonOf(fleet), 'waits for Av2 2, which its code calls: that class upgrades first')
@@ -49,7 +49,7 @@ describe('callees go first (SPEC S49)', () => {
     assert.deepEqual(fleet.versions(), [2, 2])
   })
 
-  it('it waits while one of them has rolled back, with a future SO, too', () => {
+  it('the caller waits while a callee has rolled back, even if the callee has a future SO', () => {
     for (const future of [false, true]) {
       const fleet = upgrading({ future, lineages: ['A', 'B'] }, A)
       assert.deepEqual(fleet.versions(), [1, 1])
@@ -57,18 +57,18 @@ describe('callees go first (SPEC S49)', () => {
     }
   })
 
-  it('a retry that succeeds lets it go on', () => {
+  it('a successful retry of the callee lets the caller continue', () => {
     const fleet = upgrading({}, A)
     fleet.peer.state({ what: 'retry', target: fleet.entry.hash, peer: null })
     work(fleet.peer)
     assert.deepEqual(fleet.versions(), [2, 2])
   })
 
-  it('a future SO answers its calls meanwhile', () => {
+  it('a future SO of the callee serves the calls in the meantime', () => {
     assert.deepEqual(upgrading({ schedules: { A: MANUAL }, future: true }).versions(), [1, 2])
   })
 
-  it('it does not wait for one whose schedule gives the version to other peers only', () => {
+  it('the caller does not wait for a callee whose schedule gives the version only to other peers', () => {
     const elsewhere: Condition = { kind: 'where', labels: { region: ['eu'] } }
     const here: Condition = { kind: 'where', labels: {} }
     const conditions: Condition[] = [
@@ -90,7 +90,7 @@ describe('callees go first (SPEC S49)', () => {
     assert.deepEqual(upgrading({ schedules: { A: afterB } }).versions(), [2, 2])
   })
 
-  it('where other peers host the callee, one of them has to serve it', () => {
+  it('if other peers host the callee, one of them has to serve the called version', () => {
     const fleet = upgrading({ schedules: { B: MANUAL } }, undefined, [B])
     const { peer, entry } = fleet
     const hears = (counter: number, shown: Partial<ObjectRecord>): void => {

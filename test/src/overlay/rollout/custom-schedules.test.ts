@@ -9,7 +9,7 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 const MODULE = 'schedule.js'
 const CODE: Condition = { ...custom('./schedule.ts'), module: MODULE } as Condition
 
-/** A peer at version 1 whose next upgrade waits for what code says. */
+/** A peer at version 1 whose next upgrade waits for a custom schedule. */
 class Asking {
   readonly peer = new LonePeer()
   readonly asked: Extract<Effect, { type: 'ask-schedule' }>[] = []
@@ -42,8 +42,8 @@ class Asking {
   }
 }
 
-describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
-  it('S60: it is asked once, with what the peer knows, and its word counts: go', () => {
+describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
+  it("S60: the code runs once with the peer's knowledge, and its decision to go is followed", () => {
     const asking = new Asking()
     assert.equal(asking.asked.length, 1)
     const { object, version, self, census, neighbours, group } = asking.facts
@@ -55,13 +55,13 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(asking.begins)
   })
 
-  it('S61: nothing polls: after a wait it is asked when what it sees has changed, not sooner than 5 s, and not for time', () => {
+  it('S61: after a wait, the code runs again only when its inputs have changed, and not within 5 s', () => {
     const asking = new Asking()
     asking.says({ wait: 'it is too early' })
     assert.equal(asking.reason, 'schedule.js says: it is too early')
     asking.peer.passes(3_600_000)
     assert.equal(asking.asked.length, 1)
-    // Others' records that say nothing of what it sees are no news either; a new version is, and so is an approval.
+    // Records that do not change the code's inputs cause no run. A new version causes a run, and so does an approval.
     asking.peer.state({ what: 'approve', target: asking.peer.world.entries[1]!.hash })
     asking.peer.passes(5_000)
     assert.equal(asking.asked.length, 2)
@@ -75,7 +75,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(!asking.begins, 'an answer that nobody asked for')
   })
 
-  it('S61: it may name a time after which it wants to be asked again, at least 5 s', () => {
+  it('S61: the code may request another run after a delay of at least 5 s', () => {
     const asking = new Asking()
     asking.says({ wait: 'a while', inMs: 60_000 })
     asking.peer.passes(59_999)
@@ -91,7 +91,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.notEqual(asking.asked[2]!.facts.seed, asking.asked[1]!.facts.seed)
   })
 
-  it('S62: a failure is a wait that names it, asked again with back-off', () => {
+  it('S62: a failure causes a wait that names the failure, and the code runs again with back-off', () => {
     const asking = new Asking()
     for (const againMs of [10_000, 20_000, 40_000]) {
       const before = asking.asked.length
@@ -120,14 +120,14 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     { wait: 'x', inMs: 1e300 },
     []
   ])
-    it(`S62: ${JSON.stringify(rubbish)} is no answer`, () => {
+    it(`S62: ${JSON.stringify(rubbish)} is not a valid result`, () => {
       const asking = new Asking()
       asking.says(rubbish)
       assert.ok(!asking.begins)
       assert.match(asking.reason, /^schedule\.js failed: it must return/)
     })
 
-  it('S62: what is not known is not known of its opposite either', () => {
+  it('S62: the negation of an unknown result is unknown too', () => {
     const asking = new Asking(all(immediately(), not(CODE)))
     assert.ok(!asking.begins)
     asking.fails('it threw')
@@ -137,7 +137,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(asking.begins)
   })
 
-  it('S62: however long it talks, what is said of it is short', () => {
+  it('S62: a long reason from the code is truncated', () => {
     const asking = new Asking()
     asking.says({ wait: 'x'.repeat(100_000) })
     assert.ok(asking.reason.length < 300)
@@ -147,7 +147,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(failing.reason.length < 300)
   })
 
-  it('S60: constraints and statements stay over it; another branch may go without it', () => {
+  it('S60: constraints and statements override the code, and another branch of the condition may go without it', () => {
     const paused = new Asking()
     paused.peer.state({ what: 'pause', target: null })
     paused.says({ go: true })
@@ -155,7 +155,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(new Asking(any(CODE, immediately())).begins)
   })
 
-  it('S61: while one question is under way, another that is due makes nobody spin', () => {
+  it('S61: a run that is due while another run is in progress causes no busy loop', () => {
     const other = { ...CODE, module: 'other.js' } as Condition
     const asking = new Asking(any(CODE, other))
     asking.says({ wait: 'no', inMs: 5_000 })
@@ -173,7 +173,7 @@ describe('questions to the code of custom schedules (SPEC S60 to S63)', () => {
     )
   })
 
-  it('S61: a question that was under way when the process ended is asked anew', () => {
+  it('S61: a run that was in progress when the process exited is repeated', () => {
     const asking = new Asking()
     asking.peer.restart()
     asking.peer.answerAll('clean', 'start')

@@ -8,13 +8,13 @@ import { LonePeer } from '../lone-peer.ts'
 const hasEnded = (effects: Effect[]): boolean => effects.some(({ type }) => type === 'left')
 
 describe('leaving (SPEC O12)', () => {
-  /** Whether the process is told to end in the second after the farewell. */
+  /** Whether the process is told to exit within a second of its last record. */
   const endsBy = (lone: LonePeer): boolean => {
     lone.now += 1000
     return hasEnded(lone.step({ type: 'wake' }))
   }
 
-  it('O12: its last record says that it left, then it ends; it stays out until it is returned', () => {
+  it('O12: the peer sends a last record and exits, and stays out of the fleet until it is told to return', () => {
     const lone = new LonePeer()
     lone.installed()
     const before = lone.record
@@ -32,7 +32,7 @@ describe('leaving (SPEC O12)', () => {
       lone.step(order).map((effect) => effect.type === 'answer' && effect.refusal),
       ['Unreachable']
     )
-    // The event that lets it take part.
+    // This event makes the peer rejoin the fleet.
     lone.restart()
     assert.equal(lone.peer.isAway, false)
     assert.equal(lone.record?.left, undefined)
@@ -42,7 +42,7 @@ describe('leaving (SPEC O12)', () => {
     assert.equal(lone.peer.objects.get('Av1')?.service, 'serving')
   })
 
-  it('O12: a crash after the farewell: it leaves in the next life', () => {
+  it('O12: after a crash that follows the last record, the next process completes the departure', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.state({ what: 'leave', peer: 'peer-a' })
@@ -51,7 +51,7 @@ describe('leaving (SPEC O12)', () => {
     assert.ok(endsBy(lone))
   })
 
-  it('O12: what has begun is finished first, and nothing is begun', () => {
+  it('O12: an upgrade in progress is finished first, and no new upgrade starts', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.inject()
@@ -96,7 +96,7 @@ describe('leaving (SPEC O12)', () => {
     assert.ok(endsBy(lone))
   })
 
-  it('O12: and an earlier bundle that a neighbour is fetching', () => {
+  it('O12: it also waits for an earlier bundle that a neighbour is fetching', () => {
     const lone = new LonePeer()
     const [first, second] = [lone.installed(), lone.inject()].map(({ manifest }) => manifest.bundle.sha256)
     const hears = (message: Message) => lone.step({ type: 'message', from: 'peer-n', message })
@@ -111,7 +111,7 @@ describe('leaving (SPEC O12)', () => {
     assert.equal(lone.record?.left, true)
   })
 
-  it('P11: it waits until a member, and each that it can reach, received the release of its permit', () => {
+  it('P11: it waits until at least one member, and every reachable member, has learned that its permit is released', () => {
     const lone = new LonePeer({ group: 'g' })
     const { sha256 } = lone.installed().manifest.bundle
     lone.state({ what: 'roster', group: 'g', number: 1, members: ['peer-a', 'peer-b', 'peer-c'] })
@@ -140,7 +140,7 @@ describe('leaving (SPEC O12)', () => {
     assert.equal(lone.record?.left, true)
   })
 
-  it('O12: a neighbour that is ordered to leave is told at once what is held here', () => {
+  it('O12: a neighbour that was told to leave is told at once which bundles this peer has', () => {
     const lone = new LonePeer()
     const { sha256 } = lone.installed().manifest.bundle
     for (const peer of ['peer-m', 'peer-n']) {
@@ -156,7 +156,7 @@ describe('leaving (SPEC O12)', () => {
     assert.deepEqual(told, ['peer-m'])
   })
 
-  it('O12: it takes no more upgrades from operators', () => {
+  it('O12: it accepts no more upgrades from operators', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.state({ what: 'leave', peer: 'peer-a' })

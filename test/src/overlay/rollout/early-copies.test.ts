@@ -10,7 +10,7 @@ const rolling: Schedule = {
 }
 const NO_FAULT = { ok: false, again: true, reason: 'the disk is full' }
 
-/** A member whose fellow never reports, so that it gets no permit. */
+/** Creates a member that gets no permit, because the other member never reports. */
 function waitingMember(): LonePeer {
   const member = new LonePeer({ group: 'g' })
   member.installed()
@@ -22,8 +22,8 @@ const attempts = ({ commands }: LonePeer): number[] =>
   commands.map((command: HostCommand) => ('attempt' in command ? command.attempt : 0))
 const object = (member: LonePeer) => member.peer.objects.get(OBJECT)!
 
-describe('copies of states before their permit (SPEC L6)', () => {
-  it('a permit is asked for when the state is copied, and not before', () => {
+describe('copying the state before requesting a permit (SPEC L6)', () => {
+  it('the permit is requested only after the state has been copied', () => {
     const member = waitingMember()
     member.inject(rolling)
     assert.deepEqual([names(member), object(member).wish.unavailable], [['copy'], null])
@@ -41,7 +41,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual(names(alone), ['warm'])
   })
 
-  it('its copy goes on when the schedule does not hold any more, and ends when the version is aborted', () => {
+  it('the copy continues when the schedule no longer allows the upgrade, and stops when the version is aborted', () => {
     const member = waitingMember()
     const entry = member.inject(rolling)
     member.answer('copy')
@@ -52,7 +52,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual([names(member), attempts(member)], [['abandon'], [2]])
   })
 
-  it('is made again in a new attempt after the end of its object', () => {
+  it('the copy is repeated in a new attempt after its object has exited', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy')
@@ -62,7 +62,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.equal(object(member).wish.unavailable, null)
   })
 
-  it('is made again when it follows its object no more, and no permit is asked for meanwhile', () => {
+  it('the copy is repeated when it no longer follows its object, and no permit is requested in the meantime', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy')
@@ -71,7 +71,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual([attempts(member), object(member).wish.unavailable], [[2, 3], null])
   })
 
-  it('a new simulation object has a part in the state, so it is copied again', () => {
+  it('a new simulation object owns a part of the state, so the state is copied again', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy')
@@ -80,7 +80,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual([names(member), attempts(member)], [['copy'], [3]])
   })
 
-  it('is given up at once when a past SO is retired', () => {
+  it('the copy is abandoned at once when a past SO is retired', () => {
     const member = new LonePeer({ group: 'g' })
     const first = member.installed()
     member.inject()
@@ -92,7 +92,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual(names(member), ['remove', 'abandon'])
   })
 
-  it('a long copy without a permit gives way to a future SO that a call needs, once', () => {
+  it('a long copy without a permit is abandoned once for a future SO that a call needs', () => {
     const alone = new LonePeer()
     alone.installed()
     alone.inject(rolling)
@@ -120,7 +120,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.equal(object(alone).record().reason, '')
   })
 
-  it('L12: a full disk delays it', () => {
+  it('L12: a full disk delays the copy', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy', NO_FAULT)
@@ -130,7 +130,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.deepEqual(names(member), ['copy'])
   })
 
-  it('L5: a version whose TF refuses the state has failed here, and the old one serves on', () => {
+  it('L5: a version whose TF refuses the state fails on this peer, and the old version keeps serving', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy', { ok: false, reason: '-1 is negative' })
@@ -144,7 +144,7 @@ describe('copies of states before their permit (SPEC L6)', () => {
     assert.ok(member.alarms.includes('UpgradeFailed'))
   })
 
-  it('a process that starts again copies to an attempt that no earlier one has used', () => {
+  it('a restarted process copies into an attempt that no earlier process has used', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy')

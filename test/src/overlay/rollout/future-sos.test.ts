@@ -32,7 +32,7 @@ function dieThrice(peer: LonePeer, attempt: number): void {
 }
 
 describe('future SOs of one object (SPEC L8, L14, L15)', () => {
-  it('L8: a call three versions ahead makes the node start all of them, the lowest first', () => {
+  it('L8: a call three versions ahead starts all three SOs, lowest first', () => {
     const peer = waiting(4)
     peer.step({ type: 'wanted', object: OBJECT, version: 4 })
     for (const version of [2, 3, 4]) {
@@ -44,7 +44,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.equal(object(peer).highest, 4)
   })
 
-  it('L8: one that does not start ends the attempt; what is below it serves', () => {
+  it('L8: an SO that does not start ends the attempt, and the SOs below it keep serving', () => {
     const peer = waiting(3)
     peer.step({ type: 'wanted', object: OBJECT, version: 3 })
     peer.answer('simulate')
@@ -54,7 +54,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(peer.commands, [])
   })
 
-  it('V10, O22: one that is quarantined before a record has shown it is counted no more', () => {
+  it('V10, O22: an SO that is quarantined before any record has shown it is no longer counted', () => {
     const peer = new LonePeer({ limits: { view: 4, strangers: 4 } })
     peer.installed()
     const second = peer.inject(NEVER)
@@ -76,7 +76,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual([object(peer).highest, simulating(30)], [1, 0])
   })
 
-  it('L12: one that the node had no room or no process for is started half a minute later', () => {
+  it('L12: an SO that lacked disk space or a process is started half a minute later', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate', { ok: false, again: true, reason: 'the disk is full' })
@@ -88,7 +88,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.equal(object(peer).highest, 2)
   })
 
-  it('L8: those above the new version go on above it, through a restart too', () => {
+  it('L8: the SOs above the new version keep running on top of it, also across a restart', () => {
     const peer = waiting(3)
     peer.step({ type: 'wanted', object: OBJECT, version: 3 })
     peer.answerAll('simulate', 'simulate')
@@ -102,7 +102,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'start').future, [3])
   })
 
-  it('L21: its upgrade says when it is started though nobody called; the time counts on through a restart', () => {
+  it("L21: the upgrade's condition starts an SO without a call, and its timer continues across a restart", () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = after({ delay: '20m' })
@@ -120,7 +120,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual([object(peer).version, object(peer).highest, why()], [1, 2, ''])
   })
 
-  it('L21: no pause, abort or failure is passed by; a caller is served all the same', () => {
+  it('L21: the condition respects pauses, aborts and failures, but a caller is served regardless', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = immediately()
@@ -142,7 +142,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(other.commands, [])
   })
 
-  it('L21: those of several versions are started in their order, each when its upgrade says so', () => {
+  it('L21: the SOs of several versions start in order, each when the condition of its upgrade holds', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = after({ delay: '20m' })
@@ -150,7 +150,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.simulate = after({ delay: '1m' })
     peer.inject(NEVER)
     peer.passes(60_000)
-    // Each rests on the one below, whatever that one's own time.
+    // Each SO needs the SO below it, even if the condition of that SO does not hold yet.
     assert.equal(command(peer, 'simulate').version, 2)
     peer.answer('simulate')
     assert.equal(command(peer, 'simulate').version, 3)
@@ -158,7 +158,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.equal(object(peer).highest, 3)
   })
 
-  it('L14: after three deaths it is started without them; with state they block the upgrade, and say so', () => {
+  it('L14: after three crashes the object starts without its SOs, and SOs with state block the upgrade and say so', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate')
@@ -177,7 +177,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(peer.commands, [])
   })
 
-  it('L20: a full disk is no fault of theirs: however often the object dies of it, it is started with them', () => {
+  it('L20: crashes from a full disk are not blamed on the SOs, however often they happen', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate')
@@ -204,13 +204,13 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'warm').future, [])
   })
 
-  it('L15: a retry that discards takes them out with their state; then they start anew, and the node upgrades', () => {
+  it('L15: a discarding retry removes the SOs and their state, after which they start again and the node upgrades', () => {
     const peer = waiting(3)
     peer.step({ type: 'wanted', object: OBJECT, version: 3 })
     peer.answerAll('simulate', 'simulate')
     const target = peer.world.entries[1]!.hash
     const discard = { what: 'retry' as const, target, discardFuture: true }
-    // Stated before the quarantine, or for another peer, it lifts nothing.
+    // A retry has no effect if it precedes the quarantine or is for another peer.
     peer.state({ ...discard, peer: null })
     peer.step({ type: 'quarantined', object: OBJECT, version: 2, reason: 'its interception threw' })
     peer.state({ ...discard, peer: 'peer-b' })
@@ -223,7 +223,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'warm').future, [])
   })
 
-  it('L15: what is quarantined while another one is discarded stays, until another word', () => {
+  it('L15: an SO that is quarantined while another is being discarded stays until the next retry', () => {
     const peer = waiting(3)
     peer.step({ type: 'wanted', object: OBJECT, version: 3 })
     peer.answerAll('simulate', 'simulate')
@@ -240,7 +240,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'remove').versions, [2])
   })
 
-  it('L15: one that could not be taken out is not tried for ever, and again after the next word', () => {
+  it('L15: a failed removal is not repeated until the next retry', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate')
@@ -254,7 +254,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'remove').versions, [2])
   })
 
-  it('L15: a crash in the middle of it discards again', () => {
+  it('L15: the removal is repeated after a crash', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate')
@@ -286,7 +286,7 @@ describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
     return { peer, left, right: peer.fork(left) }
   }
 
-  it('T6: one whose version is disputed since goes on, and is started again with its own code after a restart', () => {
+  it('T6: an SO whose version has become disputed keeps running, and restarts with its own code', () => {
     const { peer, left } = disputed()
     peer.passes(24 * 3_600_000)
     peer.restart()
@@ -297,7 +297,7 @@ describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
     assert.ok(neededBundles(peer.peer.log, peer.peer.objects.values()).has(left.manifest.bundle.sha256))
   })
 
-  it('D24, R3: where the fork ends on the other branch it answers nobody, and an upgrade waits for the operator', () => {
+  it('D24, R3: if the fork ends on the other branch, the SO serves no calls, and the upgrade waits for the operator', () => {
     const { peer, left, right } = disputed()
     ended(peer, right, left)
     assert.equal(peer.peer.log.at(2)?.hash, right.hash)
@@ -310,7 +310,7 @@ describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
     assert.deepEqual(peer.peer.objects.get(OBJECT)!.state.futures, [])
   })
 
-  it('R3: where it ends on its own branch it goes on', () => {
+  it('R3: if the fork ends on the branch of the SO, the SO keeps running', () => {
     const { peer, left, right } = disputed()
     ended(peer, left, right)
     assert.equal(peer.peer.log.at(2)?.hash, left.hash)
@@ -319,7 +319,7 @@ describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
 })
 
 describe('retirement (SPEC R6)', () => {
-  /** At version 3, hosting past SOs of 1 and 2. */
+  /** Creates a peer at version 3 that hosts the past SOs of versions 1 and 2. */
   function third(): LonePeer {
     const peer = new LonePeer()
     peer.installed()
@@ -332,7 +332,7 @@ describe('retirement (SPEC R6)', () => {
   const retire = (peer: LonePeer, version: number) =>
     peer.state({ what: 'retire', target: peer.world.entries[version - 1]!.hash, callers: false })
 
-  it('R6: a past SO is taken out of the running object with all below it, and is not started again', () => {
+  it('R6: a past SO and all SOs below it are removed from the running object, and are not started again', () => {
     const peer = third()
     assert.equal(object(peer).lowest, 1)
     retire(peer, 2)
@@ -343,7 +343,7 @@ describe('retirement (SPEC R6)', () => {
     assert.deepEqual(command(peer, 'start').past, [])
   })
 
-  it('R6: one that is retired between warm and commit is taken out of the process that was warmed with it', () => {
+  it('R6: an SO that is retired between warming and the commit is removed from the warmed process', () => {
     const peer = third()
     peer.inject()
     peer.answer('warm')
@@ -353,7 +353,7 @@ describe('retirement (SPEC R6)', () => {
     assert.deepEqual(command(peer, 'remove').versions, [1])
   })
 
-  it('R6, D29: the object is not stopped for an upgrade while SOs are being taken out of it', () => {
+  it('R6, D29: the object is not stopped for an upgrade while SOs are being removed from it', () => {
     const peer = third()
     retire(peer, 1)
     peer.inject()
@@ -366,14 +366,14 @@ describe('retirement (SPEC R6)', () => {
     assert.ok(command(peer, 'warm'))
   })
 
-  it('V10: that a past SO is quarantined is an alarm, too', () => {
+  it('V10: quarantining a past SO also raises an alarm', () => {
     const peer = third()
     peer.step({ type: 'quarantined', object: OBJECT, version: 2, reason: 'its interception threw' })
     assert.ok(peer.alarms.includes('SimulationQuarantined'))
     assert.equal(object(peer).version, 3)
   })
 
-  it('R6: the current object is never stopped by it; when the node upgrades, its past SO is not started', () => {
+  it('R6: retirement never stops the current object, and the retired past SO is not started after an upgrade', () => {
     const peer = third()
     retire(peer, 3)
     assert.deepEqual(command(peer, 'remove').versions, [1, 2])
@@ -387,7 +387,7 @@ describe('retirement (SPEC R6)', () => {
 })
 
 describe('replaced versions (SPEC R1, R4)', () => {
-  it('R4: on the way to a version that is replaced the node goes back without blame, and takes the other one', () => {
+  it('R4: a node whose target is replaced rolls back without recording a failure, and takes the replacement', () => {
     const peer = new LonePeer()
     peer.installed()
     const second = peer.inject()
@@ -403,7 +403,7 @@ describe('replaced versions (SPEC R1, R4)', () => {
     assert.deepEqual(command(peer, 'prove').past, [1, 2])
   })
 
-  it('R4: a node that is at the replaced version goes on from there', () => {
+  it('R4: a node that runs the replaced version upgrades from that version', () => {
     const peer = new LonePeer()
     peer.installed()
     const second = peer.inject()

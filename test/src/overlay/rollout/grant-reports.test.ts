@@ -1,4 +1,4 @@
-/** A member of a group that starts: what it knows of its permits, and of those that it granted (SPEC P12). */
+/** Tests what a member knows after a start about its own permits and about the grants that it gave (SPEC P12). */
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { Grant, ObjectRecord, PermitRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -46,7 +46,7 @@ class Member extends LonePeer {
     return { ...named, addresses: [`address of ${peer}`] }
   }
 
-  /** What the two others granted this peer: the attempt that it asks for. */
+  /** Returns the grant that the other two members give for this peer's current attempt. */
   get granted(): { grants: Grant[] } {
     const { asking: attempt } = this.peer.permit
     return { grants: [{ holder: 'peer-a', attempt, roster: 1, unavailable: 1, own: true }] }
@@ -56,7 +56,7 @@ class Member extends LonePeer {
     return this.peer.objects.get(OBJECT)!.reason
   }
 
-  /** It has a permit and is down with it, and then its process ends. */
+  /** The member obtains a permit and stops its object, and then its process exits. */
   stopsWhileDown(): void {
     for (const peer of OTHERS) {
       this.meets(peer)
@@ -76,8 +76,8 @@ class Member extends LonePeer {
 const asked = (effects: readonly Effect[]): string[] =>
   effects.flatMap((one) => (one.type === 'send' && one.message.kind === 'request' ? [one.to] : []))
 
-describe('a member that started (SPEC P12)', () => {
-  it('waits for a report of each member, in one sentence, and asks those that do not report by themselves', () => {
+describe('a member that has just started (SPEC P12)', () => {
+  it('waits for a report from each member, names them in one sentence, and asks those that do not report', () => {
     const member = new Member()
     for (const peer of OTHERS) {
       member.hear(peer, { ...member.recordOf(peer), objects: { [OBJECT]: SERVES }, permit: ACTIVE })
@@ -99,7 +99,7 @@ describe('a member that started (SPEC P12)', () => {
     assert.deepEqual(asked(member.step({ type: 'wake' })), [], 'later nothing is asked for')
   })
 
-  it('counts what a member reported to ask for, until that member releases it', () => {
+  it('counts a request that a member has reported, until that member releases it', () => {
     const member = new Member()
     for (const peer of OTHERS) member.meets(peer)
     const asking = { asking: 5, askedUnder: 1, unavailable: 1, released: 4 }
@@ -111,7 +111,7 @@ describe('a member that started (SPEC P12)', () => {
     assert.deepEqual(holders(), ['peer-c true'])
   })
 
-  it('P3: counts what a member asked for until that one releases it, in another group if it started there', () => {
+  it("P3: counts a member's request until the member releases it, even if the member has moved to another group", () => {
     const member = new Member()
     for (const peer of OTHERS) {
       member.meets(peer)
@@ -130,7 +130,7 @@ describe('a member that started (SPEC P12)', () => {
     assert.deepEqual(attempts(), [])
   })
 
-  it('goes on with its upgrade when the members confirm the permit that it is down with', () => {
+  it('resumes its upgrade when the members confirm its permit', () => {
     const member = new Member()
     member.stopsWhileDown()
     for (const peer of OTHERS) {
@@ -157,7 +157,7 @@ describe('a member that started (SPEC P12)', () => {
     ],
     ['no member can be reached for ten seconds', (member: Member) => member.passes(10_000)]
   ] as const) {
-    it(`goes back to the old version when ${what}`, () => {
+    it(`rolls back to the old version when ${what}`, () => {
       const member = new Member()
       member.stopsWhileDown()
       for (const peer of OTHERS) member.meets(peer)
@@ -169,7 +169,7 @@ describe('a member that started (SPEC P12)', () => {
     })
   }
 
-  it('takes no part in permits while another process has its identity; after that members report anew', () => {
+  it('takes no part in permits while another process has its identity, and then waits for new reports', () => {
     const member = new Member()
     for (const peer of OTHERS) {
       member.meets(peer)

@@ -12,7 +12,7 @@ const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!
 const IMMEDIATELY: Condition = { kind: 'immediately' }
 const names = (peer: LonePeer) => peer.commands.map(({ command }) => command)
 
-/** A neighbour passes on what a peer that runs `version` says. */
+/** Delivers the record of a peer that runs `version` through a neighbour. */
 function hear(peer: LonePeer, name: string, counter: number, shown: Partial<ObjectRecord>): void {
   const head = { version: 0, hash: peer.world.fleet }
   const version = shown.version ?? 1
@@ -36,7 +36,7 @@ function hear(peer: LonePeer, name: string, counter: number, shown: Partial<Obje
 }
 const failed = [{ version: 2, reason: 'no health' }]
 
-/** Version 2 waits for an approval and has these constraints; two peers went back from it. */
+/** Version 2 waits for an approval and has these constraints. Two peers have rolled it back. */
 function halted(constraints: Constraint[], when: Condition = { kind: 'manual' }) {
   const peer = new LonePeer()
   peer.installed()
@@ -47,8 +47,8 @@ function halted(constraints: Constraint[], when: Condition = { kind: 'manual' })
 }
 const careful = guard({ failedAbove: 0.1 })
 
-describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
-  it('S22: a guard halts when conditions are met, and lifts itself when those that failed went on', () => {
+describe('constraints cannot be overridden (SPEC S5, S22)', () => {
+  it('S22: a guard halts even if the conditions hold, and is lifted when the failed peers have upgraded', () => {
     const { peer, entry } = halted([careful])
     peer.state({ what: 'approve', target: entry.hash })
     assert.match(object(peer).reason, /^halted: 2 of 2 known peers that tried the version rolled back/)
@@ -72,7 +72,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
     assert.match(object(peer).reason, /^halted: 2 of 2 /)
   })
 
-  it('S5: hasten, any, not and deadline do not pass a constraint', () => {
+  it('S5: hasten, any, not and deadline do not override a constraint', () => {
     const { peer, entry } = halted([careful])
     peer.state({ what: 'hasten', target: entry.hash })
     assert.equal(object(peer).record().why?.kind, 'guard')
@@ -97,7 +97,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
       }
   })
 
-  it('S5: it is asked again after the new code was imported, before the object stops', () => {
+  it('S5: constraints are checked again after the new code was imported, before the object stops', () => {
     const { peer, entry } = halted([careful])
     hear(peer, 'peer-1', 2, { version: 2 })
     peer.state({ what: 'approve', target: entry.hash })
@@ -124,7 +124,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
     assert.ok(warm?.command === 'warm' && warm.version === 1)
   })
 
-  it('L16: who dies again and again by itself is shown as unhealthy until it has served for a minute', () => {
+  it('L16: an object that keeps crashing is shown as unhealthy until it has served for a minute', () => {
     const peer = new LonePeer()
     peer.installed()
     const crashes = () => peer.record?.objects[OBJECT]?.crashes
@@ -155,7 +155,7 @@ describe('constraints and nothing overrides them (SPEC S5, S22)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S22: who is unhealthy halts a guard; canaries and guards see the same', () => {
+  it('S22: an unhealthy peer triggers a guard, and canaries and guards see the same state', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'manual' }, constraints: [guard({ unhealthyAbove: 0.4 })] })
@@ -172,7 +172,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     peer.step({ type: 'measured', object: OBJECT, attempt, calls, failed: bad })
   const shown = (peer: LonePeer) => object(peer).record().calls
 
-  it('S24: a record tells the calls at this version, and those before it, through a restart', () => {
+  it('S24: a record reports the calls at this version and before it, also across a restart', () => {
     const peer = new LonePeer()
     peer.installed()
     measured(peer, 1, 128, 2)
@@ -217,7 +217,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     const rates = (now: number, before: number) => ({
       calls: { now: { calls: 1000, failed: now }, before: { calls: 1000, failed: before } }
     })
-    // One that always fails much, and has more traffic now, makes nothing worse.
+    // A peer that always had many failures does not make the result worse just because it has more traffic now.
     hear(peer, 'peer-1', 1, { version: 2, ...rates(500, 500) })
     hear(peer, 'peer-2', 1, { version: 2, reason: 'calls fail: A@2.put: no shelf', ...rates(200, 10) })
     hear(peer, 'peer-3', 1, { version: 2 })
@@ -230,8 +230,8 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
   })
 })
 
-describe('a record that lies (SPEC S23)', () => {
-  it('S23: no peer outweighs the others with calls that nobody counted', () => {
+describe('a record with false figures (SPEC S23)', () => {
+  it('S23: no peer outweighs the others by claiming a huge number of calls', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'manual' }, constraints: [guard({ worseThanBaseline: true })] })
@@ -253,7 +253,7 @@ describe('the census as evidence (SPEC S22, O24)', () => {
     return sketch
   }
 
-  it('S22: who is halted by the census goes on when the census clears, though nothing else changes', () => {
+  it('S22: a peer that the census has halted continues when the census clears, even if nothing else changes', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'manual' }, constraints: [careful] })
@@ -275,7 +275,7 @@ describe('the census as evidence (SPEC S22, O24)', () => {
 })
 
 describe('a fleet larger than the view (SPEC S22)', () => {
-  it('S22: failures are known hours before successes, so the others known may run the version by then', () => {
+  it('S22: failures are known hours before successes, so the other known peers may already run the version', () => {
     const outcome = (constraint: Constraint): string[] => {
       const peer = new LonePeer()
       peer.installed()
@@ -301,9 +301,9 @@ describe('the sample of a view (SPEC S22)', () => {
   const failedShare = (records: readonly PeerRecord[]): number =>
     records.filter((one) => one.objects.A!.failed.length > 0).length / records.length
 
-  it('S22: shares are told without the preference that a full view has for failures, and that others have who tell of them', () => {
+  it('S22: shares are computed without the bias towards failures that full views and their neighbours have', () => {
     const { view } = gossipOf('self').gossip
-    // A tenth of the fleet is ever offered; of those on which the version fails, one of twenty, all are.
+    // Only a tenth of the fleet is ever offered. The version fails on one peer in twenty, and all of those peers are offered.
     for (let index = 0; index < 10_000; index += 10) tell(view, index, 1)
     for (let index = 0; index < 10_000; index++) if (index % 20 === Math.floor(index / 20) % 20) tell(view, index, 2)
     const all = failedShare(view.all().map(({ record }) => record))
@@ -312,7 +312,7 @@ describe('the sample of a view (SPEC S22)', () => {
     assert.ok(sampled > 0.02 && sampled < 0.1, `${sampled} of the sample failed, of the fleet 0.05`)
   })
 
-  it('S22: nor with those that stay because they failed, while the failures of others displace the rest', () => {
+  it('S22: shares also omit the peers that stay in the view only because they failed', () => {
     const shares = Array.from({ length: 10 }, (_, self) => {
       const { view } = gossipOf(`self-${self}`).gossip
       for (let index = 0; index < 300; index++) tell(view, index, 1)

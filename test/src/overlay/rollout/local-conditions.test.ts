@@ -8,7 +8,7 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 
 const MINUTE = 60_000
 const HOUR_MS = 60 * MINUTE
-/** As long as the statements of a lone peer hold. */
+/** The time for which the statements of a lone peer are valid. */
 const PAUSE_MS = 1e9
 const waitKind = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.record().why?.kind
 const reason = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.reason
@@ -17,12 +17,12 @@ const answers = (effects: Effect[]) => effects.flatMap((one) => (one.type === 'a
 const hold = (peer: LonePeer, name: string, forMs: number) =>
   answers(peer.step({ type: 'lock', request: 5, name, reason: 'a backup runs', forMs }))[0]!
 
-/** What `now` is when these clocks are looked at: the start of a peer whose host's clock was right then. */
+/** The value of `now` at which the clocks are checked. The host's clock was correct when the peer started. */
 const NOW = Date.UTC(2027, 5, 1)
 const YEAR = 365 * 24 * 60 * MINUTE
 const names9 = Array.from({ length: 9 }, (_, index) => `peer-${index}`)
 
-/** A clock whose neighbours' are ahead of it by so much. */
+/** Creates a clock whose neighbours are ahead of it by the given offsets. */
 function clockAmong(aheadMs: readonly number[], { now = NOW, signedAt = 0 } = {}) {
   const given = { neighbours: names9, statements: { signedAt } as StatementSet }
   const context = contextOf('peer-self', {}, given)
@@ -35,7 +35,7 @@ function clockAmong(aheadMs: readonly number[], { now = NOW, signedAt = 0 } = {}
 const heard = (...aheadMs: number[]) => clockAmong(aheadMs).clock
 
 describe('the clock of a peer (SPEC S27)', () => {
-  it('S27: it is doubted when it is more than five minutes from the median of three neighbours or more', () => {
+  it('S27: the clock is doubted if it is more than five minutes from the median of at least three neighbours', () => {
     assert.equal(heard(6 * MINUTE, 6 * MINUTE).problem(NOW), undefined)
     const behind = heard(6 * MINUTE, 6 * MINUTE, 0)
     assert.equal(behind.problem(NOW), 'the clock of this peer is 6m behind those of 3 neighbours')
@@ -45,7 +45,7 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.match(clockAmong([], { now: 5 * MINUTE }).clock.problem(5 * MINUTE)!, /shows 1970-01-01$/)
   })
 
-  it('S27: a doubt that comes or goes is a change, that which stays is none', () => {
+  it('S27: a change is reported when a doubt starts or ends, but not while it lasts', () => {
     const { context, clock } = clockAmong([9 * MINUTE, 9 * MINUTE])
     const changed = () => {
       const isReported = context.changes.has('conditions')
@@ -61,7 +61,7 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.ok(changed())
   })
 
-  it('S27: a doubt that came when a neighbour went is reported when it ends', () => {
+  it('S27: a doubt that started when a neighbour disconnected is reported when it ends', () => {
     const { context, clock } = clockAmong([0, 0, 0, 9 * MINUTE, 9 * MINUTE])
     for (const peer of ['peer-0', 'peer-1']) clock.forget(peer)
     assert.notEqual(clock.problem(NOW), undefined)
@@ -70,7 +70,7 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.ok(context.changes.has('conditions'))
   })
 
-  it('S27: neighbours can prolong what is limited, and not end it; of one or two the later clock', () => {
+  it('S27: neighbours can prolong a pause but not end it, and with fewer than three the latest clock counts', () => {
     const over = (...aheadMs: number[]) => heard(...aheadMs).fleetTime(NOW) - NOW
     assert.equal(over(-9 * MINUTE, -9 * MINUTE, -9 * MINUTE), -9 * MINUTE)
     assert.equal(over(9 * MINUTE, 9 * MINUTE, 9 * MINUTE), 0)
@@ -80,7 +80,7 @@ describe('the clock of a peer (SPEC S27)', () => {
     assert.equal(over(-30 * YEAR, -40 * YEAR, -40 * YEAR), 0, 'a clock without a battery says nothing')
   })
 
-  it('S27: nothing that is limited is over before a neighbour spoke, or had the time to', () => {
+  it('S27: no pause expires before a neighbour has sent its time or has had time to send it', () => {
     const { context, clock } = clockAmong([])
     assert.equal(clock.fleetTime(NOW), Number.NEGATIVE_INFINITY)
     assert.equal(clock.tick(NOW + 1), NOW + 15_000)
@@ -105,7 +105,7 @@ describe('the clock of a peer (SPEC S27)', () => {
 describe("the host's clock, set while the peer runs (SPEC D21)", () => {
   const EARLY = 5 * MINUTE
   const RIGHT = NOW - EARLY
-  /** By how much the peer's time moves when the host's clock does by `byMs`. */
+  /** Returns how far the peer's time moves when the host's clock moves by `byMs`. */
   const taken = (byMs: number, aheadMs: readonly number[], init = {}) => {
     const { context, clock, alarms } = clockAmong(aheadMs, init)
     const { now = NOW } = init as { now?: number }
@@ -113,7 +113,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     return { movedMs: context.clockAheadMs, context, clock, alarms }
   }
 
-  it('D21: it is taken over when the median of three neighbours agrees, and only then', () => {
+  it('D21: the change is adopted only if the median of three neighbours agrees', () => {
     const [hour, near] = [60 * MINUTE, 60 * MINUTE + 1000]
     assert.equal(taken(hour, [near, near, 0]).movedMs, hour)
     assert.equal(taken(hour, [near, 0, 0]).movedMs, 0)
@@ -125,7 +125,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     )
   })
 
-  it('D21: with fewer, when it is later than all that is signed; not where all of them stand by the time so far', () => {
+  it('D21: with fewer neighbours, it is adopted if it is later than all signatures, unless they all agree with the old time', () => {
     const signedAt = NOW - YEAR
     assert.equal(taken(RIGHT, [], { now: EARLY }).movedMs, RIGHT)
     assert.equal(taken(RIGHT, [0, 0], { now: EARLY, signedAt }).movedMs, RIGHT)
@@ -135,7 +135,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     assert.equal(taken(YEAR, [YEAR, 0]).movedMs, YEAR)
   })
 
-  it('D21: one that is not taken over is compared again, and reported once; what others are told is what it shows', () => {
+  it("D21: a rejected change is checked again and reported once, and other peers are sent the host's time", () => {
     const { context, clock, alarms } = taken(60 * MINUTE, [0, 0, 0])
     assert.equal(clock.hostTimeAt(NOW), NOW + 60 * MINUTE)
     for (let minute = 1; minute <= 10; minute++)
@@ -161,7 +161,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
   }
   const RIGHT = NOW - 5 * MINUTE
 
-  it('D21: durations go on as they were: a soak is not over, a lock is held, nothing that ran is late', () => {
+  it('D21: durations are not affected: a soak continues, a lock stays held, and no timer is late', () => {
     const lone = early()
     hold(lone, 'backup', 3_600_000)
     lone.inject({ when: all(after({ delay: '20m' }), lock({ timeout: '2h' })), constraints: [] })
@@ -175,7 +175,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
       lone.peer.locks.map(({ until }) => until),
       [5 * MINUTE + 3_600_000 + RIGHT]
     )
-    // It is durable by the right time, too.
+    // The stored expiry uses the corrected time too.
     lone.now += RIGHT
     lone.restart()
     lone.answerAll('clean', 'start')
@@ -184,7 +184,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     assert.deepEqual(names(lone), ['warm'])
   })
 
-  it('D21: what waits for a moment goes by the time that was set', () => {
+  it('D21: a wait for a point in time follows the new time', () => {
     const lone = early()
     lone.inject({ when: at('2027-06-01T01:00:00Z'), constraints: [] })
     assert.match(reason(lone), /shows 1970-01-01/)
@@ -194,13 +194,13 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     assert.deepEqual(names(lone), ['warm'])
   })
 
-  it('D21: the time since when an object is where it is moves along', () => {
+  it('D21: the time since which an object has been in its phase is adjusted', () => {
     const lone = early()
     lone.step({ type: 'clock', aheadMs: RIGHT })
     assert.equal(lone.peer.objectRecords[OBJECT]!.since, Math.floor(NOW / 1000))
   })
 
-  /** A peer that serves, with neighbours whose clocks are ahead of its own by so much. */
+  /** Creates a serving peer whose neighbours' clocks are ahead by the given offsets. */
   function among(...aheadMs: number[]) {
     const lone = new LonePeer()
     lone.now = NOW
@@ -221,7 +221,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     return { lone, leave }
   }
 
-  it('S27: a doubt ends with the neighbours that raised it', () => {
+  it('S27: a doubt ends when the neighbours that raised it disconnect', () => {
     const { lone, leave } = among(HOUR_MS, HOUR_MS, HOUR_MS)
     lone.inject({ when: at('2027-05-01T00:00:00Z'), constraints: [] })
     assert.match(reason(lone), / 60m behind .* 3 /)
@@ -229,7 +229,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     assert.deepEqual(names(lone), ['warm'])
   })
 
-  it('S27: a pause that late clocks prolong ends with them', () => {
+  it('S27: a pause that slow clocks prolong ends when those neighbours disconnect', () => {
     const { lone, leave } = among(-HOUR_MS, -HOUR_MS, -HOUR_MS)
     lone.state({ what: 'pause', target: null })
     lone.inject()
@@ -239,7 +239,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
     assert.deepEqual(names(lone), ['warm'])
   })
 
-  it('S27: a pause ends when the clocks around it say so, not its own that ran ahead', () => {
+  it("S27: a pause ends by the clocks of the neighbours if the peer's own clock is ahead", () => {
     const lone = new LonePeer()
     lone.now = NOW
     lone.load()
@@ -257,10 +257,10 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
       summary(from, lone.now)
     }
     lone.inject()
-    // The host's clock runs ahead: not taken over, for two neighbours stand by the time so far.
+    // The host's clock jumps ahead. The change is rejected, because two neighbours agree with the old time.
     lone.step({ type: 'clock', aheadMs: 2 * PAUSE_MS })
     assert.equal(waitKind(lone), 'pause')
-    // Nor does a new process, which begins with it, skip the pause.
+    // A new process starts with the wrong time, but does not skip the pause either.
     lone.now += 2 * PAUSE_MS
     lone.restart()
     lone.answerAll('clean', 'start')
@@ -278,7 +278,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
 })
 
 describe('locks of local programs (SPEC S26)', () => {
-  it('S26: a lock holds an upgrade whose schedule asks, through restarts, until it is released', () => {
+  it('S26: a lock delays an upgrade whose schedule checks locks, across restarts, until it is released', () => {
     const peer = new LonePeer()
     peer.installed()
     assert.equal(hold(peer, 'backup', 3_600_000).ok, true)
@@ -293,7 +293,7 @@ describe('locks of local programs (SPEC S26)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S26: each ends by itself, and the upgrade goes on then without another event', () => {
+  it('S26: each lock expires by itself, and the upgrade then continues without another event', () => {
     const peer = new LonePeer()
     peer.installed()
     hold(peer, 'backup', 600_000)
@@ -307,7 +307,7 @@ describe('locks of local programs (SPEC S26)', () => {
     assert.deepEqual(peer.peer.locks, [])
   })
 
-  it('S26: they are few, and one that is taken again is renewed', () => {
+  it('S26: the number of locks is limited, and acquiring a lock again renews it', () => {
     const peer = new LonePeer()
     for (let index = 0; index < 16; index++) assert.equal(hold(peer, `lock-${index}`, 1000).ok, true)
     const refused = hold(peer, 'one more', 1000)
@@ -322,7 +322,7 @@ describe('locks of local programs (SPEC S26)', () => {
 })
 
 describe('the load of a node (SPEC S25)', () => {
-  it('S25: it is watched while a schedule looks at it, and no longer', () => {
+  it('S25: the load is measured only while a schedule uses it', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.inject({ when: quiet({ loadBelow: 5, for: '1m' }), constraints: [] })
@@ -351,12 +351,12 @@ describe('the load of a node (SPEC S25)', () => {
     assert.deepEqual(peer.watched, [])
   })
 
-  it('S25: who waits for the load hears of it however long that takes, though nothing else happens', () => {
+  it('S25: a schedule that waits for the load is notified however long that takes, even if nothing else happens', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.inject({ when: quiet({ loadBelow: 5, for: '1m' }), constraints: [] })
     peer.step({ type: 'load', below: 5, quiet: false })
-    // Only the wakes that the peer asks for.
+    // Deliver only the wake events that the peer requests.
     const end = peer.now + 3 * 3_600_000
     let at = peer.now
     const hear = (effects: Effect[]) => {

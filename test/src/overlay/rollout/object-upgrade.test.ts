@@ -7,8 +7,8 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 const names = (peer: LonePeer) => peer.commands.map((one) => one.command)
 const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)
 
-describe('what is broadcast (SPEC O4)', () => {
-  it('an entry whose parent was missed makes the peer ask whoever passed it on, once', () => {
+describe('broadcasts (SPEC O4)', () => {
+  it('an entry with an unknown parent makes the peer pull once from its sender', () => {
     const peer = new LonePeer()
     peer.step({ type: 'connected', peer: 'peer-b' })
     const freely = { when: { kind: 'immediately' as const }, constraints: [] }
@@ -22,7 +22,7 @@ describe('what is broadcast (SPEC O4)', () => {
 })
 
 describe('progress of a schedule (SPEC S3)', () => {
-  it('is written when it begins and every quarter of an hour while it grows, and not for ever', () => {
+  it('is written at the start and every 15 minutes while it grows, and then no more', () => {
     const peer = new LonePeer()
     peer.installed()
     const common = { format: 1 as const, fleet: peer.world.fleet, sequence: 1, note: '' }
@@ -48,7 +48,7 @@ describe('one object of a peer (SPEC L)', () => {
     const peer = new LonePeer()
     peer.inject()
     peer.answerAll('warm', 'transform', 'prove')
-    // The host takes the process into service and sees its end before the completion of `serve` is told.
+    // The process starts to serve and exits before the host reports the completion of `serve`.
     peer.step({ type: 'died', object: OBJECT, attempt: 1, reason: 'it was killed' })
     peer.answer('serve')
     assert.equal(peer.record?.objects[OBJECT]?.serving, false)
@@ -58,7 +58,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.equal(object(peer)?.state.phase.name, 'idle')
   })
 
-  it('T6: an object on a branch that the fleet disputes serves on, and after a restart', () => {
+  it('T6: an object on a disputed branch keeps serving, also after a restart', () => {
     const peer = new LonePeer()
     peer.fork(peer.installed())
     assert.deepEqual(peer.alarms, ['Fork'])
@@ -69,7 +69,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.equal(peer.record?.objects[OBJECT]?.serving, true)
   })
 
-  it('R3: what ended a fork is known after a restart, though it replaces a version as high as its own', () => {
+  it('R3: the entry that ended a fork is restored after a restart, even if it replaces an entry with the same version', () => {
     const peer = new LonePeer()
     peer.installed()
     const never = { when: { kind: 'manual' as const }, constraints: [] }
@@ -78,7 +78,7 @@ describe('one object of a peer (SPEC L)', () => {
     const replaces = [left.hash, right.hash, deep.hash]
     const ways = [peer.world.entries[0]!, left, deep].map(({ hash }) => ({ entry: hash, transform: 'way.js' }))
     const classes = deep.manifest.classes.map((one) => ({ ...one, ways }))
-    // Of the same version as `deep`, and first by its hash.
+    // This entry has the same version as `deep`, and its hash sorts first.
     const end = { parent: right.hash, hash: '1'.padStart(64, '0') }
     peer.fork(deep, { ...end, manifest: { ...deep.manifest, parent: right.hash, replaces, classes } })
     assert.equal(peer.peer.log.head.hash, end.hash)
@@ -105,7 +105,7 @@ describe('one object of a peer (SPEC L)', () => {
     ['before the old object stops', []],
     ['in the middle of the transform', ['warm', 'drain']]
   ] as const) {
-    it(`L12: for want of space ${when} the node goes back, remembers no failure, and tries again later`, () => {
+    it(`L12: if space runs out ${when}, the node rolls back, records no failure, and retries later`, () => {
       const peer = new LonePeer()
       peer.installed()
       peer.inject()
@@ -124,7 +124,7 @@ describe('one object of a peer (SPEC L)', () => {
     })
   }
 
-  it('L2: a daemon that dies between the commit and the first call goes on with the new version, and with that alone', () => {
+  it('L2: a daemon that dies between the commit and the first call restarts with only the new version', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.inject()
@@ -174,7 +174,7 @@ describe('one object of a peer (SPEC L)', () => {
     ['transform', ['warm', 'drain'], ['abandon', 'transform']],
     ['prove', ['warm', 'drain', 'transform'], ['abandon', 'transform']]
   ] as const) {
-    it(`L20: a ${command} whose process is killed from outside is done again at once, but not for ever`, () => {
+    it(`L20: a ${command} whose process is killed from outside is repeated at once, a limited number of times`, () => {
       const peer = new LonePeer()
       peer.installed()
       peer.inject()
@@ -230,7 +230,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.equal(peer.record?.objects[OBJECT]?.highest, 2)
   })
 
-  it('S14: hasten lets an upgrade go whatever its conditions; a pause of this peer stays', () => {
+  it('S14: hasten overrides the conditions of an upgrade, but not a pause of this peer', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'never' }, constraints: [] })
@@ -248,7 +248,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S5: what waits for a permit gives its wish back when its window closes', () => {
+  it('S5: an object that waits for a permit withdraws its request when its window closes', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.state({ what: 'roster', group: 'g', number: 1, members: ['peer-b'] })
@@ -262,7 +262,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.equal(object(peer)!.record().why?.kind, 'window')
   })
 
-  it('S10: an object without state that waits for the newest version takes an older one when the window of that opens', () => {
+  it('S10: an object without state that waits for the newest version takes an older version whose window opens', () => {
     const peer = new LonePeer()
     // All schedules are evaluated once more when the clock has settled, 15 s after the start.
     peer.passes(60_000)
@@ -276,7 +276,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S42: a class may wait for another one of the same peer, whose upgrade is the last thing that changes', () => {
+  it('S42: a class may wait for another class on the same peer, even if that upgrade is the last event', () => {
     const peer = new LonePeer()
     const freely = { when: { kind: 'immediately' as const }, constraints: [] }
     const afterA = { kind: 'afterClass' as const, class: 'Av2', version: 2, success: MILLION }

@@ -25,7 +25,7 @@ class Served extends LonePeer {
     return trafficAt(this.peer.annexOf(this.peer.id), OBJECT, this.object.record().version)!
   }
 
-  /** @param failed of each window's calls */
+  /** @param failed the number of failed calls in each window */
   answers(windows: number, calls: number, failed = 0, durationMs = 10): void {
     for (let at = 0; at < windows; at++) {
       const window = new CallWindow()
@@ -138,14 +138,14 @@ describe('the baseline of an object (SPEC S24)', () => {
 })
 
 describe('what a peer publishes about its calls (SPEC S52)', () => {
-  it('S52: without calls the report says zero, and costs no field', () => {
+  it('S52: without calls, the report shows zero and adds no field to the annex', () => {
     const peer = new Served()
     assert.equal(peer.report.served, 0)
     assert.equal(peer.peer.annexOf(peer.peer.id).traffic, undefined)
     assert.equal(trafficAt({}, OBJECT, 1), undefined, 'an earlier release reports nothing')
   })
 
-  it('S52: steady traffic is published a few times and then never again, and silence once', () => {
+  it('S52: steady traffic is published only a few times, and the end of the traffic is published once', () => {
     const peer = new Served()
     peer.answers(24, 500, 15)
     assert.ok(peer.publications <= 3, `${peer.publications} publications`)

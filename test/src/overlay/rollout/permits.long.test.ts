@@ -5,7 +5,7 @@ import { defective } from './defective-permits.ts'
 import { explore, walk } from './permit-model/explore.ts'
 import { SETTINGS, WALKS } from './permit-model/settings.ts'
 
-/** What is wrong, the text of the source, and what stands there instead. */
+/** Each defect has a description, the original source text, and its replacement. */
 const DEFECTS: [what: string, text: string, by: string][] = [
   ['P1: a quorum is one grant short', '/ (unavailable + 1)) + 1', '/ (unavailable + 1))'],
   ['P1: grants of other attempts count', 'one.attempt === state.asking &&', ''],
@@ -31,7 +31,7 @@ const DEFECTS: [what: string, text: string, by: string][] = [
 /** As many as `permits.test.ts` walks. */
 const SEEDS = Array.from({ length: 100 }, (_, index) => index + 1)
 
-describe('permits, for long (SPEC P)', function () {
+describe('permits, in more histories and states (SPEC P)', function () {
   this.timeout(600_000)
 
   for (const setting of WALKS)
@@ -47,7 +47,7 @@ describe('permits, for long (SPEC P)', function () {
   for (const [what, text, by] of DEFECTS) {
     it(`the search finds a planted defect: ${what}`, async () => {
       const protocol = await defective(text, by)
-      // Most defects are met soonest where rosters change, which comes last.
+      // Most defects are found fastest in the settings in which rosters change, and those settings come last.
       const met = WALKS.toReversed().some((setting) =>
         SEEDS.some((seed) => walk(setting, protocol, seed, 200).violation !== undefined)
       )

@@ -24,8 +24,8 @@ const SAME = { title: 'the same three', rosters: [[0, 1, 2]], attempts: 3, start
 const REPLACED = { ...SAME, title: 'one of three is replaced', rosters: [SAME.rosters[0]!, [1, 2, 3]] }
 
 /**
- * What goes wrong where a member starts on an older copy of its disk: the defect, as above, and the steps by which it lets
- * two hold at once.
+ * Defects that affect a member that starts on an older copy of its disk. Each comes with the steps by which it lets two members
+ * hold a permit at once.
  */
 const FORGOTTEN: [what: string, text: string, by: string, setting: Setting, steps: string[]][] = [
   [
@@ -118,10 +118,10 @@ const FORGOTTEN: [what: string, text: string, by: string, setting: Setting, step
   ]
 ]
 
-/** As many find every planted defect that needs a history; `permits.long.test.ts` has more, and the defects. */
+/** This many histories find every planted defect that needs a history. `permits.long.test.ts` runs more, and contains the defects. */
 const SEEDS = Array.from({ length: 100 }, (_, index) => index + 1)
 
-/** Of a peer that has received a report of every member since it started. */
+/** The view of a peer that has received a report from every member since it started. */
 const REPORTED = { startedUnder: 0, reported: () => true, reportedRoster: 0, reportedActive: 0, suspended: undefined }
 
 /** Members that hear each other's newest records, in turn, until nothing changes any more. */
@@ -130,7 +130,7 @@ class Group {
   readonly dead = new Set<number>()
   readonly excluded = new Set<number>()
   readonly done = new Set<number>()
-  /** Members that stop in the middle of their upgrade, for good. */
+  /** The members that stop permanently in the middle of their upgrade. */
   readonly doomed = new Set<number>()
   readonly #unavailable: number
 
@@ -155,7 +155,7 @@ class Group {
     }
   }
 
-  /** Everybody alive wants a permit, uses it, and gives it back. */
+  /** Every live member requests a permit, uses it, and releases it. */
   settle(): void {
     for (let round = 0; round < 100; round++) {
       const before = [...this.states]
@@ -196,7 +196,7 @@ describe('permits (SPEC P)', () => {
   }
 
   for (const setting of WALKS) {
-    it(`P1 to P12: nor in long random histories, in which permits are held: ${setting.title}${setting === WALKS[0] ? '' : ' @long'}`, () => {
+    it(`P1 to P12: never more than k hold in long random histories, in which permits are held: ${setting.title}${setting === WALKS[0] ? '' : ' @long'}`, () => {
       let held = 0
       for (const seed of SEEDS) {
         const one = walk(setting, permits, seed, 200)
@@ -227,7 +227,7 @@ describe('permits (SPEC P)', () => {
     assert.ok(group.done.has(0))
   })
 
-  it('P1, P4: a record of a life that its disk does not know of says which attempts are used, and what was given back', () => {
+  it('P1, P4: a record from a run that the disk does not know shows which attempts are used and which are released', () => {
     const holding = { ...noPermits, adopted: 1, active: 1, attempt: 3, asking: 3, askedUnder: 1, holding: true }
     const recalled = (said: PermitState) => recallPermits(holding, permitRecord(said, 'g'), memberName(0))
     assert.equal(recalled(holding), holding, 'the same life')
@@ -237,7 +237,7 @@ describe('permits (SPEC P)', () => {
     assert.equal(recallPermits(later, permitRecord(holding, 'g'), memberName(0)), later, 'an earlier one')
   })
 
-  it('P4: where the clock was behind at the start, the last of its own records that it receives counts', () => {
+  it('P4: if the clock was behind at startup, the peer continues from the last of its own records that it receives', () => {
     const lone = new LonePeer({ group: 'g' })
     const started = lone.peer.permit.attempt
     assert.equal(started, lone.now, 'attempts go on by the clock')
@@ -252,7 +252,7 @@ describe('permits (SPEC P)', () => {
     assert.deepEqual(lone.durable.get('permit'), lone.peer.permit)
   })
 
-  it('P8: who may not begin gives back what it asked for or holds; who has begun keeps it', () => {
+  it('P8: a member that may not begin releases its request or permit, but a member that has begun keeps it', () => {
     let down = ''
     const excluded = ''
     const view: PermitView = {
@@ -281,7 +281,7 @@ describe('permits (SPEC P)', () => {
     }
   })
 
-  it('P10: who is excluded holds nothing, gets nothing, and is not waited for', () => {
+  it('P10: an excluded member holds no permit, gets no permit, and is not waited for', () => {
     let excluded = ''
     const asks = (attempt: number): PermitRecord => ({
       ...permitRecord(noPermits, 'g'),
@@ -368,7 +368,7 @@ describe('permits (SPEC P)', () => {
       assert.equal(group.done.size, size)
     })
 
-    it(`P8, P10: of ${size}, k ${unavailable}, as many as k die while they hold: the others wait, say for whom, and go on once it is excluded`, () => {
+    it(`P8, P10: in a group of ${size} with k ${unavailable}, if k holders die, the others wait, name them, and continue after their exclusion`, () => {
       const group = new Group(size, unavailable)
       for (let i = 0; i < unavailable; i++) group.doomed.add(i)
       group.settle()
@@ -383,7 +383,7 @@ describe('permits (SPEC P)', () => {
       for (const dead of group.dead) group.excluded.add(dead)
       group.settle()
       if (size - unavailable >= quorum(size, unavailable)) return assert.equal(group.done.size, size - unavailable)
-      // Who is left cannot give as many grants as a permit of this roster needs.
+      // The remaining members cannot give as many grants as a permit under this roster needs.
       for (let i = 0; i < size; i++)
         if (!group.dead.has(i) && !group.done.has(i)) assert.match(group.says(i), /sign roster 2 without/)
     })

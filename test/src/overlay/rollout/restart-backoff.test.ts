@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { RestartBackoff } from '../../../../src/overlay/rollout/restart-backoff.ts'
 
-describe('deaths of an object (SPEC L4, L14, L20, D28)', () => {
-  it('D28: the first restart is at once; the back-off doubles while it dies soon after its start, to half a minute', () => {
+describe('crashes of an object (SPEC L4, L14, L20, D28)', () => {
+  it('D28: the first restart is immediate, and the delay doubles up to half a minute while the object keeps exiting early', () => {
     const deaths = new RestartBackoff()
     const waits = Array.from({ length: 12 }, (_, at) => {
       deaths.served(at * 1_000)
@@ -14,7 +14,7 @@ describe('deaths of an object (SPEC L4, L14, L20, D28)', () => {
     assert.equal(deaths.add(true, 'own', 111_000), 0)
   })
 
-  it('D28: one that does not even start backs off too', () => {
+  it('D28: an object that fails to start backs off too', () => {
     const deaths = new RestartBackoff()
     assert.deepEqual(
       [deaths.add(true, 'own', 1), deaths.add(false, 'own', 99_999), deaths.add(false, 'own', 999_999)],
@@ -22,7 +22,7 @@ describe('deaths of an object (SPEC L4, L14, L20, D28)', () => {
     )
   })
 
-  it('L14: three deaths of its own in a row are blamed on future SOs; a minute of service forgives', () => {
+  it('L14: three consecutive crashes are blamed on future SOs, and serving for a minute resets the count', () => {
     const deaths = new RestartBackoff()
     const dies = (servedMs: number): boolean => {
       deaths.served(0)
@@ -33,7 +33,7 @@ describe('deaths of an object (SPEC L4, L14, L20, D28)', () => {
     assert.equal(dies(61_000), false)
   })
 
-  it('L20: kills from outside are blamed on nobody before the tenth death', () => {
+  it('L20: external kills are not blamed on future SOs before the tenth exit', () => {
     const deaths = new RestartBackoff()
     const blamed = Array.from({ length: 10 }, () => {
       deaths.add(true, 'kill', 0)
@@ -42,7 +42,7 @@ describe('deaths of an object (SPEC L4, L14, L20, D28)', () => {
     assert.deepEqual([blamed.indexOf(true), deaths.count], [9, 10])
   })
 
-  it('L20: deaths for want of space are blamed on nobody, however many; they back off like others', () => {
+  it('L20: exits for lack of disk space are never blamed on future SOs, but back off like other exits', () => {
     const deaths = new RestartBackoff()
     const waits = Array.from({ length: 20 }, () => deaths.add(true, 'space', 0))
     assert.deepEqual([deaths.blameFutures, deaths.crashes, deaths.count], [false, 0, 0])

@@ -138,7 +138,7 @@ describe('overlay/rollout: finish', () => {
     assert.deepEqual(member.pending, ['copy'])
   })
 
-  it('X9: no rollback reaches back over a finished version', () => {
+  it('X9: a rollback cannot go back past a finished version', () => {
     const { member, entry } = ordered()
     member.fellows(AGREED)
     member.answer('finish')

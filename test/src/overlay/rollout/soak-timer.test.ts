@@ -8,7 +8,7 @@ const waits = (peer: LonePeer) => {
   peer.inject({ when: { kind: 'after', delayMs: HOUR_MS }, constraints: [] })
 }
 
-/** Time passes, and nothing happens but the wakes that the peer asks for. */
+/** Lets time pass, and delivers only the wake events that the peer requests. */
 function passesBy(peer: LonePeer, ms: number): void {
   const end = peer.now + ms
   for (;;) {
@@ -20,7 +20,7 @@ function passesBy(peer: LonePeer, ms: number): void {
 }
 
 describe('the time that a condition counts (SPEC S3, L12)', () => {
-  it('S3: a restart loses at most a quarter of an hour of it, a second one as well', () => {
+  it('S3: each restart loses at most 15 minutes of the counted time', () => {
     const peer = new LonePeer()
     waits(peer)
     for (let life = 0; life < 3; life++) {
@@ -28,7 +28,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
       peer.restart()
       peer.answerAll('clean', 'start')
     }
-    // Of each life three minutes were not written.
+    // The last three minutes of each run were not written.
     passesBy(peer, 14 * 60_000)
     assert.deepEqual(names(peer), [])
     passesBy(peer, 60_000)
@@ -36,7 +36,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('L12: who went back for what is not the fault of the version does not wait for all of it again', () => {
+  it("L12: a rollback that was not the version's fault does not restart the wait", () => {
     const peer = new LonePeer()
     waits(peer)
     peer.passes(HOUR_MS)
@@ -49,7 +49,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S3, O20: the reason names when the time is over, and other peers are told when that changes', () => {
+  it('S3, O20: the reason gives the end of the wait, and other peers are told when the end changes', () => {
     const peer = new LonePeer()
     peer.installed()
     const from = 'peer-n'
@@ -70,7 +70,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(reasons(), [second, second])
   })
 
-  it('S3: it goes on during a pause, through all steps of a schedule', () => {
+  it('S3: the time keeps counting during a pause, through all steps of a schedule', () => {
     const peer = new LonePeer()
     peer.installed()
     const step = { kind: 'after' as const, delayMs: 50 * 60_000 }
@@ -81,7 +81,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('L5: a retry of what failed begins its schedule anew', () => {
+  it('L5: a retry of a failed upgrade restarts its schedule', () => {
     const peer = new LonePeer()
     waits(peer)
     const { hash } = peer.world.entries[1]!

@@ -75,14 +75,14 @@ const at = (version: number): ObjectState => ({
 })
 
 describe('which version is next (SPEC L1, L5, L11)', () => {
-  it('L1: strictly the next; without state the newest', () => {
+  it('L1: an installed object takes the next version, and a new object takes the newest', () => {
     const { choose } = fleetAt(3)
     assert.equal(choose(at(1)), 2)
     assert.equal(choose(at(3)), '')
     assert.equal(choose(emptyObject('IntSet')), 3)
   })
 
-  it('S10: without state the newest that its schedule permits now; if none, the newest; with state that is nothing to it', () => {
+  it('S10: a new object takes the newest version that its schedule allows now, or else the newest; this does not affect installed objects', () => {
     const { choose, state, entries } = fleetAt(4, manual())
     assert.equal(choose(emptyObject('IntSet')), 4)
     state({ what: 'approve', target: entries[0]!.hash })
@@ -92,7 +92,7 @@ describe('which version is next (SPEC L1, L5, L11)', () => {
     assert.equal(choose(at(1)), 2)
   })
 
-  it('L11: an abort covers its entry and what is chained on it, for those behind, on it, and without state', () => {
+  it('L11: an abort covers its entry and all descendants, for objects that are behind it, run it, or have no state', () => {
     const { choose, state, entries } = fleetAt(4)
     state({ what: 'abort', target: entries[2]!.hash })
     assert.equal(choose(at(1)), 2)
@@ -101,7 +101,7 @@ describe('which version is next (SPEC L1, L5, L11)', () => {
     assert.equal(choose(emptyObject('IntSet')), 2)
   })
 
-  it('L5: a failure stands until one more retry is stated, for this peer or for all', () => {
+  it('L5: a failure applies until there is another retry for this peer or for all peers', () => {
     const { choose, state, entries } = fleetAt(2)
     const target = entries[1]!.hash
     const failed = (retries: number): ObjectState => ({
@@ -118,7 +118,7 @@ describe('which version is next (SPEC L1, L5, L11)', () => {
     assert.equal(choose(failed(1)), 2)
   })
 
-  it('without state, what failed or is aborted here is passed over for the newest that is not', () => {
+  it('a new object skips versions that have failed on this peer or are aborted', () => {
     const { choose, entries } = fleetAt(3)
     const failures = [{ version: 3, entry: entries[2]!.hash, reason: 'it broke', retries: 0 }]
     assert.equal(choose({ ...emptyObject('IntSet'), failures }), 2)

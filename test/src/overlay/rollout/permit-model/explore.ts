@@ -62,11 +62,11 @@ function hashOf(group: Group): number {
   return 4294967296 * (2097151 & b) + (a >>> 0) + 1
 }
 
-/** @param most bound on the states that are visited */
+/** @param most the maximum number of states to visit */
 export function explore(setting: Setting, protocol: Protocol, most: number): Exploration {
   const model = new Model(setting, protocol)
   const seen = new SeenStates()
-  /** By serial number of a state: that of the state before it. */
+  /** The serial number of each state's predecessor, indexed by the state's serial number. */
   const parents: number[] = [-1]
   seen.add(model.begin)
   let frontier: { group: Group; serial: number }[] = [{ group: model.begin, serial: 0 }]

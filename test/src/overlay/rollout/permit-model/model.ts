@@ -29,15 +29,15 @@ export interface Setting {
   rival?: { roster: number; members: number[] }
   /** k of the constraint that a member asks for; members that are not named never ask. */
   asks: Record<number, number>
-  /** Attempts of one member, at most. */
+  /** The maximum number of attempts of one member. */
   attempts: number
-  /** Ends of upgrades of one member after which it wants no more. @default 1 */
+  /** The number of upgrades after which a member wants no more permits. @default 1 */
   rounds?: number
-  /** In all: holders that release their permit before they begin. @default 0 */
+  /** The total number of holders that release their permit before they begin. @default 0 */
   changes?: number
-  /** In all: members that die for good; an operator excludes them. @default 0 */
+  /** The total number of members that die permanently. An operator excludes them. @default 0 */
   deaths?: number
-  /** In all: members that start again, on their disk as it is or on any older copy of it. @default 0 */
+  /** The total number of members that restart, on their current disk or on any older copy of it. @default 0 */
   starts?: number
 }
 
@@ -54,15 +54,15 @@ export interface Protocol {
 interface Member {
   state: PermitState
   newestRoster: number
-  /** Bits: which of the two statements about the disputed roster it knows. */
+  /** A bit mask of which of the two statements about the disputed roster the member knows. */
   statements: number
   wants: boolean
   begun: boolean
   /** Upgrades that it has finished. */
   rounds: number
-  /** Bits: members whose exclusion it knows of. */
+  /** A bit mask of the members whose exclusion this member knows of. */
   excluded: number
-  /** Bits: members that reported since it started. */
+  /** A bit mask of the members that have reported since this member started. */
   reported: number
   reportedRoster: number
   reportedActive: number
@@ -84,7 +84,7 @@ export type Group = readonly number[]
 const FIELDS = 4
 const [CHANGES, DEATHS, DEAD, EXCLUDED, STARTS, COPIED, COPY] = [0, 1, 2, 3, 4, 5, 6]
 
-/** What `#relevantPart` rechanges for a record without any effect on a member. */
+/** The result of `#relevantPart` for a record that has no effect on a member. */
 const NOTHING = JSON.stringify([[], [], 0, []])
 
 /** What happens to a member before it decides. */
@@ -201,7 +201,7 @@ export class Model {
     if (copies.length > 0 && random.chance(0.02)) return random.pick(copies)
     const changes = [...this.#changesOf(group, i)]
     if (changes.length === 0) return undefined
-    // Starts are few, and must not all come at the begin.
+    // There are few restarts, so they must not all happen at the beginning.
     const isStart = this.#left(group, STARTS) > 0 && random.chance(0.04)
     const starts = isStart ? [...this.#starts(group, i, this.#at(group, i))] : []
     const change = random.pick(starts.length > 0 ? starts : changes)
@@ -404,7 +404,7 @@ export class Model {
     return decisions
   }
 
-  /** Of a set of another's records those that lead to different decisions. */
+  /** Returns those records of another member that lead to different decisions. */
   #choices(signed: number, j: number, self: number, member: number): number {
     const key = `${signed}/${j}/${self}/${member}`
     const known = this.#optionsOf.get(key)
