@@ -24,11 +24,14 @@ export const onCode =
     throw error
   }
 
-/** Returns the result of `action`, or `fallback` if it fails because a file does not exist. */
-export function unlessMissing<T, F>(action: () => T, fallback: F): T | F {
+/** Returns the result of `action`, or `fallback` if it fails with one of the codes. It is the synchronous form of `onCode`. */
+export function unlessCode<T, F>(action: () => T, fallback: F, ...codes: readonly string[]): T | F {
   try {
     return action()
   } catch (error) {
-    return onCode(fallback, 'ENOENT')(error)
+    return onCode(fallback, ...codes)(error)
   }
 }
+
+/** Returns the result of `action`, or `fallback` if it fails because a file does not exist. */
+export const unlessMissing = <T, F>(action: () => T, fallback: F): T | F => unlessCode(action, fallback, 'ENOENT')

@@ -12,12 +12,13 @@ import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
-import { adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
+import { type Adoption, adoptedVersion, hasData, notHosted } from '../../src/overlay/rollout/adoptions.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import type { Configuration } from '../config/settings.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { Sandbox } from '../host/sandbox.ts'
+import type * as Journal from '../relocation/adoption/journal.ts'
 import type { Request, ServerView, View } from '../relocation/adoption/peer-requests.ts'
 import type { EventLoop } from './event-loop.ts'
 import type { LocalListeners } from './local-listeners.ts'
@@ -66,7 +67,7 @@ export class AdoptionRequests {
   #askedAt = 0
   readonly #trials = new Map<string, TrialStart>()
   /** Loaded on demand. It stays undefined if the peer adopts no class. */
-  #isInterrupted: ((data: string, name: string) => boolean) | undefined
+  #journal: typeof Journal | undefined
 
   constructor(init: AdoptionRequestsInit) {
     this.#init = init
@@ -90,7 +91,7 @@ export class AdoptionRequests {
     this.#askedAt = performance.now()
     // Few peers adopt a service, so these modules are loaded on demand.
     const { directoryOf } = await import('../relocation/adoption/adoption-directory.ts')
-    this.#isInterrupted = (await import('../relocation/adoption/journal.ts')).isInterrupted
+    this.#journal = await import('../relocation/adoption/journal.ts')
     for (const name of core.adoptions.keys()) makeDirectories(directoryOf(data, name), 0o700)
     await this.#answer()
   }
@@ -102,40 +103,27 @@ export class AdoptionRequests {
 
   /** Reports each unfinished adoption as a problem that needs the operator's attention. */
   *problems(): Iterable<Problem> {
-    const { core, data } = this.#init
-    for (const [value, { step, failure }] of core.adoptions) {
-      const first = core.log.schema.lineageOf(value) ?? value
-      if (first !== value)
-        yield {
-          source: '--adopt',
-          value,
-          grade: 'bad',
-          cause: `the class is named ${first} in version 1`,
-          fix: `change it to ${first}`
-        }
-      if (step === 'given' || first !== value) continue
-      const fix = `run: upstart adopt ${value} --data ${data}`
-      const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
-      yield step !== 'returned'
-        ? {
-            source: '--adopt',
-            value,
-            ...(this.#isInterrupted?.(data, value) === true
-              ? {
-                  grade: 'bad',
-                  cause: '"upstart adopt" was interrupted: possibly neither the service nor its class is running'
-                }
-              : { grade: 'poor', cause: `it waits for the data of the service on this host${last}` }),
-            fix
-          }
-        : {
-            source: '--adopt',
-            value,
-            grade: 'bad',
-            cause: 'its data is being returned to the service',
-            fix: `${fix} --undo`
-          }
+    for (const [name, adoption] of this.#init.core.adoptions) {
+      const problem = this.#findProblem(name, adoption)
+      if (problem !== undefined) yield { source: '--adopt', value: name, ...problem }
     }
+  }
+
+  #findProblem(name: string, { step, failure }: Adoption): Pick<Problem, 'grade' | 'cause' | 'fix'> | undefined {
+    const { core, data } = this.#init
+    const first = core.log.schema.lineageOf(name) ?? name
+    if (first !== name)
+      return { grade: 'bad', cause: `the class is named ${first} in version 1`, fix: `change it to ${first}` }
+    if (step === 'given') return undefined
+    const fix = `run: upstart adopt ${name} --data ${data}`
+    if (step === 'returned')
+      return { grade: 'bad', cause: 'its data is being returned to the service', fix: `${fix} --undo` }
+    if (this.#journal?.isInterrupted(data, name) === true) {
+      const cause = '"upstart adopt" was interrupted: possibly neither the service nor its class is running'
+      return { grade: 'bad', cause, fix }
+    }
+    const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
+    return { grade: 'poor', cause: `it waits for the data of the service on this host${last}`, fix }
   }
 
   async #answer(): Promise<void> {
@@ -182,7 +170,8 @@ export class AdoptionRequests {
         await this.#try(name, request)
         break
       case 'listen':
-        await this.#loadListeners()
+        // Preload the listener modules, because loading them takes longer than opening a listener.
+        await Promise.all([import('../http/gateway/proxy-server.ts'), import('../os/listening-ports.ts')])
         this.#acquirePorts(name).catch((error: unknown) =>
           this.#init.log.error({ error }, 'could not take over the ports of an adopted class')
         )
@@ -216,26 +205,14 @@ export class AdoptionRequests {
     }
   }
 
-  /** Preloads the listener modules, because loading them takes longer than opening a listener. */
-  async #loadListeners(): Promise<void> {
-    await Promise.all([
-      import('../http/gateway/proxy-server.ts'),
-      import('../os/listening-ports.ts'),
-      import('../relocation/adoption/journal.ts')
-    ])
-  }
-
   /** Keeps the listeners open while the data is copied back to the service, unless the command exits first. */
   async #hold(name: string): Promise<void> {
-    const [{ ReturningService }, { isAtWork }] = await Promise.all([
-      import('./returning-service.ts'),
-      import('../relocation/adoption/journal.ts')
-    ])
+    const { ReturningService } = await import('./returning-service.ts')
     const returning = new ReturningService()
     this.#init.returning.set(name, returning)
     void this.#init.listeners.keepOpen(name)
     const watch = setInterval(() => {
-      if (returning.step === 'stopping' && !this.#isClosed && isAtWork(this.#init.data, name)) return
+      if (returning.step === 'stopping' && !this.#isClosed && this.#journal!.isAtWork(this.#init.data, name)) return
       clearInterval(watch)
       if (returning.step !== 'stopping') return
       this.#stopHolding(name)
@@ -304,10 +281,7 @@ export class AdoptionRequests {
    */
   async #acquirePorts(name: string): Promise<void> {
     const { core, data, listeners } = this.#init
-    const [{ isPortTaken }, { isAtWork }] = await Promise.all([
-      import('../os/listening-ports.ts'),
-      import('../relocation/adoption/journal.ts')
-    ])
+    const { isPortTaken } = await import('../os/listening-ports.ts')
     const ports = listeners.proxiesOf(name).flatMap(({ place }) => ('port' in place ? [place.port] : []))
     const areTaken = async () => (await Promise.all(ports.map(isPortTaken))).includes(true)
     const isWanted = () => !this.#isClosed && core.adoptions.get(name)?.step === 'prepared'
@@ -315,7 +289,7 @@ export class AdoptionRequests {
     while (isWanted()) {
       const isOpen = listeners.isKeptOpen(name)
       if (performance.now() > askedAt + COMMAND_POLL_MS) {
-        if (!isAtWork(data, name)) break
+        if (!this.#journal!.isAtWork(data, name)) break
         askedAt = performance.now()
       }
       if (!isOpen && !(await areTaken())) {

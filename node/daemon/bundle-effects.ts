@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { errorMessage } from '../../src/error-codes.ts'
+import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
@@ -27,25 +27,18 @@ export interface BundleEffectsInit {
   alarm(name: AlarmName, text: string): void
 }
 
-const isRefusal = (error: unknown, code: Refusal['code']): boolean => error instanceof Refusal && error.code === code
-
 export class BundleEffects {
+  readonly uploads: Uploads
   readonly #init: BundleEffectsInit
-  readonly #uploads: Uploads
 
   constructor(init: BundleEffectsInit) {
     this.#init = init
     const { bundles, network, bytesPerSecond } = init
-    this.#uploads = new Uploads({
+    this.uploads = new Uploads({
       bytesPerSecond,
       read: (bundle, index) => bundles.read(bundle, index),
       send: (peer, bundle, index, bytes) => network.sendPiece(peer, { kind: 'piece', bundle, index, bytes })
     })
-  }
-
-  /** The number of bytes uploaded to other peers since startup. */
-  get sentBytes(): number {
-    return this.#uploads.sentBytes
   }
 
   perform(effect: BundleEffect): void {
@@ -72,22 +65,18 @@ export class BundleEffects {
     try {
       return await this.#init.bundles.path(bundle)
     } catch (error) {
-      if (isRefusal(error, 'WrongBundle')) this.#postWrong(bundle, error)
+      if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)
       throw error
     }
-  }
-
-  close(): void {
-    this.#uploads.close()
   }
 
   async #send({ to, bundle, index }: EffectOf<'send-piece'>): Promise<void> {
     const { network, log, post } = this.#init
     try {
-      await this.#uploads.send(to, bundle, index)
+      await this.uploads.send(to, bundle, index)
     } catch (error) {
       log.warn({ bundle, index, error }, 'a piece could not be read')
-      if (isRefusal(error, 'WrongBundle')) post({ type: 'piece-lost', bundle, index })
+      if (hasCode(error, 'WrongBundle')) post({ type: 'piece-lost', bundle, index })
       network.send(to, { kind: 'lack', bundle, index })
     }
     post({ type: 'piece-sent', to, bundle, index })
@@ -102,7 +91,7 @@ export class BundleEffects {
       const reason = errorMessage(error)
       log.error({ bundle, index, reason }, 'a piece could not be stored')
       alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason)
-      post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: isRefusal(error, 'NoSpace') })
+      post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: hasCode(error, 'NoSpace') })
     }
   }
 
@@ -121,8 +110,8 @@ export class BundleEffects {
       await bundles.unpack(this.#table(bundle))
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {
-      if (isRefusal(error, 'WrongBundle')) this.#postWrong(bundle, error)
-      else post({ type: 'unpacked', bundle, ok: false, full: isRefusal(error, 'NoSpace'), reason: errorMessage(error) })
+      if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)
+      else post({ type: 'unpacked', bundle, ok: false, full: hasCode(error, 'NoSpace'), reason: errorMessage(error) })
     }
   }
 
@@ -162,6 +151,7 @@ export interface UploadsInit {
  * does not apply to gossip or calls.
  */
 export class Uploads {
+  /** The number of bytes uploaded to other peers since startup. */
   sentBytes = 0
   readonly #init: UploadsInit
   readonly #closed = new AbortController()

@@ -9,14 +9,14 @@ import { errorMessage } from '../../src/error-codes.ts'
 import { CallError, type ServedRange } from '../../src/errors.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
-import { APPLICATION_ERRORS, mayBePlaced, type Placement, place } from '../../src/versions/placement.ts'
+import { APPLICATION_ERRORS, mayBePlaced, place } from '../../src/versions/placement.ts'
 import type { Calls } from '../calls/connections.ts'
 import type { Candidate } from '../calls/router.ts'
 import { type Call, checkCall, nameOf } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { GuestPlan, Host, PassedDelegateCall } from '../host-protocol/host.ts'
 import type { GuestCount } from '../operator/status.ts'
-import { CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
+import { type CallerPlacement, CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 import type { BundlePath } from './chain-plan.ts'
 
 /** The maximum number of placements to try for one call if the callee keeps changing the versions that it serves. */
@@ -27,8 +27,6 @@ const MAX_CACHE_ENTRIES = 1_000
 const MOVE_AGAIN_MS = 10_000
 /** The suggested retry delay while a bundle is being fetched or the callee is changing versions, in milliseconds. */
 const RETRY_MS = 200
-
-type CallerPlacement = Extract<Placement, { where: 'caller' }>
 
 interface KnownVersions {
   readonly object: string

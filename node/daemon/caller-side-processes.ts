@@ -55,7 +55,7 @@ interface PooledProcess {
 /** A process that is still starting is not idle, even if its caller has stopped waiting. */
 const isIdle = ({ calls, process }: PooledProcess): boolean => calls === 0 && process !== undefined
 
-type CallerPlacement = Extract<Placement, { where: 'caller' }>
+export type CallerPlacement = Extract<Placement, { where: 'caller' }>
 
 export class CallerSideProcesses {
   readonly #init: CallerSideProcessesInit

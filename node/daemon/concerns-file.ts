@@ -1,19 +1,16 @@
 /**
  * Writes and reads `concerns.json` in the data directory (SPEC J15). The file holds the part of the status that `upstart doctor
- * --data` needs to check the peer's objects and its fleet, so the command needs neither a port nor a ticket. The file
- * identifies the process that wrote it, because it is left behind after a crash.
+ * --data` needs to check the peer's objects and its fleet.
  */
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { hasCode } from '../../src/error-codes.ts'
-import { removeFile } from '../files/removed-trees.ts'
-import { writeAtomically } from '../files/whole-file.ts'
 import type { ObjectStatus, Status } from '../operator/status.ts'
+import { repeat } from '../os/repeating.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { startOf } from './server-report.ts'
+import { ReportFile, readReport } from './report-file.ts'
 
 const FILE = 'concerns.json'
+const UPDATE_MS = 10_000
 
 export type ExaminedObject = Pick<
   ObjectStatus,
@@ -25,71 +22,39 @@ export interface ConcernsReport extends Pick<Status, 'peer' | 'concerns' | 'unob
   objects: Record<string, ExaminedObject>
 }
 
-export class ConcernsFile {
-  readonly #file: string
-  readonly #log: Logger
-  readonly #started = startOf(process.pid)
-  #written = ''
-  #isFailing = false
-  #isClosed = false
-
-  constructor(data: string, log: Logger) {
-    this.#file = join(data, FILE)
-    this.#log = log
+/** Updates the file periodically. Returns a function that stops the updates. */
+export function keepConcernsFile(data: string, log: Logger, status: () => Status): () => void {
+  const warning = `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`
+  const file = new ReportFile<ConcernsReport>({
+    path: join(data, FILE),
+    // A stale report might claim that everything is healthy.
+    removesStale: true,
+    failed: (error) => log.warn({ reason: obstacle(error) }, warning)
+  })
+  const update = (): void => {
+    const report = buildReport(status())
+    void file.update(() => report)
   }
-
-  /** Never rejects: only doctor reads the file, so a full disk must not stop the peer. */
-  async update({ peer, concerns, unobserved, objects: all }: Status): Promise<void> {
-    const objects = Object.fromEntries(
-      Object.entries(all).map(([name, { className, version, phase, serving, reason, why, entrance }]) => [
-        name,
-        { className, version, phase, serving, reason, why, entrance }
-      ])
-    )
-    try {
-      const writer = { pid: process.pid, started: await this.#started }
-      this.#write(`${JSON.stringify({ ...writer, peer, concerns, unobserved, objects })}\n`)
-      this.#isFailing = false
-    } catch (error) {
-      if (!this.#isFailing)
-        this.#log.warn(
-          { reason: obstacle(error) },
-          `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`
-        )
-      this.#isFailing = true
-    }
+  const stop = repeat(UPDATE_MS, update)
+  update()
+  return () => {
+    stop()
+    file.close()
   }
+}
 
-  close(): void {
-    this.#isClosed = true
-  }
-
-  #write(text: string): void {
-    if (text === this.#written || this.#isClosed) return
-    this.#written = ''
-    try {
-      // The write is not synced, because the report is stale after a power failure anyway.
-      writeAtomically(this.#file, text, { mode: 0o600, isDurable: false })
-    } catch (error) {
-      // Remove the stale report, since it might claim that everything is healthy.
-      removeFile(this.#file)
-      throw error
-    }
-    this.#written = text
-  }
+function buildReport({ peer, concerns, unobserved, objects: all }: Status): ConcernsReport {
+  const objects = Object.fromEntries(
+    Object.entries(all).map(([name, { className, version, phase, serving, reason, why, entrance }]) => [
+      name,
+      { className, version, phase, serving, reason, why, entrance }
+    ])
+  )
+  return { peer, concerns, unobserved, objects }
 }
 
 /** Returns the report, or undefined if the currently running daemon has not written one. */
 export async function readConcerns(data: string): Promise<ConcernsReport | undefined> {
-  let text: string
-  try {
-    text = readFileSync(join(data, FILE), 'utf8')
-  } catch (error) {
-    if (hasCode(error, 'ENOENT')) return undefined
-    throw error
-  }
-  // A power cut may leave the file empty.
-  if (!text.endsWith('}\n')) return undefined
-  const { pid, started, ...report } = JSON.parse(text) as ConcernsReport & { pid: number; started: string | null }
-  return (await startOf(pid)) === started ? report : undefined
+  const report = await readReport<ConcernsReport>(join(data, FILE), { peer: '', objects: {} })
+  return report?.isCurrent === true ? report : undefined
 }

@@ -28,6 +28,7 @@ import type { Status } from '../operator/status.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
 import { restoredText, returnRequestFile } from '../store/data-directory.ts'
 import { AdoptionRequests } from './adoptions.ts'
+import { keepConcernsFile } from './concerns-file.ts'
 import { keepPeerHints } from './hint-writer.ts'
 import { LocalListeners } from './local-listeners.ts'
 import { createMonitors, type Monitors } from './monitors.ts'
@@ -120,8 +121,8 @@ class Daemon implements StartedPeer {
   readonly joined: Promise<void>
   readonly #parts: Parts
   readonly #opened: CloseStack
-  #stopWatchingReturn: (() => void) | undefined
-  #stopHints: (() => void) | undefined
+  /** Functions that stop the periodic tasks that this class has started. */
+  readonly #stopTasks: (() => void)[] = []
   #closed: Promise<void> | undefined
 
   constructor(parts: Parts, opened: CloseStack) {
@@ -168,7 +169,7 @@ class Daemon implements StartedPeer {
     await endpoints.start()
     // A peer that has left opens no listeners, because a service that has taken over its data may be using the same ports.
     if (!core.isAway) await listeners.start()
-    this.#stopHints = keepPeerHints(this.#parts)
+    this.#stopTasks.push(keepPeerHints(this.#parts))
     if (source !== undefined) await settings.watchFile(source, (changed) => listeners.configure(changed))
 
     const { name } = core.annexOf(this.id)
@@ -192,7 +193,7 @@ class Daemon implements StartedPeer {
     joining.start(options.joinTimeoutMs)
     adoptions.start()
     annex.start()
-    this.#parts.endpoints.keepConcernsFile()
+    this.#stopTasks.push(keepConcernsFile(options.data, options.log, () => this.status()))
   }
 
   /** Waits for `upstart return`. Until then, a peer that has left does not communicate with its fleet. */
@@ -201,11 +202,12 @@ class Daemon implements StartedPeer {
     const { log, data } = options
     log.warn({ data }, `this peer has left its fleet; to return it: upstart return --data ${data}`)
     const { watchReturn } = await import('./return-request.ts')
-    this.#stopWatchingReturn = watchReturn(data, () => {
+    const rejoin = (): void => {
       log.info('this peer has rejoined its fleet')
       this.#join()
       listeners.start().catch((error: unknown) => log.error({ error }, 'the listeners did not open'))
-    })
+    }
+    this.#stopTasks.push(watchReturn(data, rejoin))
   }
 
   /** Yields to another process with the same identity. This process stops its objects and responds only to operators. */
@@ -269,8 +271,7 @@ class Daemon implements StartedPeer {
     joining.close()
     annex.close()
     adoptions.close()
-    this.#stopWatchingReturn?.()
-    this.#stopHints?.()
+    for (const stop of this.#stopTasks) stop()
     await endpoints.close()
     // Close these together, so that the listeners can still send responses while objects finish their running calls.
     await Promise.all([listeners.close(STOP_MS), stopObjects(), conflict.close()])

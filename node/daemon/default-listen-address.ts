@@ -15,6 +15,7 @@ import type { Problem } from '../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback } from '../config/settings.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { hostAddresses } from '../network/addresses.ts'
+import { repeat } from '../os/repeating.ts'
 import type { Store } from '../store/store.ts'
 
 const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
@@ -84,11 +85,9 @@ export class Listening {
   follow(listener: ListeningNetwork, everyMs = COMPARE_MS): () => void {
     if (!this.#isChosen) return () => undefined
     const { log } = this.#init
-    const timer = setInterval(() => {
+    return repeat(everyMs, () => {
       this.#compare(listener).catch((error: unknown) => log.warn({ error }, 'cannot listen on the new address'))
-    }, everyMs)
-    timer.unref()
-    return () => clearInterval(timer)
+    })
   }
 
   /** The port of this peer's own entry in the bootstrap list. Such an entry exists when all peers share one configuration. */

@@ -8,7 +8,7 @@ import { exactDuration } from '../../src/schedule/duration.ts'
 import { Interrupted } from '../host/hosted-process.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type { FollowingCopy, ObjectProcess } from '../host-protocol/host.ts'
-import { repeat } from '../os/repeating.ts'
+import { repeatWithoutOverlap } from '../os/repeating.ts'
 
 /** This number of changes can be applied so quickly that callers do not notice. */
 const FEW = 200
@@ -94,7 +94,6 @@ export class EarlyCopy {
    */
   keepUp(check: () => void, lost: (error: Error) => void): void {
     if (this.#isOver) return
-    let isBusy = false
     let filesAt = performance.now() + FILES_MS
     const follow = async (): Promise<void> => {
       check()
@@ -104,14 +103,8 @@ export class EarlyCopy {
       filesAt = performance.now() + Math.max(FILES_MS, tookMs / FILES_SHARE)
     }
     this.#endWaiting?.()
-    this.#endWaiting = repeat(FOLLOW_MS, () => {
-      if (isBusy) return
-      isBusy = true
-      const onEnd = (): void => {
-        isBusy = false
-      }
-      void this.#inTurn(follow, lost).then(onEnd, onEnd)
-    })
+    // `#inTurn` passes a failure to `lost`.
+    this.#endWaiting = repeatWithoutOverlap(FOLLOW_MS, () => Promise.allSettled([this.#inTurn(follow, lost)]))
   }
 
   /**

@@ -5,6 +5,7 @@
  * do not depend on the loop, so they keep serving.
  */
 
+import type { EventEmitter } from 'node:events'
 import { errorMessage } from '../../src/error-codes.ts'
 import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
@@ -38,26 +39,36 @@ const RETRY_COMMIT_MS = 1_000
 /** The problem that a peer reports while it holds a batch because the disk is full. */
 export const DISK_IS_FULL = 'its disk is full, so it takes no part in upgrades and does not restart objects'
 
+/** The events that a layer of the daemon emits to higher layers. Subscribers are called synchronously, from the lowest layer up. */
+export interface Upcalls {
+  /** A batch of events has been processed, and the state of the core may have changed. */
+  settled: []
+  /** The core has a command for the process of an object. */
+  run: [command: HostCommand]
+  /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
+  watchLoad: [thresholds: readonly number[]]
+  /** A dial requested by the core has finished. `error` is set if it failed. */
+  dialled: [peer: string, addresses: readonly string[], error?: unknown]
+  /** Another process signs records with this peer's key. The addresses come from those records. */
+  contested: [addresses: readonly string[]]
+  /** This process has yielded to another process with the same identity, which has these addresses. */
+  withdrawn: [reason: string, duplicates: readonly string[]]
+  /** An object has to start, but the files of `upstart-peer` have been replaced by a different release. */
+  replaced: [reason: string]
+  /** This peer has left its fleet. */
+  left: []
+  /** The core or its store has failed, and the loop has stopped. */
+  failed: [error: unknown]
+}
+
 export interface EventLoopInit {
   peer: Peer
   store: Store
   network: Network
   bundles: Bundles
-  run(command: HostCommand): void
-  /** Sets the load thresholds, in calls per second. The core receives an event whenever the load crosses a threshold. */
-  watchLoad(thresholds: readonly number[]): void
   /** Runs the code of a custom schedule. Rejects if it fails. */
   ask(bundle: string, module: string, facts: ScheduleFacts): Promise<unknown>
-  /** Called when a dial requested by the core finishes. `error` is set if the dial failed. @default ignored */
-  dialled?(peer: string, addresses: readonly string[], error?: unknown): void
-  /** Called after each batch of events, when the state of the core may have changed. */
-  settled(): void
-  /** Called when another process signs records with this peer's key, with the addresses from those records. @default ignored */
-  contested?(addresses: readonly string[]): void
-  /** Called when this peer has left the fleet. */
-  left(): void
-  /** Called when the core or its store has failed and the loop has stopped. */
-  failed(error: unknown): void
+  upcalls: EventEmitter<Upcalls>
   logs: Logs
   /** The bandwidth limit for uploading bundle pieces, in bytes per second, or null for no limit. @default null */
   uploadLimit?: number | null
@@ -173,7 +184,7 @@ export class EventLoop {
 
   close(): void {
     this.#closed = true
-    this.bundles.close()
+    this.bundles.uploads.close()
     clearTimeout(this.#timer)
     this.#endClock()
     this.#rejectRequests(stopping())
@@ -191,7 +202,7 @@ export class EventLoop {
       turn()
     } catch (error) {
       this.close()
-      this.#init.failed(error)
+      this.#init.upcalls.emit('failed', error)
     }
   }
 
@@ -221,7 +232,7 @@ export class EventLoop {
     const { peer } = this.#init
     this.#durableAnnex = peer.annexOf(peer.id)
     for (const action of actions) this.#perform(action)
-    this.#init.settled()
+    this.#init.upcalls.emit('settled')
   }
 
   #hold(batch: Batch): void {
@@ -271,7 +282,7 @@ export class EventLoop {
   }
 
   #perform(effect: Action): void {
-    const { network, logs } = this.#init
+    const { network, logs, upcalls } = this.#init
     switch (effect.type) {
       case 'send':
         this.sent[effect.message.kind] = (this.sent[effect.message.kind] ?? 0) + 1
@@ -297,7 +308,7 @@ export class EventLoop {
         return this.bundles.perform(effect)
       case 'run':
         logs.objects.debug(effect.command, 'host command')
-        return this.#init.run(effect.command)
+        return void upcalls.emit('run', effect.command)
       case 'ask-schedule':
         return void this.#askSchedule(effect)
       case 'answer':
@@ -305,11 +316,11 @@ export class EventLoop {
       case 'alarm':
         return this.#onAlarm(effect)
       case 'watch-load':
-        return this.#init.watchLoad(effect.thresholds)
+        return void upcalls.emit('watchLoad', effect.thresholds)
       case 'contested':
-        return this.#init.contested?.(effect.addresses)
+        return void upcalls.emit('contested', effect.addresses)
       case 'left':
-        return this.#init.left()
+        return void upcalls.emit('left')
       case 'wake':
         clearTimeout(this.#timer)
         this.#timer = setTimeout(
@@ -335,13 +346,13 @@ export class EventLoop {
   }
 
   #connect(peer: string, addresses: string[]): void {
-    const { network, logs, dialled } = this.#init
+    const { network, logs, upcalls } = this.#init
     network.connect(peer, addresses).then(
-      () => dialled?.(peer, addresses),
+      () => upcalls.emit('dialled', peer, addresses),
       (error: unknown) => {
         const reason = errorMessage(error)
         logs.network.debug({ peer, reason }, 'dial failed')
-        dialled?.(peer, addresses, error)
+        upcalls.emit('dialled', peer, addresses, error)
         this.post({ type: 'connect-failed', peer, reason })
       }
     )

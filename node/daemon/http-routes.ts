@@ -6,36 +6,27 @@
 import type { Socket } from 'node:net'
 import { CallError } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
-import type { Peer } from '../../src/overlay/peer.ts'
-import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../src/overlay/rollout/object-upgrade.ts'
 import type { CallCounter } from '../calls/call-counter.ts'
 import { RequestWatch } from '../calls/request-watch.ts'
-import type { Router } from '../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute } from '../http/gateway/passthrough.ts'
-import type { IncomingCalls } from './incoming-calls.ts'
-import type { ObjectSupervisor, Running } from './object-supervisor.ts'
-import type { PeerChanges } from './peer-changes.ts'
+import type { Monitors } from './monitors.ts'
+import type { Running } from './object-service.ts'
+import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { ReturningService } from './returning-service.ts'
-import type { ServedCalls } from './served-calls.ts'
+import type { RunningCore } from './running-core.ts'
 import { candidates } from './service-directory.ts'
 
 /** The maximum waits for a process to restart and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 
-export interface HttpRoutesInit {
-  peer: Peer
-  calls: Pick<IncomingCalls, 'checkAccess' | 'reportCalled'>
-  objects: Pick<ObjectSupervisor, 'serving' | 'countRefusal'>
-  served: Pick<ServedCalls, 'counterOf'>
-  router: Pick<Router, 'count'>
-  changes: PeerChanges
-  /** Returns the service that is taking back the data of an adopted object, if any. */
-  returning(object: string): ReturningService | undefined
-  post(event: Event): void
-  /** Returns the error for all calls if this peer has stopped serving. */
-  refusal(): CallError | undefined
+export interface HttpRoutesInit
+  extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
+    Pick<Monitors, 'conflict'>,
+    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
+  /** For each adopted object, the service that is taking its data back. */
+  returning: ReadonlyMap<string, ReturningService>
 }
 
 /**
@@ -52,7 +43,7 @@ export class HttpRoutes {
   readonly #plans = new Map<string, Plan>()
   #plannedAtStep = -1
   /** The connection target for each listener, keyed by class and version. */
-  readonly #services = new Map<string, ObjectService>()
+  readonly #services = new Map<string, ConnectedObject>()
 
   constructor(init: HttpRoutesInit) {
     this.#init = init
@@ -66,20 +57,21 @@ export class HttpRoutes {
     }
     const key = `${className} ${version}`
     let plan = this.#plans.get(key)
-    const isPast = plan?.by === 'returning' && this.#init.returning(plan.object) === undefined
+    const isPast = plan?.by === 'returning' && !this.#init.returning.has(plan.object)
     if (plan === undefined || isPast) {
       plan = this.#plan(className, version)
       this.#plans.set(key, plan)
     }
-    if (plan.by === 'returning') return this.#routeToReturningService(plan.object, this.#init.returning(plan.object)!)
+    if (plan.by === 'returning')
+      return this.#routeToReturningService(plan.object, this.#init.returning.get(plan.object)!)
     if (plan.by !== 'direct') return plan
     const running = objects.serving(plan.object)
     if (running === undefined) return waiting(`${plan.object} is being restarted`, RESTART_MS)
-    if (!running.process.acceptsConnections) return { by: 'calls', peer: this.#init.peer.id }
+    if (!running.process.acceptsConnections) return { by: 'calls', peer: this.#init.core.id }
     let service = this.#services.get(key)
     if (service?.running !== running) {
       const called = { class: className, version, object: plan.object }
-      service = new ObjectService(this.#init, running, called, plan.isTranslated)
+      service = new ConnectedObject(this.#init, running, called, plan.isTranslated)
       this.#services.set(key, service)
     }
     return { by: 'connection', service }
@@ -87,9 +79,9 @@ export class HttpRoutes {
 
   /** Returns the route, waiting up to `waitMs` if the object is changing versions or restarting. */
   async settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute> {
-    const { peer, changes, post } = this.#init
-    const object = peer.resolve(className, version)?.object
-    if (object !== undefined && version > (peer.objects.get(object)?.record().highest ?? version))
+    const { core, changes, post } = this.#init
+    const object = core.resolve(className, version)?.object
+    if (object !== undefined && version > (core.objects.get(object)?.record().highest ?? version))
       post({ type: 'wanted', object, version })
     const begun = performance.now()
     for (;;) {
@@ -103,51 +95,51 @@ export class HttpRoutes {
 
   /** Counts a request that was refused before it reached an object. */
   countRefusal(className: string, version: number, refusal: CallError): void {
-    const { peer, objects, router } = this.#init
+    const { core, objects, router } = this.#init
     router.count({ class: className, version, method: HTTP_METHOD }, refusal.name)
-    const object = peer.resolve(className, version)?.object
-    if (object !== undefined && peer.objects.has(object)) objects.countRefusal(object, version, refusal)
+    const object = core.resolve(className, version)?.object
+    if (object !== undefined && core.objects.has(object)) objects.countRefusal(object, version, refusal)
   }
 
   #plan(className: string, version: number): Plan {
-    const { peer, calls, refusal } = this.#init
-    const refused = refusal()
-    if (refused !== undefined) return { by: 'refusal', refusal: refused }
-    const resolved = peer.resolve(className, version)
+    const { core, incomingCalls, conflict } = this.#init
+    const { refusal } = conflict
+    if (refusal !== undefined) return { by: 'refusal', refusal }
+    const resolved = core.resolve(className, version)
     if (resolved === undefined) return unavailable(`this peer knows no version ${version} of ${className}`)
     if (resolved.upgrade.interface.methods[HTTP_METHOD] === undefined) {
       const text = `${className} ${version} does not accept HTTP requests; its upgrade must have "http: true"`
       return { by: 'refusal', refusal: new CallError('NoSuchMethod', text) }
     }
     try {
-      calls.checkAccess(resolved, { from: peer.id, ticket: undefined, by: undefined, method: HTTP_METHOD })
+      incomingCalls.checkAccess(resolved, { from: core.id, ticket: undefined, by: undefined, method: HTTP_METHOD })
     } catch (error) {
       return { by: 'refusal', refusal: error as CallError }
     }
-    const hosted = peer.objects.get(resolved.object)
+    const hosted = core.objects.get(resolved.object)
     if (hosted !== undefined && !hosted.isElsewhere) return this.#planOwn(resolved, hosted)
-    if (candidates(peer, className, version, 'any').length > 0) return { by: 'calls', peer: null }
+    if (candidates(core, className, version, 'any').length > 0) return { by: 'calls', peer: null }
     return unavailable(`no known peer hosts ${className}`)
   }
 
   /** Routes to this peer's own object. There is no fallback to other peers, because each peer may hold different state. */
   #planOwn(resolved: Resolved, hosted: HostedObject): Plan {
     const { object, version } = resolved
-    const { peer } = this.#init
+    const { core } = this.#init
     const { current } = hosted.state
-    if (this.#init.returning(object) !== undefined) return { by: 'returning', object }
+    if (this.#init.returning.has(object)) return { by: 'returning', object }
     const isChanging = current === null ? hosted.busy : hosted.begun
     if (isChanging) return waiting(`${object} is being upgraded`, Number.POSITIVE_INFINITY)
     if (current === null) return unavailable(`${object} is not installed here yet: ${hosted.reason || 'it waits'}`)
-    if (peer.adoptions.get(object)?.step === 'returned')
+    if (core.adoptions.get(object)?.step === 'returned')
       return unavailable(`${object} has stopped here: ${hosted.reason}`)
     if (hosted.service !== 'serving') return waiting(`${object} is being restarted`, RESTART_MS)
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
     // A direct connection would still serve a retired version, whereas a call is refused with `Retired` (SPEC R6).
-    if (version < hosted.record().lowest) return { by: 'calls', peer: peer.id }
+    if (version < hosted.record().lowest) return { by: 'calls', peer: core.id }
     // The object runs one upgrade, and the clients know a different upgrade that has the same version number.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
-    if (isReplaced) return { by: 'calls', peer: peer.id }
+    if (isReplaced) return { by: 'calls', peer: core.id }
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
   }
 
@@ -168,7 +160,7 @@ export class HttpRoutes {
    * simulation object that can be started.
    */
   #planFuture({ object, version }: Resolved, hosted: HostedObject, running: number): Plan {
-    const versions = this.#init.peer.log.schema.versions(object)
+    const versions = this.#init.core.log.schema.versions(object)
     const missing = versions.filter((one) => one.version > hosted.record().highest && one.version <= version)
     const text = `${object} runs version ${running} here and does not serve ${version} yet`
     const canStart = missing.every(({ upgrade }) => upgrade.future !== null) && hosted.futureReason === ''
@@ -178,14 +170,14 @@ export class HttpRoutes {
   /** Returns true if a simulation object translates requests between the requested version and the running version. */
   #isTranslated({ object, version }: Resolved, current: { version: number; entry: string }): boolean {
     if (version >= current.version) return version > current.version
-    const versions = this.#init.peer.log.schemaOf(current.entry).versions(object)
+    const versions = this.#init.core.log.schemaOf(current.entry).versions(object)
     const above = versions.filter((one) => one.version > version && one.version <= current.version)
     return above.some(({ upgrade }) => upgrade.past !== 'subtype')
   }
 }
 
 /** Connects the clients of one version to an object's process, and counts their requests. */
-class ObjectService implements Service {
+class ConnectedObject implements Service {
   readonly running: Running
   /** Whether idle connections are known to stay open. The object's process never closes them, but a user's program may. */
   readonly leavesOpen: boolean
@@ -213,9 +205,9 @@ class ObjectService implements Service {
         served.count(error, durationMs)
         init.router.count(call, outcome)
         // Report at most once per step of the core. A report depends only on the core's time, which is constant between steps.
-        if (outcome === 'Retired' || reportedAt === init.peer.now) return
-        reportedAt = init.peer.now
-        init.calls.reportCalled(object, call)
+        if (outcome === 'Retired' || reportedAt === init.core.now) return
+        reportedAt = init.core.now
+        init.incomingCalls.reportCalled(object, call)
       }
     }
   }

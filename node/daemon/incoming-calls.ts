@@ -6,6 +6,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { attempt, CallError, notExecuted, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
+import type { Resolved } from '../../src/overlay/rollout/hosted-objects.ts'
 import { isLater, type Ticket } from '../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../src/upgrade/access-control.ts'
 import { unknownClass } from '../calls/router.ts'
@@ -29,9 +30,6 @@ const START_MS = 1_000
 const EXCLUDED_RETRY_MS = 60_000
 const HOUR_MS = 3_600_000
 const ADOPTION_RETRY_MS = 200
-
-/** The object and the upgrade that a class and version refer to. */
-type Resolved = NonNullable<ReturnType<Peer['resolve']>>
 
 export interface IncomingCallsInit {
   peer: Peer

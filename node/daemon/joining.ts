@@ -11,6 +11,7 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import type { Problem } from '../config/setting-problems.ts'
 import { withoutPeer } from '../network/addresses.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../network/dial-failure.ts'
+import type { Network } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
 
 /** The maximum number of peers whose last failure is remembered. It matches the number of dials that the core remembers. */
@@ -66,9 +67,7 @@ export interface BootstrapInit {
   /** The flag, environment variable or configuration line that the addresses come from. */
   source: string
   dials: Dials
-  /** Resolves when a session is established, and rejects with the dial error otherwise. */
-  connect(peer: string, addresses: string[]): Promise<void>
-  disconnect(peer: string, reason: string): void
+  network: Pick<Network, 'connect' | 'disconnect'>
   /** Returns the current time in milliseconds. */
   now(): number
 }
@@ -178,13 +177,14 @@ export class Bootstrap {
   async #check(address: string): Promise<void> {
     if (this.#checking.has(address)) return
     this.#checking.add(address)
-    const { core, connect, disconnect, dials } = this.#init
+    const { core, network, dials } = this.#init
     const peer = peerIn(address)
     try {
-      await connect(peer, [address])
+      await network.connect(peer, [address])
       this.#note(address, null)
       // The connection was made only to check the address.
-      if (!core.neighbours.has(peer) && core.neighbours.missingCount === 0) disconnect(peer, 'its address was checked')
+      if (!core.neighbours.has(peer) && core.neighbours.missingCount === 0)
+        network.disconnect(peer, 'its address was checked')
     } catch (error) {
       // Concurrent dials to one peer are merged, so the error may be about other addresses.
       for (const failure of dials.onFailure(peer, [address], error)) this.#note(address, failure)
@@ -236,10 +236,10 @@ export function hasJoinedIn(snapshot: ReadonlyMap<string, unknown>): boolean {
 
 /** Tracks whether this peer has ever joined its fleet. Joining is recorded durably before it is reported, and is never undone. */
 export class Joining {
+  readonly #settle = Promise.withResolvers<void>()
   /** Resolves when the peer has joined, or immediately for the first peer of a fleet. Rejects with NotJoined after `--join-timeout`. */
-  readonly joined: Promise<void>
+  readonly joined = this.#settle.promise
   readonly #init: JoiningInit
-  readonly #settle: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'>
   #hasJoined: boolean
   /**
    * The time, in milliseconds, since which the peer has been connected without being accepted as a neighbour. It is null if the
@@ -251,10 +251,7 @@ export class Joining {
   constructor(init: JoiningInit) {
     this.#init = init
     this.#hasJoined = init.hasJoined
-    const { promise, ...settle } = Promise.withResolvers<void>()
-    this.joined = promise
-    this.#settle = settle
-    if (this.#hasJoined) settle.resolve()
+    if (this.#hasJoined) this.#settle.resolve()
   }
 
   /** The store entry to write at each start. Once the key exists, a stored upgrade no longer counts as proof of having joined. */

@@ -8,20 +8,10 @@ import { type Place, pinnedOf } from '../config/http-address.ts'
 import type { CallingPeer } from '../http/gateway/calls.ts'
 import type { Addresses, Gateway } from '../http/gateway/gateway.ts'
 import type { AdoptedListeners, OldAddresses } from './adopted-listeners.ts'
-import type { Monitors } from './monitors.ts'
-import type { ObjectsAndCalls } from './objects-and-calls.ts'
+import type { HttpRoutesInit } from './http-routes.ts'
 import type { Resources } from './resources.ts'
-import type { ReturningService } from './returning-service.ts'
-import type { RunningCore } from './running-core.ts'
 
-export interface LocalListenersInit
-  extends Pick<Resources, 'options'>,
-    Pick<RunningCore, 'core' | 'changes' | 'post'>,
-    Pick<Monitors, 'conflict'>,
-    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
-  /** For each class, the service that is taking its data back. */
-  returning: ReadonlyMap<string, ReturningService>
-}
+type LocalListenersInit = HttpRoutesInit & Pick<Resources, 'options'>
 
 export interface ProxyState {
   /** The value of the `--proxy` flag. */
@@ -180,19 +170,9 @@ export class LocalListeners {
 
 /** Builds the interface through which the listeners use the peer. */
 async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
-  const { core, changes, post, conflict, objects, incomingCalls, router, served, returning } = init
+  const { core, router } = init
   const { HttpRoutes } = await import('./http-routes.ts')
-  const routes = new HttpRoutes({
-    peer: core,
-    calls: incomingCalls,
-    objects,
-    router,
-    changes,
-    post,
-    refusal: () => conflict.refusal,
-    returning: (object) => returning.get(object),
-    served
-  })
+  const routes = new HttpRoutes(init)
   return {
     id: core.id,
     call: (request) => router.call(request),

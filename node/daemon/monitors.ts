@@ -7,7 +7,7 @@ import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining.ts'
 import { OwnAnnex } from './own-annex.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
-import { ServerReportFile } from './server-report.ts'
+import { createServerReporter } from './server-report.ts'
 import { SettingsMonitor, sourceOf } from './settings-monitor.ts'
 
 export interface Monitors {
@@ -28,8 +28,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
     addresses: options.bootstrap,
     source: sourceOf(options.sources, 'bootstrap'),
     dials,
-    connect: (peer, addresses) => network.connect(peer, addresses),
-    disconnect: (peer, reason) => network.disconnect(peer, reason),
+    network,
     now
   })
   upcalls.on('dialled', (peer, addresses, error) => bootstrap.onDial(peer, addresses, error))
@@ -65,8 +64,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   upcalls.on('contested', (addresses) => conflict.onContested(addresses))
   settings.add(() => conflict.problems())
 
-  const servers = new ServerReportFile(core, directory, log)
-  upcalls.on('settled', () => servers.onSettled())
+  upcalls.on('settled', createServerReporter(core, directory, log))
 
   const annex = new OwnAnnex({ core, store, snapshot, directory, log, post, now, problems: () => settings.problems() })
   return { dials, joining, settings, conflict, annex }

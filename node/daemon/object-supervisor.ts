@@ -6,9 +6,11 @@ import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { errorMessage } from '../../src/error-codes.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
 import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
@@ -29,7 +31,7 @@ import {
   type Started,
   type TransformProcess
 } from '../host-protocol/host.ts'
-import { repeat } from '../os/repeating.ts'
+import { repeatWithoutOverlap } from '../os/repeating.ts'
 import type { HeldPortsInit } from '../server/held-ports.ts'
 import { filesOf, STATE_FILE } from '../sqlite/object-state.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from './chain-plan.ts'
@@ -38,8 +40,6 @@ import type { KeptStates } from './kept-states.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './object-service.ts'
 import { PassedRequests } from './passed-requests.ts'
 import { type Attempt, asError, isPassing, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
-
-export type { Running } from './object-service.ts'
 
 const HEALTH_MS = 10_000
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
@@ -166,7 +166,11 @@ export class ObjectSupervisor {
   }
 
   #isServer(object: string, version: number): boolean {
-    return findServer(this.#init.schema(object, version).at(object, version)?.upgrade) !== undefined
+    return findServer(this.#upgradeTo(object, version)) !== undefined
+  }
+
+  #upgradeTo(object: string, version: number): ClassUpgrade | undefined {
+    return this.#init.schema(object, version).at(object, version)?.upgrade
   }
 
   async #loadServer(hosted: Hosted): Promise<HostedServer> {
@@ -191,18 +195,12 @@ export class ObjectSupervisor {
 
   async #execute(hosted: Hosted, command: HostCommand, obstacle: NotStarted | undefined): Promise<void> {
     if (this.#closing) return
-    let outcome: Outcome = {}
     // Skip the check for replaced files if the code is already loaded, since the check would add a millisecond of downtime.
     const refusal = (isPrepared(hosted, command) ? undefined : this.#refuseStart(hosted, command)) ?? obstacle
-    const failure =
-      refusal ??
-      (await this.#perform(hosted, command).then(
-        (answer) => {
-          outcome = answer
-        },
-        // The files may have been replaced while the command was running.
-        (error: unknown) => this.#refuseStart(hosted, command) ?? asError(error)
-      ))
+    // The files may have been replaced while the command was running.
+    const toFailure = (error: unknown): Error => this.#refuseStart(hosted, command) ?? asError(error)
+    const result = refusal ?? (await this.#perform(hosted, command).catch(toFailure))
+    const failure = result instanceof Error ? result : undefined
     const attempt = 'attempt' in command ? command.attempt : 0
     const version = 'version' in command ? command.version : 0
     hosted.commands -= 1
@@ -217,7 +215,7 @@ export class ObjectSupervisor {
       again: isPassing(failure, command.command === 'transform'),
       interrupted: failure instanceof Interrupted,
       reason: failure?.message ?? '',
-      ...outcome
+      ...(result instanceof Error ? {} : result)
     })
   }
 
@@ -266,7 +264,7 @@ export class ObjectSupervisor {
     const running = this.serving(object)
     if (running === undefined || running.version === this.#hosted(object).aloneAt) return
     const { version, process } = running
-    const own = listNeeds(this.#init.schema(object, version).at(object, version)?.upgrade.needs)
+    const own = listNeeds(this.#upgradeTo(object, version)?.needs)
     if (!needs.every((one) => isDeepStrictEqual(listNeeds(one), own))) return
     running.hasGuests = true
     await process.place?.(plan)
@@ -292,7 +290,7 @@ export class ObjectSupervisor {
     const known = schema(object, version)
     const versions = { past: [], current: version, future: [] }
     const links = await chainLinks(known, () => known, object, versions, bundlePath)
-    const { network, ...needs } = known.at(object, version)?.upgrade.needs ?? {}
+    const { network, ...needs } = this.#upgradeTo(object, version)?.needs ?? {}
     const granted = { ...needs, ...(hasNetwork && network ? { network } : {}) }
     const call = () =>
       Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
@@ -398,8 +396,8 @@ export class ObjectSupervisor {
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */
   #isExposed(object: string, version: number): boolean {
-    const { schema, isConfined = true } = this.#init
-    const { needs } = schema(object, version).at(object, version)?.upgrade ?? {}
+    const { isConfined = true } = this.#init
+    const needs = this.#upgradeTo(object, version)?.needs
     return (!isConfined || needs?.network === true) && !this.#isServer(object, version)
   }
 
@@ -514,27 +512,17 @@ export class ObjectSupervisor {
   /** Restarts an object that fails three probes in a row, since it may never recover by itself. */
   #watchHealth({ process }: Running): () => void {
     let failures = 0
-    let asked = false
-    return repeat(this.#init.healthMs ?? HEALTH_MS, () => {
-      if (asked) return
-      asked = true
-      process
-        .health()
-        .then(
-          () => {
-            failures = 0
-          },
-          (error: Error) => {
-            // If the host could not run the check, the failure says nothing about the object.
-            if (isPassing(error)) return
-            failures += 1
-            // The reason reaches the core when the process exits.
-            if (failures >= UNHEALTHY) void process.kill(`it was not healthy ${failures} times: ${error.message}`)
-          }
-        )
-        .finally(() => {
-          asked = false
-        })
+    return repeatWithoutOverlap(this.#init.healthMs ?? HEALTH_MS, async () => {
+      try {
+        await process.health()
+        failures = 0
+      } catch (error) {
+        // If the host could not run the check, the failure says nothing about the object.
+        if (isPassing(error)) return
+        failures += 1
+        // The reason reaches the core when the process exits.
+        if (failures >= UNHEALTHY) void process.kill(`it was not healthy ${failures} times: ${errorMessage(error)}`)
+      }
     })
   }
 
@@ -552,7 +540,7 @@ export class ObjectSupervisor {
     const isExposed = stage !== 'committed' && this.#isExposed(object, versions.current)
     const later = (version: number) => futureSchema(object, version)
     const links = await chainLinks(schema(object, versions.current), later, object, versions, bundlePath)
-    const needs = schema(object, versions.current).at(object, versions.current)?.upgrade.needs
+    const needs = this.#upgradeTo(object, versions.current)?.needs
     const plan = { object, peer, group, attemptDirectory, links, ahead: stage === 'ahead', isExposed, needs }
     return await host.warm(plan, outward(object))
   }

@@ -3,7 +3,6 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
-import type { Event } from '../../src/overlay/protocol/events.ts'
 import { CHANGED_VALUE } from '../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
@@ -57,11 +56,7 @@ export interface ObjectsAndCalls {
 
 export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const { core, upcalls, changes, logs, post, conflict, annex } = below
-  const postHealth = (event: Event): void => {
-    post(event)
-    annex.note(event)
-  }
-  const metrics = new CallMetrics({ post: postHealth })
+  const metrics = new CallMetrics({ post })
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
   const isFailure: IsFailure = (object, status) =>
     isFailureStatus(status, objects.serving(object)?.process.failureStatuses)
@@ -70,7 +65,10 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
   const objects: ObjectSupervisor = createSupervisor(below, {
-    post: postHealth,
+    post: (event) => {
+      post(event)
+      if (event.type === 'died') annex.onDied(event)
+    },
     progress: (object, fraction) => progress.set(object, fraction),
     served,
     stops: (object, attempt) => metrics.onStopped(object, attempt),

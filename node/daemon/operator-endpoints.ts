@@ -14,9 +14,7 @@ import { PendingSubmissions } from '../operator/pending-submissions.ts'
 import { RolloutProgress } from '../operator/rollout-progress.ts'
 import type { Status } from '../operator/status.ts'
 import { statusOf } from '../operator/status-report.ts'
-import { repeat } from '../os/repeating.ts'
 import { RELEASE } from '../startup/package.ts'
-import { ConcernsFile } from './concerns-file.ts'
 import { DashboardPort } from './dashboard-port.ts'
 import type { LocalListeners } from './local-listeners.ts'
 import type { LostPeers } from './lost-peers.ts'
@@ -33,8 +31,6 @@ type Below = Resources &
   Monitors &
   ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'>; lostPeers: Pick<LostPeers, 'isUnreachable'> }
 
-const CONCERNS_FILE_MS = 10_000
-
 export class OperatorEndpoints {
   readonly submissions: PendingSubmissions
   readonly #below: Below
@@ -43,7 +39,6 @@ export class OperatorEndpoints {
   /** Undefined in an open fleet, which does not load the code for tickets. */
   #tickets: TicketService | undefined
   #page: DashboardPort | undefined
-  #stopConcernsFile: (() => void) | undefined
 
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
@@ -76,22 +71,9 @@ export class OperatorEndpoints {
     await page.open(options.awaitsPorts === true)
   }
 
-  /** Periodically updates the file that `upstart doctor --data` reads to check the objects and the fleet. */
-  keepConcernsFile(): void {
-    const file = new ConcernsFile(this.#below.options.data, this.#below.options.log)
-    const update = (): void => void file.update(this.status())
-    const stop = repeat(CONCERNS_FILE_MS, update)
-    this.#stopConcernsFile = () => {
-      stop()
-      file.close()
-    }
-    update()
-  }
-
   /** Closes the dashboard. The control protocol is closed together with the network. */
   async close(): Promise<void> {
     this.#tickets?.close()
-    this.#stopConcernsFile?.()
     await this.#page?.close()
   }
 
@@ -117,7 +99,7 @@ export class OperatorEndpoints {
       bundles: {
         usedBytes: bundles.usedBytes,
         quotaBytes: options.bundleQuotaMib * 2 ** 20,
-        sentBytes: loop.bundles.sentBytes
+        sentBytes: loop.bundles.uploads.sentBytes
       },
       rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
       upMs: performance.now() - this.#startedAt,

@@ -176,16 +176,11 @@ export class OwnAnnex {
     if (kept instanceof Refusal) log.warn({ key, reason: kept.message }, 'could not store a value for status reports')
   }
 
-  /** Updates an object's health from an event that is posted to the core. */
-  note(event: Event): void {
-    if (event.type === 'died') this.#onDied(event)
-  }
-
   /**
    * Counts a restart, unless it was caused by a full disk. A full disk is reported separately. A process that was killed from
    * outside counts too, because a memory leak may have provoked the kill.
    */
-  #onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
+  onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
     const current = this.#init.core.objects.get(object)?.state.current
     if (again === true || current == null || current.attempt !== attempt) return
     const hour = this.#hour()

@@ -1,15 +1,15 @@
+/** Lets the layers of the daemon wait for changes in the core's state, or subscribe to them, without polling on a timer. */
 import type { CallSignal } from '../encoding/call.ts'
 
 /** A pending wait for a condition on the core's state. The condition is checked after each step. */
 interface Waiter {
-  poll(): boolean
-  end(): void
+  poll(): unknown
+  settle(found: unknown): void
 }
 
 /** Watchers are called at most this often. */
 const WATCH_MS = 500
 
-/** Lets other components wait for, or subscribe to, changes in the core's state. */
 export class PeerChanges {
   readonly #waiters = new Set<Waiter>()
   readonly #watchers = new Set<() => void>()
@@ -21,27 +21,16 @@ export class PeerChanges {
   until<T>(poll: () => T | undefined, boundMs: number, signal?: CallSignal): Promise<T | undefined> {
     if (signal?.aborted) return Promise.resolve(undefined)
     return new Promise((resolve) => {
-      const timer = setTimeout(() => waiter.end(), boundMs)
-      const abort = () => waiter.end()
-      const cleanUp = () => {
+      const settle = (found: T | undefined): void => {
         clearTimeout(timer)
-        signal?.removeEventListener('abort', abort)
+        signal?.removeEventListener('abort', giveUp)
+        this.#waiters.delete(waiter)
+        resolve(found)
       }
-      const waiter: Waiter = {
-        poll: () => {
-          const found = poll()
-          if (found === undefined) return false
-          cleanUp()
-          resolve(found)
-          return true
-        },
-        end: () => {
-          cleanUp()
-          this.#waiters.delete(waiter)
-          resolve(undefined)
-        }
-      }
-      signal?.addEventListener('abort', abort, { once: true })
+      const waiter: Waiter = { poll, settle }
+      const giveUp = (): void => settle(undefined)
+      const timer = setTimeout(giveUp, boundMs)
+      signal?.addEventListener('abort', giveUp, { once: true })
       this.#waiters.add(waiter)
     })
   }
@@ -60,7 +49,10 @@ export class PeerChanges {
   /** Called after each step of the core, and after other changes that waiters depend on. */
   notify(): void {
     this.#steps += 1
-    for (const waiter of this.#waiters) if (waiter.poll()) this.#waiters.delete(waiter)
+    for (const { poll, settle } of this.#waiters) {
+      const found = poll()
+      if (found !== undefined) settle(found)
+    }
     if (this.#watchers.size === 0 || this.#timer !== undefined) return
     const waitMs = this.#notifiedAt + WATCH_MS - performance.now()
     if (waitMs <= 0) this.#notifyWatchers()
@@ -76,6 +68,6 @@ export class PeerChanges {
   close(): void {
     clearTimeout(this.#timer)
     this.#watchers.clear()
-    for (const waiter of [...this.#waiters]) waiter.end()
+    for (const { settle } of this.#waiters) settle(undefined)
   }
 }

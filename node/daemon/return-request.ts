@@ -3,12 +3,12 @@
  * it is running, a request file asks the daemon to rejoin.
  */
 import { existsSync } from 'node:fs'
-import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { AWAY } from '../../src/overlay/rollout/departure.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
+import { pollUntil } from '../os/polling.ts'
 import { checkUnchanged, removeMark } from '../relocation/export/export-files.ts'
 import { changeStopped } from '../relocation/export/stopped-peer.ts'
 import { checkPeerExists, returnRequestFile } from '../store/data-directory.ts'
@@ -63,11 +63,7 @@ export async function returnPeer(data: string, isChecked = true): Promise<'joine
 
 async function requestReturn(data: string): Promise<void> {
   writeAtomically(returnRequestFile(data), '', { mode: 0o600 })
-  const deadline = performance.now() + ANSWER_MS
-  while (performance.now() < deadline) {
-    if (!existsSync(returnRequestFile(data))) return
-    await pause(POLL_MS / 5)
-  }
+  if (await pollUntil(() => !existsSync(returnRequestFile(data)), POLL_MS / 5, ANSWER_MS)) return
   dropReturnRequest(data)
   throw notAway(data)
 }

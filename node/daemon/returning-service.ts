@@ -7,12 +7,11 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Place } from '../config/http-address.ts'
 import type { Service } from '../http/gateway/passthrough.ts'
-import { isPortTaken } from '../os/listening-ports.ts'
+import { isPortTaken, isWildcard } from '../os/listening-ports.ts'
 
 /** Time limits for the service to start, and for the held requests to be forwarded afterwards. */
 const [START_MS, ANSWERS_MS] = [60_000, 60_000]
 const POLL_MS = 10
-const ANY_ADDRESS: ReadonlySet<string> = new Set(['0.0.0.0', '::'])
 
 /**
  * The steps of the handover:
@@ -54,7 +53,7 @@ export class ReturningService implements Service {
     const { host, port } = this.#place as { host: string; port: number }
     // With Node's default timeout, a pause of this process or a connection delayed by `adopt --hold` looks like a dead address.
     const patient = { autoSelectFamilyAttemptTimeout: 10_000 }
-    const socket = connect({ host: ANY_ADDRESS.has(host) ? 'localhost' : host, port, ...patient })
+    const socket = connect({ host: isWildcard(host) ? 'localhost' : host, port, ...patient })
     // Pause the socket, so that no data is consumed before the caller reads it.
     socket.pause()
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject))

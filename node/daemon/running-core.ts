@@ -7,40 +7,18 @@ import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import { join } from 'node:path'
 import { Peer } from '../../src/overlay/peer.ts'
-import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import { RELEASE } from '../startup/package.ts'
-import { EventLoop } from './event-loop.ts'
+import { EventLoop, type Upcalls } from './event-loop.ts'
 import { contactsOf } from './joining.ts'
 import { namesOf } from './own-annex.ts'
 import { PeerChanges } from './peer-changes.ts'
 import type { Resources } from './resources.ts'
-
-/** The events that a layer of the daemon emits to higher layers. Subscribers are called synchronously, from the lowest layer up. */
-export interface Upcalls {
-  /** A batch of events has been processed, and the state of the core may have changed. */
-  settled: []
-  /** The core has a command for the process of an object. */
-  run: [command: HostCommand]
-  /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
-  watchLoad: [thresholds: readonly number[]]
-  /** A dial requested by the core has finished. `error` is set if it failed. */
-  dialled: [peer: string, addresses: readonly string[], error?: unknown]
-  /** Another process signs records with this peer's key. The addresses come from those records. */
-  contested: [addresses: readonly string[]]
-  /** This process has yielded to another process with the same identity, which has these addresses. */
-  withdrawn: [reason: string, duplicates: readonly string[]]
-  /** An object has to start, but the files of `upstart-peer` have been replaced by a different release. */
-  replaced: [reason: string]
-  /** This peer has left its fleet. */
-  left: []
-  /** The core or its store has failed, and the loop has stopped. */
-  failed: [error: unknown]
-}
 
 export interface RunningCore {
   readonly core: Peer
@@ -69,13 +47,7 @@ export function createRunningCore(resources: Resources): RunningCore {
     logs,
     uploadLimit: options.uploadLimitKib === null ? null : options.uploadLimitKib * 1024,
     ask: async (bundle, module, facts) => host.ask(join(await loop.bundles.codeOf(bundle), module), facts),
-    settled: () => upcalls.emit('settled'),
-    run: (command) => upcalls.emit('run', command),
-    watchLoad: (thresholds) => upcalls.emit('watchLoad', thresholds),
-    dialled: (peer, addresses, error) => upcalls.emit('dialled', peer, addresses, error),
-    contested: (addresses) => upcalls.emit('contested', addresses),
-    left: () => upcalls.emit('left'),
-    failed: (error) => upcalls.emit('failed', error)
+    upcalls
   })
   const changes = new PeerChanges()
   upcalls.on('settled', () => changes.notify())

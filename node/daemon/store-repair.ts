@@ -40,7 +40,6 @@ export interface StoreRepairInit {
 /** @throws Refusal DamagedStore if the reachable peers cannot replace everything */
 export async function repairStore(init: StoreRepairInit): Promise<void> {
   const { store, trust, key, bootstrap, log, file } = init
-  if (store.damaged.size === 0) return
   log.warn(
     { damaged: [...store.damaged] },
     'entries, statements or roots in the store are damaged; fetching them from other peers'

@@ -2,7 +2,7 @@
 
 import { existsSync, lchownSync, lstatSync, mkdirSync, renameSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { hasCode } from '../../src/error-codes.ts'
+import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { bytePath } from './byte-paths.ts'
 import { syncNow } from './file-sync.ts'
@@ -16,11 +16,7 @@ import type { Owner } from './owner-rights.ts'
 export function makeDirectories(directory: string, mode = 0o777): void {
   if (existsSync(directory)) return
   makeDirectories(dirname(directory), mode)
-  try {
-    mkdirSync(directory, { mode })
-  } catch (error) {
-    if (!hasCode(error, 'EEXIST')) throw error
-  }
+  unlessCode(() => mkdirSync(directory, { mode }), undefined, 'EEXIST')
 }
 
 /** Renames a file or directory within one file system. The new name is not durable until its parent directory is synced. */

@@ -5,7 +5,7 @@
 
 import { realpathSync, type Stats, statSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { hasCode } from '../../src/error-codes.ts'
+import { unlessCode } from '../../src/error-codes.ts'
 
 const WRITABLE_BY_OTHERS = 0o022
 /** In a directory with the sticky bit, users can replace only their own entries. */
@@ -18,41 +18,31 @@ export type Owner = Pick<Stats, 'uid' | 'gid'>
  * synchronous.
  */
 export function withRightsOf<T>(owner: Owner, act: () => T): T {
-  const giveBack = takeRightsOf(owner)
-  try {
-    return act()
-  } finally {
-    giveBack()
-  }
+  using _rights = takeRightsOf(owner)
+  return act()
 }
 
 /**
- * Switches the whole process to a user's permissions, so nothing else may run in the meantime. Returns a function that switches
- * back to root.
+ * Switches the whole process to a user's permissions, so nothing else may run in the meantime. Disposing the result switches
+ * back to root. Does nothing unless this process is root and the user is not.
  */
-export function takeRightsOf({ uid, gid }: Owner): () => void {
-  if (uid === 0 || process.geteuid?.() !== 0) return () => undefined
+export function takeRightsOf({ uid, gid }: Owner): Disposable | undefined {
+  if (uid === 0 || process.geteuid?.() !== 0) return undefined
   const [group, groups] = [process.getegid!(), process.getgroups!()]
   process.setgroups!([gid])
   process.setegid!(gid)
   process.seteuid!(uid)
-  return () => {
+  const switchBack = (): void => {
     process.seteuid!(0)
     process.setegid!(group)
     process.setgroups!(groups)
   }
+  return { [Symbol.dispose]: switchBack }
 }
 
 /** Returns whether a user can reach a directory. The parent directories of some container volumes are accessible only to root. */
 export const canReach = (owner: Owner, directory: string): boolean =>
-  withRightsOf(owner, () => {
-    try {
-      return statSync(directory).isDirectory()
-    } catch (error) {
-      if (!hasCode(error, 'EACCES')) throw error
-      return false
-    }
-  })
+  withRightsOf(owner, () => unlessCode(() => statSync(directory).isDirectory(), false, 'EACCES'))
 
 /** Returns whether only root can modify or replace the file or directory at this path. */
 export function belongsToRoot(path: string): boolean {

@@ -35,12 +35,14 @@ export function interruption(): Promise<void> {
   })
 }
 
-function keep<One>(set: Set<One>, one: One): void {
+/** Registers a path or a process for the cleanup on exit, until the result is disposed. */
+function track<One>(set: Set<One>, one: One): Disposable {
   if (directories.size + processes.size === 0) {
     process.on('exit', removeAll)
     for (const signal of SIGNALS) process.on(signal, interrupted)
   }
   set.add(one)
+  return { [Symbol.dispose]: () => release(set, one) }
 }
 
 function release<One>(set: Set<One>, one: One): void {
@@ -58,7 +60,7 @@ export interface TemporaryDirectory {
 /** @param prefix the path of the directory, to which a random suffix is appended */
 export function makeTemporaryDirectory(prefix: string): TemporaryDirectory {
   const path = mkdtempSync(prefix)
-  keep(directories, path)
+  track(directories, path)
   const remove = (): void => {
     removeTreeSync(path)
     release(directories, path)
@@ -87,20 +89,12 @@ export function withScratchDirectory<Result>(purpose: string, use: (directory: s
 
 /** Removes an incomplete file or directory if this process exits before `write` has finished. */
 export async function withUnfinishedFile<Result>(path: string, write: () => Promise<Result>): Promise<Result> {
-  keep(directories, path)
-  try {
-    return await write()
-  } finally {
-    release(directories, path)
-  }
+  using _tracked = track(directories, path)
+  return await write()
 }
 
 /** Runs `use`, and calls `kill` if this process exits in the meantime. `kill` must be safe to call after the processes have exited. */
 export async function withProcesses<Result>(kill: () => void, use: () => Promise<Result>): Promise<Result> {
-  keep(processes, kill)
-  try {
-    return await use()
-  } finally {
-    release(processes, kill)
-  }
+  using _tracked = track(processes, kill)
+  return await use()
 }

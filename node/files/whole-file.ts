@@ -15,7 +15,7 @@ import {
 import { writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { hasCode } from '../../src/error-codes.ts'
+import { unlessCode } from '../../src/error-codes.ts'
 import { unwritable } from '../os/system-errors.ts'
 import { syncNow } from './file-sync.ts'
 import { NEW_FILE } from './held-directory.ts'
@@ -100,13 +100,9 @@ export class Draft implements Disposable {
       this.#isRenamed = true
       return
     }
-    try {
-      // A hard link, unlike a rename, does not replace an existing file.
-      linkSync(this.path, this.#target)
-    } catch (error) {
-      // ENOENT is expected too, because the process that won the race may have deleted this draft.
-      if (!hasCode(error, 'EEXIST', 'ENOENT')) throw error
-    }
+    // A hard link, unlike a rename, does not replace an existing file. ENOENT is expected too, because the process that won the
+    // race may have deleted this draft.
+    unlessCode(() => linkSync(this.path, this.#target), undefined, 'EEXIST', 'ENOENT')
   }
 
   [Symbol.dispose](): void {

@@ -37,7 +37,7 @@ export interface Holder {
 
 /** Returns the processes that listen on this port, among those visible to this user. Linux only. */
 export function holdersOf(port: number): Holder[] {
-  const sockets = new Set(existsSync(TABLES[0]!) ? listenersOn(port).map((inode) => `socket:[${inode}]`) : [])
+  const sockets = new Set(listenersOn(port).map(({ inode }) => `socket:[${inode}]`))
   if (sockets.size === 0) return []
   return processIds()
     .filter((pid) => descriptorsOf(pid).some((target) => sockets.has(target)))
@@ -59,7 +59,7 @@ export function addressesOf(pids: readonly number[]): ListeningAddress[] {
 
 /** The addresses on which any program listens on this port. Linux only. */
 export function addressesOn(port: number): string[] {
-  const found = listeners().flatMap(({ local }) => (portIn(local) === port ? [addressIn(local)] : []))
+  const found = listenersOn(port).map(({ local }) => addressIn(local))
   return [...new Set(found.map((address) => address.replace(/^::ffff:(?=\d+\.)/, '')))]
 }
 
@@ -106,9 +106,7 @@ export function connectionsOn(port: number): number {
 
 const portIn = (address: string): number => Number.parseInt(address.split(':')[1]!, 16)
 
-/** The inodes of the sockets that listen on a port. */
-const listenersOn = (port: number): string[] =>
-  listeners().flatMap(({ local, inode }) => (portIn(local) === port ? [inode] : []))
+const listenersOn = (port: number) => listeners().filter(({ local }) => portIn(local) === port)
 
 /**
  * Returns all listening sockets. The kernel lists them before the connections. Reading stops at the first connection, because

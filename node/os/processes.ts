@@ -4,10 +4,11 @@ import { execFile } from 'node:child_process'
 import { accessSync, constants, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
-import { errorCode, hasCode } from '../../src/error-codes.ts'
+import { hasCode, unlessCode } from '../../src/error-codes.ts'
 import { isAtLimit } from './system-errors.ts'
 
-const run = promisify(execFile)
+/** Runs a program without a shell, and resolves with its output. Rejects if the program fails. */
+export const runProgram = promisify(execFile)
 
 /** The fields of `/proc/PID/stat`. */
 export interface ProcessStatus {
@@ -127,7 +128,7 @@ export const findProgram = (name: string, directories = process.env['PATH'] ?? '
 /** Reads a field of a process with `ps`, for systems other than Linux. Returns null if the process does not exist. */
 export async function askPs(field: string, pid: number): Promise<string | null> {
   try {
-    const { stdout } = await run('ps', ['-o', `${field}=`, '-p', String(pid)])
+    const { stdout } = await runProgram('ps', ['-o', `${field}=`, '-p', String(pid)])
     return stdout.trim() || null
   } catch (error) {
     // Exit code 1 of ps means that there is no such process.
@@ -144,34 +145,19 @@ export function signal(pid: number, name: NodeJS.Signals): void {
 /** Kills a process group by its leader. The group may have ended already. */
 export const killGroup = (pid: number): void => signal(-pid, 'SIGKILL')
 
+/** The errors for a process that is gone. Reading the mounts of a zombie process fails with EINVAL. */
+const GONE = ['ENOENT', 'ESRCH', 'EINVAL']
+/** The errors for unreadable /proc entries: the process belongs to another user, or a path is longer than a memory page. */
+const HIDDEN = ['EACCES', 'EPERM', 'ENAMETOOLONG']
+
 /**
  * Runs `read`, and returns null if the process is gone. The read is synchronous, because reading /proc directly is faster than
  * using the thread pool.
  */
-export function unlessGone<T>(read: () => T): T | null {
-  try {
-    return read()
-  } catch (error) {
-    if (isGone(error)) return null
-    throw error
-  }
-}
-
-/** The errors for unreadable /proc entries: the process belongs to another user, or a path is longer than a memory page. */
-const HIDDEN: ReadonlySet<unknown> = new Set(['EACCES', 'EPERM', 'ENAMETOOLONG'])
+export const unlessGone = <T>(read: () => T): T | null => unlessCode(read, null, ...GONE)
 
 /** Like `unlessGone`, but also returns null if the entry cannot be read, as with another user's process. */
-export function unlessUnreadable<T>(read: () => T): T | null {
-  try {
-    return unlessGone(read)
-  } catch (error) {
-    if (HIDDEN.has(errorCode(error))) return null
-    throw error
-  }
-}
-
-/** EINVAL is included because reading the mounts of a zombie process fails with that code. */
-const isGone = (error: unknown): boolean => hasCode(error, 'ENOENT', 'ESRCH', 'EINVAL')
+export const unlessUnreadable = <T>(read: () => T): T | null => unlessCode(read, null, ...GONE, ...HIDDEN)
 
 /** A snapshot of the kernel's task counters. It is used to tell which PIDs may have been assigned since the snapshot was taken. */
 export interface TaskCounts {

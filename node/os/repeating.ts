@@ -61,3 +61,14 @@ export function repeat(everyMs: number, run: () => void): () => void {
     schedule()
   }
 }
+
+/** Like `repeat`, but skips a run while the previous run is still in progress. `run` must not reject. */
+export function repeatWithoutOverlap(everyMs: number, run: () => Promise<unknown>): () => void {
+  let isRunning = false
+  return repeat(everyMs, async () => {
+    if (isRunning) return
+    isRunning = true
+    await run()
+    isRunning = false
+  })
+}

@@ -83,7 +83,7 @@ export function namingFullDisk(cause: unknown): never {
 /** Returns a `catch` handler that throws a Refusal for a file that cannot be read. */
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {
-    const usual = obstacle(cause) === WORDS['EACCES'] ? 'make it readable by the user that runs this program' : remedy
+    const usual = hasCode(cause, 'EACCES', 'EPERM') ? 'make it readable by the user that runs this program' : remedy
     const fix = path.startsWith('~/') ? `"~" is only expanded by a shell; write ${homedir()}${path.slice(1)}` : usual
     throw new Refusal('Usage', `${path}: cannot be read: ${obstacle(cause)}`, { fix, cause })
   }

@@ -1,9 +1,6 @@
 /** Reads the effective settings of systemd units. Unlike the unit file, they reflect drop-ins, specifiers and aliases. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
-
-const run = promisify(execFile)
+import { runProgram } from './processes.ts'
 
 /**
  * Returns the given properties as `systemctl show` prints them. Properties that this systemd does not know are omitted.
@@ -13,16 +10,19 @@ export async function showUnit<Name extends string>(
   unit: string,
   properties: readonly Name[]
 ): Promise<Partial<Record<Name, string>>> {
-  const { stdout } = await run('systemctl', ['show', `--property=LoadState,${properties.join()}`, '--', unit]).catch(
-    (cause: NodeJS.ErrnoException & { stderr?: string }) => {
-      const why =
-        cause.code === 'ENOENT' ? 'systemctl is not installed' : (cause.stderr ?? cause.message).split('\n', 1)[0]
-      throw new Refusal('Usage', `unit ${unit} cannot be read: ${why}`, {
-        fix: 'run the command on the host of the service',
-        cause
-      })
-    }
-  )
+  const { stdout } = await runProgram('systemctl', [
+    'show',
+    `--property=LoadState,${properties.join()}`,
+    '--',
+    unit
+  ]).catch((cause: NodeJS.ErrnoException & { stderr?: string }) => {
+    const why =
+      cause.code === 'ENOENT' ? 'systemctl is not installed' : (cause.stderr ?? cause.message).split('\n', 1)[0]
+    throw new Refusal('Usage', `unit ${unit} cannot be read: ${why}`, {
+      fix: 'run the command on the host of the service',
+      cause
+    })
+  })
   const found: Record<string, string> = {}
   // A property with several values, such as EnvironmentFiles, has a line for each of them.
   for (const [, name = '', value = ''] of stdout.matchAll(/^(\w+)=(.*)$/gm))
@@ -47,7 +47,7 @@ const pathOf = (id: string): string =>
 export async function commandWords(id: string): Promise<string[] | null> {
   const property = [pathOf(id), `${MANAGER}.Service`, 'ExecStart']
   try {
-    const { stdout } = await run('busctl', ['--json=short', 'get-property', MANAGER, ...property])
+    const { stdout } = await runProgram('busctl', ['--json=short', 'get-property', MANAGER, ...property])
     // Each command is a tuple of its path, its arguments and details of its last run.
     const { data } = JSON.parse(stdout) as { data: [string, string[]][] }
     return data[0]?.[1] ?? null

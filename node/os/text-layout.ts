@@ -2,6 +2,8 @@
 import { styleText } from 'node:util'
 import { formatDuration } from '../../src/schedule/duration.ts'
 
+const mapLines = (text: string, change: (line: string) => string): string => text.split('\n').map(change).join('\n')
+
 /** Formats a table in which each column is as wide as its widest cell. The last column is not padded. */
 export function table(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)))
@@ -32,10 +34,7 @@ export function wrappedTable(rows: readonly (readonly string[])[], columns: numb
 
 /** Truncates each line to the terminal width. Wrapping would break the layout of a table. */
 export const cut = (text: string, columns: number): string =>
-  text
-    .split('\n')
-    .map((line) => (line.length <= columns ? line : `${line.slice(0, columns - 1)}…`))
-    .join('\n')
+  mapLines(text, (line) => (line.length <= columns ? line : `${line.slice(0, columns - 1)}…`))
 
 /** Truncates text to `rows` lines. The last line then says how many lines were omitted. */
 export function heightCut(text: string, rows: number): string {
@@ -63,10 +62,7 @@ export function inOneLine<Plain>(data: Plain): Plain {
 
 /** Wraps lines at word boundaries. Continuation lines are indented by two more spaces. */
 export function wrapped(text: string, columns: number): string {
-  return text
-    .split('\n')
-    .map((line) => wrappedLine(line, columns))
-    .join('\n')
+  return mapLines(text, (line) => wrappedLine(line, columns))
 }
 
 function wrappedLine(line: string, columns: number): string {
@@ -124,10 +120,7 @@ const COLOURS: readonly [pattern: RegExp, colour: Parameters<typeof styleText>[0
 ]
 
 export const coloured = (text: string): string =>
-  text
-    .split('\n')
-    .map((line) => {
-      const colour = COLOURS.find(([pattern]) => pattern.test(line))?.[1]
-      return colour === undefined ? line : styleText(colour, line, { validateStream: false })
-    })
-    .join('\n')
+  mapLines(text, (line) => {
+    const colour = COLOURS.find(([pattern]) => pattern.test(line))?.[1]
+    return colour === undefined ? line : styleText(colour, line, { validateStream: false })
+  })

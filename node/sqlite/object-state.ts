@@ -13,7 +13,7 @@ import { type ChainStore, checkedKey, MAX_VALUE_BYTES } from '../../src/versions
 import { decodeStored, encodeStored } from '../encoding/value-codec.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { ChangedKeys } from './changed-keys.ts'
-import { foundNoRoom, openDatabase, SQLITE_BUSY } from './sqlite.ts'
+import { foundNoRoom, openDatabase, readPragma, SQLITE_BUSY } from './sqlite.ts'
 
 export const STATE_FILE = 'state.sqlite'
 /** An empty marker file next to the store. It shows that the object wrote to the store before its upgrade was committed (SPEC L22). */
@@ -130,8 +130,7 @@ export class ObjectState implements ChainStore {
     this.#isBackedUp = options.isBackedUp
     this.#directory = directory
     this.#db = open(file, this.#bulk)
-    const { page_size: pageBytes } = this.#db.prepare('PRAGMA page_size').get() as { page_size: number }
-    this.#checkpointPages = Math.ceil(CHECKPOINT_BYTES / pageBytes)
+    this.#checkpointPages = Math.ceil(CHECKPOINT_BYTES / readPragma(this.#db, 'page_size'))
     // The size limit truncates a WAL that has grown large while checkpoints were off.
     const limit = this.#bulk ? -1 : 2 * CHECKPOINT_BYTES
     this.#db.exec(`PRAGMA wal_autocheckpoint = ${this.#checkpointPages}; PRAGMA journal_size_limit = ${limit}`)
@@ -415,7 +414,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
     db = openDatabase(file)
     db.exec(`PRAGMA busy_timeout = ${BUSY_TIMEOUT_MS}`)
     db.exec('PRAGMA locking_mode = EXCLUSIVE')
-    const { application_id: id } = db.prepare('PRAGMA application_id').get() as { application_id: number }
+    const id = readPragma(db, 'application_id')
     const { tables } = db.prepare('SELECT count(*) AS tables FROM sqlite_schema').get() as { tables: number }
     if (id !== APPLICATION_ID && (id !== 0 || tables !== 0)) {
       throw new Refusal('DamagedStore', `${file} is the database of another program`, { fix: 'move it away' })
@@ -426,7 +425,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
     if (id === 0) db.exec(`PRAGMA page_size = ${PAGE_BYTES}`)
     db.exec('PRAGMA journal_mode = WAL')
     if (id === 0) create(db)
-    const { user_version: format } = db.prepare('PRAGMA user_version').get() as { user_version: number }
+    const format = readPragma(db, 'user_version')
     if (format !== FORMAT) {
       throw new Refusal(
         'DamagedStore',

@@ -25,6 +25,9 @@ export function openDatabase(file: string, options: { timeout?: number } = {}): 
   return database
 }
 
+export const readPragma = (database: DatabaseSync, name: string): number =>
+  Number(database.prepare(`PRAGMA ${name}`).get()?.[name])
+
 /** Returns the primary SQLite result code of an error, or undefined if the error is not from SQLite. */
 export function sqliteCodeOf(error: unknown): number | undefined {
   const code = (error as { errcode?: unknown } | null)?.errcode

@@ -13,6 +13,7 @@ import {
   foundNoRoom,
   isDoubtful,
   openDatabase,
+  readPragma,
   SQLITE_BUSY,
   SQLITE_INPUT_OUTPUT,
   sqliteCodeOf
@@ -199,9 +200,9 @@ class SqliteStore implements Store {
   }
 
   #verify(isReplaceable: (key: string) => boolean): void {
-    const application = this.#pragma('application_id')
+    const application = readPragma(this.#database, 'application_id')
     if (application !== STORE_APPLICATION) throw this.#damaged('was written by another program')
-    const format = this.#pragma('user_version')
+    const format = readPragma(this.#database, 'user_version')
     if (format > FORMAT) {
       const text = `${this.#file} has format ${format}, but this release supports only formats up to ${FORMAT}`
       throw new Refusal('NewerFormat', text, { fix: 'start the release that wrote it, or a newer one' })
@@ -237,10 +238,6 @@ class SqliteStore implements Store {
     } catch (cause) {
       throw this.#damaged(`is damaged (the value of ${key} cannot be read)`, cause)
     }
-  }
-
-  #pragma(name: string): number {
-    return Number(this.#database.prepare(`PRAGMA ${name}`).get()?.[name])
   }
 
   /** Creates the error for an I/O failure. Unlike `#damaged`, it does not suggest replacing the file, which may be intact. */

@@ -7,7 +7,7 @@
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { errorMessage } from '../../../src/error-codes.ts'
+import { errorMessage, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
@@ -17,6 +17,7 @@ import { catchUp, mirror, type Pair, type Source, withCompanions } from '../../f
 import type { Owner } from '../../files/owner-rights.ts'
 import { covers, formatAddress, holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
+import { pollUntil } from '../../os/polling.ts'
 import { isEnding } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { asPeer, copyOf, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
@@ -222,8 +223,7 @@ export class ServiceAdoption {
 
   /** Waits for a running trial to finish. Returns why it failed, or undefined if it did not fail. */
   async #untilTried(): Promise<string | undefined> {
-    let { trial } = await this.#ask('look')
-    for (; trial?.state === 'running'; { trial } = await this.#ask('look')) await pause(POLL_MS)
+    const { trial } = await this.#askUntil('look', (view) => view.trial?.state !== 'running')
     if (trial === null) return 'the peer exited during the trial'
     return trial?.state === 'failed' ? trial.failure : undefined
   }
@@ -233,10 +233,7 @@ export class ServiceAdoption {
     const { name, say } = this.#init
     say(`the peer is installing ${name} on the copy`)
     try {
-      for (let view = await this.#ask('install'); view.version === 0; view = await this.#ask('look')) {
-        if (view.step === 'awaited') throw new Refusal('Usage', `${name} did not start: ${view.failure}`)
-        await pause(POLL_MS)
-      }
+      await this.#start('install', ({ version }) => version > 0)
     } catch (error) {
       return await this.#cancelAndFail(error)
     }
@@ -261,11 +258,8 @@ export class ServiceAdoption {
   async #watchServer(outcome: Outcome): Promise<Outcome> {
     const { name, hold } = this.#init
     await hold?.clients.releaseWhenOpen(PORT_MS)
-    let server = (await this.#ask('look')).server!
-    for (const end = performance.now() + WATCH_MS; !server.isReady && !server.hasCrashed && performance.now() < end; ) {
-      await pause(5 * POLL_MS)
-      server = (await this.#ask('look')).server!
-    }
+    const isDecided = ({ server }: View): boolean => server!.isReady || server!.hasCrashed
+    const server = (await this.#askUntil('look', isDecided, WATCH_MS)).server!
     if (server.hasCrashed && !server.isReady)
       throw new Refusal('Usage', `${name} has the data, but does not run: ${server.reason}`, {
         fix: `correct that ("upstart logs ${name}" may have details), or return the data with --undo`
@@ -346,16 +340,13 @@ export class ServiceAdoption {
     // Release the clients concurrently, because the start command may itself connect to the service.
     void hold?.clients.releaseWhenOpen(SERVICE_MS)
     const failure = (await this.#isServiceBack()) ? undefined : await this.#run('start', start)
-    const end = performance.now() + SERVICE_MS
-    while (plan.port !== null && !(await this.#isServiceBack())) {
-      if (performance.now() > end || failure !== undefined)
-        throw new Refusal(
-          'Usage',
-          `the service has its data, but does not listen on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
-          { fix: 'start it by hand, then repeat the command' }
-        )
-      await pause(POLL_MS)
-    }
+    const waitMs = failure === undefined ? SERVICE_MS : 0
+    if (plan.port !== null && !(await pollUntil(() => this.#isServiceBack(), POLL_MS, waitMs)))
+      throw new Refusal(
+        'Usage',
+        `the service has its data, but does not listen on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
+        { fix: 'start it by hand, then repeat the command' }
+      )
     const backAt = performance.now()
     // Make the result durable before the journal records the next step. Until the journal does so, a rerun would enable the
     // service again.
@@ -366,11 +357,7 @@ export class ServiceAdoption {
 
   /** Asks the peer to close the port. An unreachable peer is assumed to have exited, which also frees the port. */
   async #vacate(): Promise<void> {
-    try {
-      await this.#ask('vacate', { port: this.#init.plan.port })
-    } catch (error) {
-      if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
-    }
+    await this.#ask('vacate', { port: this.#init.plan.port }).catch(onCode(undefined, 'Unreachable'))
   }
 
   /** Returns whether the service is running again. An open port is not proof, because an unresponsive peer may still hold it. */
@@ -493,15 +480,14 @@ export class ServiceAdoption {
   /** Asks the peer to start the object's process, and waits for the process. @throws Refusal if the process does not start */
   async #prepare(): Promise<void> {
     const { data, name } = this.#init
-    for (
-      let view = await this.#ask('prepare');
-      !view.prepared && view.step !== 'given';
-      view = await this.#ask('look')
-    ) {
-      if (view.step === 'awaited') throw new Refusal('Usage', `${name} did not start: ${view.failure}`)
-      await pause(POLL_MS)
-    }
+    await this.#start('prepare', ({ prepared, step }) => prepared || step === 'given')
     this.#place = (await this.#ask('look')).place ?? copyOf(data, name)
+  }
+
+  /** Sends a request that starts the object or its process, and waits for the start. @throws Refusal if the start fails */
+  async #start(order: 'prepare' | 'install', isStarted: (view: View) => boolean): Promise<void> {
+    const view = await this.#askUntil(order, (one) => isStarted(one) || one.step === 'awaited')
+    if (!isStarted(view)) throw new Refusal('Usage', `${this.#init.name} did not start: ${view.failure}`)
   }
 
   async #disableService(): Promise<void> {
@@ -585,17 +571,15 @@ export class ServiceAdoption {
 
   /** Waits until the object is serving. @throws Refusal if it is not serving within the timeout */
   async #untilServing(): Promise<void> {
-    const { name } = this.#init
-    for (const end = performance.now() + SERVICE_MS; ; await pause(POLL_MS)) {
-      const { serves, reason, listeners } = await this.#ask('look')
+    const findObstacle = ({ serves, reason, listeners }: View): string | undefined => {
       const closed = listeners.find(({ obstacle }) => obstacle !== '')
-      if (serves && closed === undefined) return
-      if (performance.now() < end) continue
-      const cause = closed === undefined || !serves ? reason : `--proxy ${closed.value}: ${closed.obstacle}`
-      throw new Refusal('Usage', `${name} has the data, but is not serving (${cause})`, {
-        fix: 'fix that, or return the data with --undo'
-      })
+      return serves ? closed && `--proxy ${closed.value}: ${closed.obstacle}` : reason
     }
+    const cause = findObstacle(await this.#askUntil('look', (view) => findObstacle(view) === undefined, SERVICE_MS))
+    if (cause === undefined) return
+    throw new Refusal('Usage', `${this.#init.name} has the data, but is not serving (${cause})`, {
+      fix: 'fix that, or return the data with --undo'
+    })
   }
 
   /** Cancels the installation after an error, restarts the service, and throws a Refusal that explains the error. */
@@ -627,7 +611,18 @@ export class ServiceAdoption {
   }
 
   async #untilIdle(): Promise<void> {
-    while ((await this.#ask('look')).busy) await pause(POLL_MS)
+    await this.#askUntil('look', ({ busy }) => !busy)
+  }
+
+  /** Sends a request, and then polls the peer until `isDone` accepts its view or `timeoutMs` has passed. Returns the last view. */
+  async #askUntil(order: RequestedOrder, isDone: (view: View) => boolean, timeoutMs = Infinity): Promise<View> {
+    const end = performance.now() + timeoutMs
+    let view = await this.#ask(order)
+    while (!isDone(view) && performance.now() < end) {
+      await pause(POLL_MS)
+      view = await this.#ask('look')
+    }
+    return view
   }
 
   #ask(order: RequestedOrder, more: Partial<Request> = {}): Promise<View> {

@@ -7,6 +7,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { connectionsOn, isPortTaken } from '../../os/listening-ports.ts'
+import { pollUntil } from '../../os/polling.ts'
 
 const POLL_MS = 10
 /** These directories are often missing from the PATH of non-root users. */
@@ -66,8 +67,7 @@ export class ClientHold {
    */
   async holdAll(ms: number): Promise<number> {
     await this.holdNew()
-    for (const end = performance.now() + ms; performance.now() < end && connectionsOn(this.#port) > 0; )
-      await pause(POLL_MS)
+    await pollUntil(() => connectionsOn(this.#port) === 0, POLL_MS, ms)
     await this.#drop('open', 'tcp flags & psh == psh')
     await pause(ms)
     return connectionsOn(this.#port)
@@ -75,8 +75,7 @@ export class ClientHold {
 
   /** Releases the clients as soon as a program listens on the port, or after `boundMs`. */
   async releaseWhenOpen(boundMs: number): Promise<void> {
-    const end = performance.now() + boundMs
-    while (!this.#isReleased && performance.now() < end && !(await isPortTaken(this.#port))) await pause(POLL_MS)
+    await pollUntil(() => this.#isReleased || isPortTaken(this.#port), POLL_MS, boundMs)
     await this.release()
   }
 

@@ -133,14 +133,9 @@ export function enterStep(
     bytes,
     untouchedSince
   }
-  if (records === directory) {
-    asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), journal))
-    return
-  }
-  makeRecords(data, name)
-  writeJson(join(records, FILE), journal)
-  const pointer: Pointer = { format: 2, records, step }
-  asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), pointer))
+  if (records !== directory) writeJson(join(makeRecords(data, name), FILE), journal)
+  const forPeer: Journal | Pointer = records === directory ? journal : { format: 2, records, step }
+  asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), forPeer))
 }
 
 /** Creates the directory given by `recordsOf` if necessary, and returns it. */

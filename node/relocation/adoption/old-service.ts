@@ -5,11 +5,11 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, readFileSync, statSync } from 'node:fs'
-import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { Owner } from '../../files/owner-rights.ts'
 import { holdersOf } from '../../os/listening-ports.ts'
 import { type OpenFile, openFilesBelow } from '../../os/open-files.ts'
+import { pollUntil } from '../../os/polling.ts'
 import { creatorOf, processIds, readProcessFile } from '../../os/processes.ts'
 
 /** The shell commands that control the service. `disable` keeps it from starting automatically, and `enable` reverses that. */
@@ -75,14 +75,13 @@ export function userOfService(paths: readonly string[], port: number | null, uni
  * @throws Refusal with the first of these descriptions after `boundMs`
  */
 export async function untilStopped(remains: () => Promise<string[]>, boundMs: number): Promise<void> {
-  const end = performance.now() + boundMs
-  for (;;) {
-    const [first] = await remains()
-    if (first === undefined) return
-    if (performance.now() > end)
-      throw new Refusal('Usage', `the service has not stopped: ${first}`, {
-        fix: 'correct --stop, or stop that process'
-      })
-    await pause(POLL_MS)
+  let signs: string[] = []
+  const hasStopped = async (): Promise<boolean> => {
+    signs = await remains()
+    return signs.length === 0
   }
+  if (await pollUntil(hasStopped, POLL_MS, boundMs)) return
+  throw new Refusal('Usage', `the service has not stopped: ${signs[0]}`, {
+    fix: 'correct --stop, or stop that process'
+  })
 }

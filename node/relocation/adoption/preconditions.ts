@@ -1,8 +1,6 @@
 /** Checks in advance for problems that would otherwise appear only after the service has stopped (SPEC Z10). */
-import { execFile } from 'node:child_process'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { promisify } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import { isWithin } from '../../files/byte-paths.ts'
 import type { Pair } from '../../files/mirror.ts'
@@ -10,11 +8,10 @@ import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import { type Holder, holdersOf } from '../../os/listening-ports.ts'
 import { unescapeMountField } from '../../os/open-files.ts'
+import { runProgram } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import type { Journal } from './journal.ts'
 import { unitOf } from './old-service.ts'
-
-const run = promisify(execFile)
 
 /** @throws Refusal `NoSpace` if there is not enough room for the data that has not been copied yet */
 export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
@@ -94,7 +91,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
 
 /** Returns the socket unit that listens on a port, according to `systemctl list-sockets`. */
 async function socketUnitOf(port: number): Promise<string | undefined> {
-  const { stdout } = await run('systemctl', ['list-sockets', '--full', '--plain', '--no-legend'])
+  const { stdout } = await runProgram('systemctl', ['list-sockets', '--full', '--plain', '--no-legend'])
   const line = stdout.split('\n').find((one) => one.trim().split(/\s+/)[0]?.endsWith(`:${port}`))
   return line?.trim().split(/\s+/)[1]
 }

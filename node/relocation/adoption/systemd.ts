@@ -14,23 +14,13 @@ const DROP_IN = 'zz-upstart-adopted.conf'
 /** The condition is never true, because the root directory always exists. */
 const SETTINGS = ['[Unit]', '# upstart adopt: a peer has the data of this service.', 'ConditionPathExists=!/']
 
-/** Properties of a unit, as `systemctl show` prints them. */
-export interface Unit {
-  Id: string
-  LoadState: string
-  ActiveState: string
-  UnitFileState: string
-  Transient: string
-  /** The socket, path and timer units that start this unit. */
-  TriggeredBy: string
-  /** The units that stop when this unit stops. */
-  BoundBy: string
-}
+const PROPERTIES = ['Id', 'LoadState', 'ActiveState', 'UnitFileState', 'Transient', 'TriggeredBy', 'BoundBy'] as const
 
-const PROPERTIES = [
-  ...(['Id', 'LoadState', 'ActiveState', 'UnitFileState', 'Transient'] as const),
-  ...(['TriggeredBy', 'BoundBy'] as const)
-] satisfies (keyof Unit)[]
+/**
+ * Properties of a unit, as `systemctl show` prints them. `TriggeredBy` lists the socket, path and timer units that start this
+ * unit. `BoundBy` lists the units that stop when this unit stops.
+ */
+export type Unit = Record<(typeof PROPERTIES)[number], string>
 
 export interface UnitPlan {
   /** The real name of the unit, even if an alias was given. */
@@ -53,10 +43,7 @@ export async function planUnit(name: string): Promise<UnitPlan> {
 async function readUnit(name: string): Promise<Unit> {
   const shown = await showUnit(name, PROPERTIES)
   // systemd omits the properties that it does not know.
-  return Object.fromEntries(PROPERTIES.map((property) => [property, shown[property] ?? ''])) as Record<
-    keyof Unit,
-    string
-  >
+  return Object.fromEntries(PROPERTIES.map((property) => [property, shown[property] ?? ''])) as Unit
 }
 
 const namesIn = (list: string): string[] => list.split(' ').filter((name) => name !== '')
@@ -77,16 +64,16 @@ export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   // If no unit is active, an earlier run of the command has stopped the units, so fall back to the service and its enabled
   // triggers.
   const started = active.length > 0 ? active : all.filter((one) => one === unit || one.UnitFileState === 'enabled')
-  const files = all.map(({ Id }) => ({ directory: `/etc/systemd/system/${Id}.d`, Id }))
-  const write = files.map(
-    ({ directory }) =>
+  const directories = all.map(({ Id }) => `/etc/systemd/system/${Id}.d`)
+  const write = directories.map(
+    (directory) =>
       `mkdir -p '${directory}' && printf '%s\\n' ${SETTINGS.map((line) => `'${line}'`).join(' ')} > '${directory}/${DROP_IN}'`
   )
-  const remove = files.map(
-    ({ directory }) => `rm -f '${directory}/${DROP_IN}' && { rmdir '${directory}' 2> /dev/null || true; }`
+  const remove = directories.map(
+    (directory) => `rm -f '${directory}/${DROP_IN}' && { rmdir '${directory}' 2> /dev/null || true; }`
   )
   // Verify that systemd has loaded the drop-in, because another tool may manage that directory.
-  const check = files.map(({ Id }) => `systemctl show --property=DropInPaths '${Id}' | grep -qF ${DROP_IN}`)
+  const check = all.map(({ Id }) => `systemctl show --property=DropInPaths '${Id}' | grep -qF ${DROP_IN}`)
   const bound = namesIn(unit.BoundBy)
   return {
     unit: unit.Id,

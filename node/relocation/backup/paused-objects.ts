@@ -6,12 +6,12 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { ProcessRecords, processesOf } from '../../host/orphans.ts'
 import { takeTurn } from '../../host/pause-turn.ts'
 import { isMarked, markOfHost } from '../../host/process-mark.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
+import { pollUntil } from '../../os/polling.ts'
 import { askPs, isStopped, signal, type TaskCounts, taskCounts } from '../../os/processes.ts'
 import { obstacle } from '../../os/system-errors.ts'
 
@@ -68,7 +68,8 @@ async function stopObjects(data: string, longestMs: number): Promise<Pause> {
       paused.push(...found)
       guards.push(await startGuard(found, begun + longestMs - performance.now()))
       for (const one of found) stop(one)
-      await untilStopped(found, data)
+      if (!(await pollUntil(() => areStopped(found), POLL_MS, STOP_TIMEOUT_MS)))
+        throw new Refusal('Usage', `the objects of ${data} cannot be paused`, { fix: 'stop the peer' })
     }
   } catch (error) {
     await end()
@@ -79,14 +80,6 @@ async function stopObjects(data: string, longestMs: number): Promise<Pause> {
     end,
     isOver: () => paused.length > 0 && performance.now() - begun >= longestMs,
     isWhole: async () => (await areStopped(paused)) && (await newcomers()).length === 0
-  }
-}
-
-async function untilStopped(paused: readonly number[], data: string): Promise<void> {
-  for (let waitedMs = 0; !(await areStopped(paused)); waitedMs += POLL_MS) {
-    if (waitedMs > STOP_TIMEOUT_MS)
-      throw new Refusal('Usage', `the objects of ${data} cannot be paused`, { fix: 'stop the peer' })
-    await delay(POLL_MS)
   }
 }
 

@@ -74,12 +74,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
   const owner = makeDataDirectory(data, init.owner)
   const isReached = canReach(owner, data)
   const asOwner = async <Result>(use: () => Result | Promise<Result>): Promise<Result> => {
-    const giveBack = isReached ? takeRightsOf(owner) : () => undefined
-    try {
-      return await use()
-    } finally {
-      giveBack()
-    }
+    using _rights = isReached ? takeRightsOf(owner) : undefined
+    return await use()
   }
   const unlock = await asOwner(() => {
     checkReplaced(data, replace)

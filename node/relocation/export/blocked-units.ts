@@ -5,16 +5,14 @@
  * Each unit starts only if a marker file is absent from the export. The block therefore also covers copies of the unit and
  * units that are enabled later, but does not affect a unit of the same name in a later export.
  */
-import { execFile } from 'node:child_process'
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { writeAtomically, writeWhole } from '../../files/whole-file.ts'
+import { runProgram } from '../../os/processes.ts'
 import { showUnit } from '../../os/systemd-unit.ts'
 
-const run = promisify(execFile)
 const RETURNED = 'returned.txt'
 
 /** Returns the line in a unit file that checks for the marker. @param directory the directory of the export */
@@ -56,9 +54,9 @@ async function disable(unit: string, directory: string): Promise<string[]> {
   try {
     await addCondition(file, directory)
     // Stop the unit first, because it may be waiting for an automatic restart.
-    await run('systemctl', ['stop', '--', unit])
-    await run('systemctl', ['disable', '--', unit])
-    await run('sync')
+    await runProgram('systemctl', ['stop', '--', unit])
+    await runProgram('systemctl', ['disable', '--', unit])
+    await runProgram('sync')
     return [`${unit} is disabled, and cannot start any more`]
   } catch (error) {
     const cause = errorMessage(error).trim().split('\n').at(-1)

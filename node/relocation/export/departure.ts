@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { endSurvivors } from '../../host/orphans.ts'
+import { pollUntil } from '../../os/polling.ts'
 import { hasObjects } from '../backup/paused-objects.ts'
 import { readHeld } from './held-objects.ts'
 import { serverIn } from './packed-program.ts'
@@ -27,14 +28,11 @@ export async function untilObjectsEnded(data: string): Promise<void> {
   const host = join(data, 'host')
   const servers = (await readHeld(data)).objects.filter(({ isServer }) => isServer)
   const stopsMs = servers.map(({ bundle, module }) => parseDuration(serverIn(join(bundle, module)).recipe.stop.within)!)
-  const end = performance.now() + OBJECTS_MS + Math.max(0, ...stopsMs)
-  for (; await hasObjects(data); await pause(POLL_MS / 5)) {
-    if (performance.now() < end) continue
-    if (isRunning(data))
-      throw new Refusal('Usage', `the peer of ${data} has left, but its objects are still running`, {
-        fix: 'stop the peer, and repeat the command'
-      })
-    break
-  }
+  const timeoutMs = OBJECTS_MS + Math.max(0, ...stopsMs)
+  const haveEnded = await pollUntil(async () => !(await hasObjects(data)), POLL_MS / 5, timeoutMs)
+  if (!haveEnded && isRunning(data))
+    throw new Refusal('Usage', `the peer of ${data} has left, but its objects are still running`, {
+      fix: 'stop the peer, and repeat the command'
+    })
   if (existsSync(host) && !isRunning(data)) await endSurvivors(host, join(data, 'objects'))
 }

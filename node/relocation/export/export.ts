@@ -18,6 +18,7 @@ import type { Owner } from '../../files/owner-rights.ts'
 import { removeFile, removeTree, removeTreeSync } from '../../files/removed-trees.ts'
 import { packagesIn } from '../../files/state-files.ts'
 import { installerOf, RECORD } from '../../library/program/installation.ts'
+import { isExecutable } from '../../os/processes.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import { directoryOf } from '../adoption/adoption-directory.ts'
@@ -30,7 +31,7 @@ import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
 import { digestOfClass, type PackedProgram, programIn, serverIn } from './packed-program.ts'
 import { type ClassCode, convertValues } from './replicated-values.ts'
 import { missingFiles } from './server-files.ts'
-import { isExecutable, type ServiceUnit, serverUnitOf, unitOf } from './service-unit.ts'
+import { type ServiceUnit, serverUnitOf, unitOf } from './service-unit.ts'
 
 export interface ExportInit {
   /** The data directory of the peer. */
@@ -77,13 +78,10 @@ interface Plan {
 export class Export {
   readonly draft: ExportDraft
   readonly #init: ExportInit
-  /** The path of the draft. */
-  readonly #draft: string
 
   constructor(init: ExportInit) {
     this.#init = init
     this.draft = new ExportDraft(init.data, init.to)
-    this.#draft = this.draft.path
   }
 
   /**
@@ -133,9 +131,9 @@ export class Export {
       // Keep the files private. Until now, only the mode of the data directory has protected them from other users.
       chmodSync(plan.directory, 0o700)
     }
-    await removeTree(join(this.#draft, STORES))
-    writeAbout(this.#draft, about)
-    await syncTree(this.#draft)
+    await removeTree(join(this.draft.path, STORES))
+    writeAbout(this.draft.path, about)
+    await syncTree(this.draft.path)
     checkAway(data, held, await readHeld(data))
     const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
     const servers = held.objects.flatMap(({ className, isServer }) => (isServer ? [className] : []))
@@ -149,7 +147,7 @@ export class Export {
       const { className, directory: attempt, bundle, module } = held
       const server = held.isServer ? serverIn(join(bundle, module)) : undefined
       const program = held.isServer ? undefined : programIn(join(bundle, module))
-      const directory = join(this.#draft, className)
+      const directory = join(this.draft.path, className)
       const owner = this.#ownerOf(held)
       const own = filesOf(attempt, spaceOf('current', 0))
       const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
@@ -165,7 +163,7 @@ export class Export {
           ? [pair(own, join(directory, state))]
           : [pair(own, directory), ...packages]
       for (const name of [STATE_FILE, `${STATE_FILE}-wal`])
-        pairs.push({ from: join(attempt, name), to: join(this.#draft, STORES, className, name), isOptional: true })
+        pairs.push({ from: join(attempt, name), to: join(this.draft.path, STORES, className, name), isOptional: true })
       return { held, program, server, directory, owner, pairs }
     })
   }
@@ -183,7 +181,7 @@ export class Export {
     const { data, to } = this.#init
     // Redirect absolute symlinks that point into the state, so that they point to the state's final location in the export.
     const moves = plans.flatMap(({ pairs: [state] }) => [
-      { from: state!.from, to: state!.to.replace(this.#draft, () => to) }
+      { from: state!.from, to: state!.to.replace(this.draft.path, () => to) }
     ])
     const pairs = plans.flatMap((one) => one.pairs)
     return await mirror(pairs, { moves, keepsPackages: true, bases: [data, dirname(to)], copied: this.draft.copied })
@@ -194,8 +192,8 @@ export class Export {
     const { held, program, server, directory, owner } = plan
     if (program !== undefined && program.program.directory === undefined) await installProgram(plan, program)
     if (server === undefined) return
-    const pairs = await missingFiles(server, directory, join(this.#draft, STORES, `${held.className}.unpacked`))
-    await mirror(pairs, { bases: [this.#draft], ...(owner && { owner }) })
+    const pairs = await missingFiles(server, directory, join(this.draft.path, STORES, `${held.className}.unpacked`))
+    await mirror(pairs, { bases: [this.draft.path], ...(owner && { owner }) })
   }
 
   #codeOf({ className, bundle, module }: HeldObject): ClassCode {
@@ -226,7 +224,7 @@ export class Export {
       if (isReplicated) convertValues(this.#codeOf(plan.held), [])
       return []
     }
-    const inDraft = unit.program.replace(`${this.#init.to}/`, () => `${this.#draft}/`)
+    const inDraft = unit.program.replace(`${this.#init.to}/`, () => `${this.draft.path}/`)
     const missing = isAbsolute(inDraft) && isExecutable(inDraft) ? [] : [`there is no program ${unit.program}`]
     return [...missing, ...unit.obstacles].map((cause) => `the exported unit of ${className} cannot start: ${cause}`)
   }
@@ -244,9 +242,9 @@ export class Export {
       return { className, version, unit: null, port: null, entries: written!.entries }
     }
     if (data === className) removeFile(join(directory, RECORD))
-    writeFileSync(join(this.#draft, unit.file), unit.text)
+    writeFileSync(join(this.draft.path, unit.file), unit.text)
     if (unit.variables !== undefined)
-      writeFileSync(join(this.#draft, unit.variables.file), unit.variables.text, { mode: 0o600 })
+      writeFileSync(join(this.draft.path, unit.variables.file), unit.variables.text, { mode: 0o600 })
     // The peer has already left, so report problems as notes. Failing here would withhold the data from its owner.
     notes.push(...this.#verify(plan, peer), ...unit.notes)
     about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
@@ -256,7 +254,7 @@ export class Export {
 
   #writeEntries({ held, program, directory }: Plan) {
     const { className, version } = held
-    const store = join(this.#draft, STORES, className)
+    const store = join(this.draft.path, STORES, className)
     const file = program === undefined ? join(className, 'other-versions.jsonl') : `${className}.other-versions.jsonl`
     if (program === undefined) {
       mkdirSync(directory, { recursive: true })
@@ -268,7 +266,7 @@ export class Export {
     const written = writeEntries(
       store,
       { version, code: this.#codeOf(held) },
-      { entries, others: join(this.#draft, file) }
+      { entries, others: join(this.draft.path, file) }
     )
     // Also export the store itself, so that another fleet can import it unchanged.
     if (program === undefined) move(join(store, STATE_FILE), join(directory, STATE_FILE))

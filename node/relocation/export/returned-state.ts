@@ -17,6 +17,7 @@ import { openFilesBelow } from '../../os/open-files.ts'
 import { processIds, readProcessLink } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
+import { openFileText } from '../adoption/old-service.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
 import { blockUnits } from './blocked-units.ts'
 import { groupsOf } from './entry-files.ts'
@@ -92,10 +93,7 @@ export async function abandonExport(data: string): Promise<string[]> {
 }
 
 async function blockServices(about: About, from: string): Promise<string[]> {
-  const notes = await blockUnits(
-    from,
-    servicesOf(about).map(([, { unit }]) => unit!)
-  )
+  const notes = await blockUnits(from, listUnits(about))
   // A service may have started just before the block.
   checkStopped(about, from)
   return notes
@@ -114,7 +112,7 @@ async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly P
 }
 
 function checkStopped(about: About, from: string): void {
-  const units = servicesOf(about).map(([, { unit }]) => unit)
+  const units = listUnits(about)
   const user = units.length === 0 ? undefined : findProcessUsing(realpathSync(from))
   if (user !== undefined)
     throw new Refusal('Usage', `${user} in ${from}`, {
@@ -123,6 +121,7 @@ function checkStopped(about: About, from: string): void {
 }
 
 const servicesOf = ({ objects }: About) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
+const listUnits = (about: About): string[] => servicesOf(about).map(([, { unit }]) => unit!)
 
 function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
   if (!held.isAway) throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'omit --from' })
@@ -248,7 +247,7 @@ function extractOwnEntries(exported: string, scratch: string): string | undefine
 /** Describes a process that is using the directory. Working directories are checked too, because a service may have no file open. */
 function findProcessUsing(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
-  if (opened !== undefined) return `process ${opened.pid} (${opened.name}) has ${opened.file} open`
+  if (opened !== undefined) return openFileText(opened)
   const pid = processIds().find((one) => one !== process.pid && isWithin(readProcessLink(one, 'cwd'), directory))
   return pid === undefined ? undefined : `process ${pid} is running`
 }

@@ -1,6 +1,6 @@
 /** Generates a systemd unit that starts a program or server the same way as its peer did (SPEC Z13, X17). */
 
-import { accessSync, constants, readFileSync, statSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
@@ -169,15 +169,6 @@ function compareReadings(environment: ObjectProgram['environment'], fixed: Reado
     return { corrected: Object.entries(ofPeer).filter(([name, value]) => ofSystemd[name] !== value), obstacles: [] }
   } catch (error) {
     return { corrected: [], obstacles: [errorMessage(error)] }
-  }
-}
-
-export function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK)
-    return statSync(path).isFile()
-  } catch {
-    return false
   }
 }
 

@@ -6,6 +6,7 @@ import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Persist } from '../../../src/overlay/protocol/events.ts'
 import { AWAY } from '../../../src/overlay/rollout/departure.ts'
+import { canReach } from '../../files/owner-rights.ts'
 import { openStore, type Store } from '../../store/store.ts'
 import { StoredPeer } from '../../store/stored-peer.ts'
 import { asPeer } from '../adoption/adoption-directory.ts'
@@ -18,7 +19,11 @@ import { asPeer } from '../adoption/adoption-directory.ts'
  */
 export function changeStopped(data: string, decide: (stored: StoredPeer) => Persist | undefined): boolean {
   return asPeer(data, (at) => {
-    checkReached(resolve(at))
+    // SQLite opens files by absolute path, and only root can traverse the parents of some container volumes.
+    if (!canReach(statSync(at), resolve(at)))
+      throw new Refusal('Usage', `the user of the peer cannot access the parent directories of ${resolve(at)}`, {
+        fix: 'run the command where the peer runs, such as in a container with this volume'
+      })
     let store: Store | undefined
     try {
       store = openStore(at)
@@ -26,7 +31,7 @@ export function changeStopped(data: string, decide: (stored: StoredPeer) => Pers
       if (change !== undefined) store.commit(change)
       return true
     } catch (error) {
-      if (error instanceof Refusal && error.code === 'Locked') return false
+      if (hasCode(error, 'Locked')) return false
       throw error
     } finally {
       store?.close()
@@ -39,19 +44,3 @@ export const takeOut = (data: string): boolean =>
   changeStopped(data, ({ isAway, incarnation }) => (isAway ? undefined : { put: [[AWAY, incarnation]], delete: [] }))
 
 export const isRunning = (data: string): boolean => !changeStopped(data, () => undefined)
-
-/**
- * Checks that the peer's user can reach the directory. SQLite uses absolute paths, and only root can traverse the parents of
- * some container volumes.
- */
-function checkReached(data: string): void {
-  try {
-    statSync(data)
-  } catch (cause) {
-    if (!hasCode(cause, 'EACCES')) throw cause
-    throw new Refusal('Usage', `the user of the peer cannot access the parent directories of ${data}`, {
-      fix: 'run the command where the peer runs, such as in a container with this volume',
-      cause
-    })
-  }
-}

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
+import { EventEmitter } from 'node:events'
 import { pino } from 'pino'
 import type { Bundles } from '../../../node/bundles/bundles.ts'
 import { logsOf } from '../../../node/config/log-levels.ts'
-import { EventLoop } from '../../../node/daemon/event-loop.ts'
+import { EventLoop, type Upcalls } from '../../../node/daemon/event-loop.ts'
 import type { Network } from '../../../node/network/network.ts'
 import type { Store } from '../../../node/store/store.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -16,6 +17,11 @@ const MESSAGE = { kind: 'want', bundle: '0'.repeat(64), index: 0 } as const
 function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
   const left: string[] = []
   const failed = Promise.withResolvers<unknown>()
+  const upcalls = new EventEmitter<Upcalls>()
+    .on('run', ({ command }) => left.push(command))
+    .on('settled', () => left.push('settled'))
+    .on('left', () => left.push('left'))
+    .on('failed', failed.resolve)
   const driver = new EventLoop({
     peer: {
       step,
@@ -31,12 +37,8 @@ function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
       disconnect: (peer: string) => void left.push(`new session with ${peer}`)
     } as unknown as Network,
     bundles: {} as Bundles,
-    run: (command) => left.push(command.command),
-    watchLoad: () => undefined,
     ask: async (_, module) => ({ wait: module }),
-    settled: () => left.push('settled'),
-    left: () => left.push('left'),
-    failed: (error) => failed.resolve(error),
+    upcalls,
     logs: logsOf(pino({ level: 'silent' }), null)
   })
   return { driver, left, failed: failed.promise }

@@ -59,7 +59,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
   }
   const die = (times: number, more: object = {}): void => {
     for (let time = 0; time < times; time++)
-      annex.note({ type: 'died', object: 'Cart', attempt: 7, reason: 'out of memory', ...more })
+      annex.onDied({ type: 'died', object: 'Cart', attempt: 7, reason: 'out of memory', ...more })
   }
   beforeEach(() => {
     now = 1000 * HOUR_MS

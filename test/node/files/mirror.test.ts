@@ -239,12 +239,10 @@ describe('Z4: mirror', () => {
       ...['a', 'b', 'lock'].map((name) => join(from, 'notes', name))
     ])
       chownSync(path, user.uid, user.gid)
-    const giveBack = takeRightsOf(user)
-    try {
+    {
+      using _rights = takeRightsOf(user)
       for (let pass = 0; pass < 2; pass++) await mirror([{ from, to }], { owner: 'original' })
       await syncTree(to)
-    } finally {
-      giveBack()
     }
     for (const path of [lock, join(to, 'notes/lock')])
       assert.deepEqual([readFileSync(path, 'utf8'), statSync(path).mode & 0o777], ['of 12', 0])

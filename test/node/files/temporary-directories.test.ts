@@ -9,18 +9,14 @@ import { withTemporaryDirectory } from '../../../node/files/temporary-directorie
 describe('C33: a temporary directory', () => {
   it('goes with the read-only directories of a copied state', async () => {
     // Root may write to them.
-    const giveBack = takeRightsOf({ uid: 1234, gid: 1234 })
-    try {
-      const path = await withTemporaryDirectory(join(tmpdir(), 'upstart-closed-'), async (directory) => {
-        const closed = join(directory, 'closed')
-        mkdirSync(closed)
-        writeFileSync(join(closed, 'entry'), '')
-        chmodSync(closed, 0o500)
-        return directory
-      })
-      assert.equal(existsSync(path), false)
-    } finally {
-      giveBack()
-    }
+    using _rights = takeRightsOf({ uid: 1234, gid: 1234 })
+    const path = await withTemporaryDirectory(join(tmpdir(), 'upstart-closed-'), async (directory) => {
+      const closed = join(directory, 'closed')
+      mkdirSync(closed)
+      writeFileSync(join(closed, 'entry'), '')
+      chmodSync(closed, 0o500)
+      return directory
+    })
+    assert.equal(existsSync(path), false)
   })
 })

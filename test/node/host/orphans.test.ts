@@ -84,8 +84,8 @@ describe('root acting on a peer that runs as another user', () => {
       const file = join(host, 'processes', `${own.pid}.json`)
       writeFileSync(file, JSON.stringify({ pid: own.pid, started: await startTimeOf(own.pid!) }))
       chownSync(file, USER, USER)
-      const restoring = takeRightsOf({ uid: USER, gid: USER })
-      await assert.rejects(endSurvivors(host), { name: 'DamagedStore', message: /user 1234/ }).finally(restoring)
+      using _rights = takeRightsOf({ uid: USER, gid: USER })
+      await assert.rejects(endSurvivors(host), { name: 'DamagedStore', message: /user 1234/ })
       assert.equal(own.signalCode, null)
     } finally {
       own.kill('SIGKILL')
