@@ -212,7 +212,8 @@ export class AdoptionRequests {
     this.#init.returning.set(name, returning)
     void this.#init.listeners.keepOpen(name)
     const watch = setInterval(() => {
-      if (returning.step === 'stopping' && !this.#isClosed && this.#journal!.isAtWork(this.#init.data, name)) return
+      if (returning.step === 'stopping' && !this.#isClosed && this.#journal!.isCommandRunning(this.#init.data, name))
+        return
       clearInterval(watch)
       if (returning.step !== 'stopping') return
       this.#stopHolding(name)
@@ -289,7 +290,7 @@ export class AdoptionRequests {
     while (isWanted()) {
       const isOpen = listeners.isKeptOpen(name)
       if (performance.now() > askedAt + COMMAND_POLL_MS) {
-        if (!this.#journal!.isAtWork(data, name)) break
+        if (!this.#journal!.isCommandRunning(data, name)) break
         askedAt = performance.now()
       }
       if (!isOpen && !(await areTaken())) {

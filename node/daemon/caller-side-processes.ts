@@ -126,7 +126,7 @@ export class CallerSideProcesses {
     const plan: GuestPlan = {
       object,
       peer,
-      links: await Promise.all(links.map((link) => planOf(link, bundlePath))),
+      links: await Promise.all(links.map((link) => planLink(link, bundlePath))),
       delegate: { version: delegate.version, className: delegate.className, interface: delegate.upgrade.interface }
     }
     const process = await host.warmGuest(plan, {
@@ -172,7 +172,7 @@ export class CallerSideProcesses {
   }
 }
 
-async function planOf(link: PlacedLink, path: BundlePath): Promise<GuestPlan['links'][number]> {
+async function planLink(link: PlacedLink, path: BundlePath): Promise<GuestPlan['links'][number]> {
   const { version, className, role, simulation, interface: type, entry } = link
   if (simulation === 'subtype') return { version, className, role, module: null, interface: type, intercepts: [] }
   const module = join(await path(entry.manifest.bundle.sha256), simulation.module)

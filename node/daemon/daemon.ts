@@ -26,7 +26,7 @@ import type { Configuration } from '../config/settings.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'
 import type { Status } from '../operator/status.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
-import { restoredText, returnRequestFile } from '../store/data-directory.ts'
+import { describeRestore, returnRequestFile } from '../store/data-directory.ts'
 import { AdoptionRequests } from './adoptions.ts'
 import { keepConcernsFile } from './concerns-file.ts'
 import { keepPeerHints } from './hint-writer.ts'
@@ -175,7 +175,7 @@ class Daemon implements StartedPeer {
     const { name } = core.annexOf(this.id)
     const fleet = trust.fleet.slice(0, 16)
     log.info({ name, peer: this.id, addresses: this.addresses(), http: this.http, fleet }, 'peer started')
-    const restored = restoredText(data)
+    const restored = describeRestore(data)
     if (restored !== undefined) loop.alarm('Restored', restored)
 
     if (core.isAway) return await this.#watchReturn()

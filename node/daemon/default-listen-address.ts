@@ -65,7 +65,7 @@ export class Listening {
   static async of(init: ListeningInit): Promise<Listening> {
     const listening = new Listening(init)
     if (listening.#isChosen) await listening.#choose()
-    if (listening.#isInward && listening.#elsewhere.length > 0) {
+    if (listening.#isLoopbackOnly && listening.#elsewhere.length > 0) {
       const [host] = await ownHosts(listening.#elsewhere)
       listening.#outer = host === undefined ? undefined : multiaddrOf(host)
     }
@@ -74,7 +74,7 @@ export class Listening {
 
   /** Reports a problem if the peer listens only on loopback although its fleet has peers on other hosts. */
   problems(source: string, known: Iterable<{ addresses: readonly string[] }>): Problem[] {
-    if (!this.#isInward) return []
+    if (!this.#isLoopbackOnly) return []
     const isFleetFar = [...known].some(({ addresses }) => addresses.some(isBeyondLoopback))
     if (!isFleetFar && this.#elsewhere.length === 0) return []
     const outer = this.#outer ?? hostAddresses()[0] ?? '/ip4/ADDRESS'
@@ -97,7 +97,7 @@ export class Listening {
     return port === 0 ? undefined : port
   }
 
-  get #isInward(): boolean {
+  get #isLoopbackOnly(): boolean {
     return this.#init.announce.length === 0 && this.addresses.length > 0 && !this.addresses.some(isBeyondLoopback)
   }
 

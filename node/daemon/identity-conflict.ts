@@ -109,7 +109,7 @@ export class IdentityConflict {
     const { role, others } = this.#duplicates.status
     if (role !== 'stopped' && others.length === 0) return []
     const { directory } = this.#init
-    return [{ source: 'identity', value: '', grade: 'bad', cause: this.#reason, fix: fixOf(directory) }]
+    return [{ source: 'identity', value: '', grade: 'bad', cause: this.#reason, fix: describeFix(directory) }]
   }
 
   async close(): Promise<void> {
@@ -159,5 +159,5 @@ export class IdentityConflict {
 const at = (addresses: readonly string[]): string =>
   addresses.length === 0 ? '' : ` at ${addresses.map((address) => address.replace(/\/p2p\/\w+$/, '')).join(', ')}`
 
-const fixOf = (directory: string): string =>
+const describeFix = (directory: string): string =>
   `stop the copy, move its data directory away (this process uses ${directory}) and start it again: it then joins as a new peer with an empty state`

@@ -13,6 +13,7 @@ import { withoutPeer } from '../network/addresses.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../network/dial-failure.ts'
 import type { Network } from '../network/network.ts'
 import type { Store } from '../store/store.ts'
+import { hasJoinedUnderEarlierRelease } from './earlier-releases.ts'
 
 /** The maximum number of peers whose last failure is remembered. It matches the number of dials that the core remembers. */
 const MAX_FAILURES = 512
@@ -228,10 +229,8 @@ const ACCEPT_MS = 15_000
 
 /** Returns true if the store shows that the peer has joined before. @param snapshot the contents of the store at startup */
 export function hasJoinedIn(snapshot: ReadonlyMap<string, unknown>): boolean {
-  // Earlier releases did not write this key. In a store from an earlier release, stored contacts or a stored upgrade prove that
-  // the peer has joined.
   if (snapshot.get(JOINED) === true || snapshot.has('contacts')) return true
-  return !snapshot.has(JOINED) && [...snapshot.keys()].some((key) => key.startsWith('entry/'))
+  return !snapshot.has(JOINED) && hasJoinedUnderEarlierRelease(snapshot)
 }
 
 /** Tracks whether this peer has ever joined its fleet. Joining is recorded durably before it is reported, and is never undone. */

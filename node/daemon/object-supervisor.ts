@@ -39,7 +39,7 @@ import type { HookCommand, HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './object-service.ts'
 import { PassedRequests } from './passed-requests.ts'
-import { type Attempt, asError, isPassing, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
+import { type Attempt, asError, isTransient, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
 
 const HEALTH_MS = 10_000
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
@@ -212,7 +212,7 @@ export class ObjectSupervisor {
       attempt,
       version,
       ok: failure === undefined,
-      again: isPassing(failure, command.command === 'transform'),
+      again: isTransient(failure, command.command === 'transform'),
       interrupted: failure instanceof Interrupted,
       reason: failure?.message ?? '',
       ...(result instanceof Error ? {} : result)
@@ -518,7 +518,7 @@ export class ObjectSupervisor {
         failures = 0
       } catch (error) {
         // If the host could not run the check, the failure says nothing about the object.
-        if (isPassing(error)) return
+        if (isTransient(error)) return
         failures += 1
         // The reason reaches the core when the process exits.
         if (failures >= UNHEALTHY) void process.kill(`it was not healthy ${failures} times: ${errorMessage(error)}`)

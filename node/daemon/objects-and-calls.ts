@@ -29,7 +29,7 @@ import {
   mayHostForCaller,
   versionsOf
 } from './service-directory.ts'
-import { statusOf } from './tunnelled-requests.ts'
+import { readHttpStatus } from './tunnelled-requests.ts'
 
 /** The time limit for stopping an object when the daemon shuts down. */
 export const STOP_MS = 2_500
@@ -213,7 +213,7 @@ function createRouter(
     local,
     attempt: (candidate, call) => callerSideCalls.call(candidate, call),
     isFailure: ({ class: className, version, method }, result) => {
-      const status = method === HTTP_METHOD ? statusOf(result) : undefined
+      const status = method === HTTP_METHOD ? readHttpStatus(result) : undefined
       return status !== undefined && isFailure(core.resolve(className, version)?.object ?? className, status)
     },
     reachable: (peer) => network.reachable(peer),

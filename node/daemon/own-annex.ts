@@ -18,11 +18,11 @@ import {
   type ObjectHealth
 } from '../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
-import { failureRate, isConclusive } from '../../src/schedule/traffic-comparison.ts'
 import { causeOf, type SettingProblem } from '../config/setting-problems.ts'
 import { repeat } from '../os/repeating.ts'
 import { obstacle } from '../os/system-errors.ts'
 import type { Store } from '../store/store.ts'
+import { failingField } from './earlier-releases.ts'
 import { KEPT_STATE } from './kept-states.ts'
 
 /** Store keys. */
@@ -63,7 +63,7 @@ function hostName(): string | undefined {
  * @param configured the configured name, or null to use the host name
  * @param snapshot the contents of the store at startup
  */
-export function namesOf(configured: string | null, snapshot: ReadonlyMap<string, unknown>): Names {
+export function resolveNames(configured: string | null, snapshot: ReadonlyMap<string, unknown>): Names {
   const name = configured ?? hostName()
   const last = snapshot.get(NAME) as Names | undefined
   const formerName = last === undefined || last.name === name ? last?.formerName : last.name
@@ -105,7 +105,7 @@ interface Restarts {
 }
 
 /** Rounds a count down to the series 1, 2, 3, 5, 10, 20, 30, 50, 100 and so on. */
-export function stepOf(count: number): number {
+export function roundToStep(count: number): number {
   if (count < 1) return 0
   const unit = 10 ** Math.floor(Math.log10(count))
   return unit * [5, 3, 2, 1].find((digit) => digit * unit <= count)!
@@ -238,10 +238,7 @@ export class OwnAnnex {
         const published = this.#published.health?.[object]
         const known = published?.version === current.version ? published : undefined
         const restarts = this.#restartFields(object, current.version, known)
-        // Earlier releases read the failure rate here, since they do not know the field `traffic`.
-        const { recent } = publishedTraffic ?? {}
-        const percent = recent !== undefined && isConclusive(recent) ? stepOf(Math.floor(100 * failureRate(recent))) : 0
-        const failing = percent > 0 ? { failing: percent } : {}
+        const failing = failingField(publishedTraffic?.recent, roundToStep)
         return 'restarts' in restarts || 'failing' in failing
           ? [[object, { version: current.version, ...restarts, ...failing }]]
           : []
@@ -265,12 +262,12 @@ export class OwnAnnex {
     const count = Object.entries(known.hours).reduce((sum, [at, some]) => sum + (Number(at) > first ? some : 0), 0)
     if (count === 0) return {}
     const { restarts: last = 0, reason } = published ?? {}
-    const isStill = stepOf(count) <= last && 2 * count > last
+    const isStill = roundToStep(count) <= last && 2 * count > last
     const { lastAt = Number.POSITIVE_INFINITY, longestGapMs = 0 } = known
     const hasRecovered = this.#init.now() - lastAt >= Math.max(LEAST_RECOVERY_MS, RECOVERY_FACTOR * longestGapMs)
     const recovery = hasRecovered ? { recovered: true as const } : {}
     if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }), ...recovery }
-    return { restarts: stepOf(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }
+    return { restarts: roundToStep(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }
   }
 
   /** Returns the faults with the most severe first, because the annex may not have room for all of them. */

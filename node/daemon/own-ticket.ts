@@ -29,7 +29,7 @@ export async function readTicket(path: string, fix = FIX): Promise<string> {
 export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?: string }
 
 /** Returns the entitlement of a peer in a private fleet. @throws Refusal NotAdmitted if the peer has no ticket */
-export async function entitlementOf(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
+export async function loadEntitlement(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
   const fix = `ask an operator to issue a ticket ("upstart admit ${peer}")`
   if (path === null) {

@@ -98,7 +98,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
   const { store, key, trust } = await openPeerStore(options, opened)
   const tickets = trust.isPrivate ? await import('./own-ticket.ts') : undefined
-  const entitlement = (await tickets?.entitlementOf(options, trust, key.peer)) ?? { labels, classes }
+  const entitlement = (await tickets?.loadEntitlement(options, trust, key.peer)) ?? { labels, classes }
 
   const bundles = await openBundles(join(data, 'bundles'), {
     quotaBytes: options.bundleQuotaMib * MIB,

@@ -16,7 +16,7 @@ import type { NetworkHandlers } from '../network/network.ts'
 import { RELEASE } from '../startup/package.ts'
 import { EventLoop, type Upcalls } from './event-loop.ts'
 import { contactsOf } from './joining.ts'
-import { namesOf } from './own-annex.ts'
+import { resolveNames } from './own-annex.ts'
 import { PeerChanges } from './peer-changes.ts'
 import type { Resources } from './resources.ts'
 
@@ -60,7 +60,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
   return {
     peer: key.peer,
     group,
-    annex: { ...namesOf(name, snapshot), release: RELEASE, countsTraffic: true },
+    annex: { ...resolveNames(name, snapshot), release: RELEASE, countsTraffic: true },
     addresses: network.addresses(),
     ...entitlement,
     adopt,

@@ -101,7 +101,7 @@ export class TunnelledRequests {
 }
 
 /** Returns the HTTP status from the result of an `http` call, or undefined if the result is not a response head. */
-export function statusOf(result: Encoded): number | undefined {
+export function readHttpStatus(result: Encoded): number | undefined {
   const { status } = fieldsOf(result.value)
   return typeof status === 'number' ? status : undefined
 }

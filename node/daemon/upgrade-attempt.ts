@@ -135,7 +135,7 @@ export class UpgradeAttempt {
     // The state may keep growing for days. If disk space runs low, abandon the copy, because the live object has priority.
     const check = (): void => checkRoom(this.#directory, 0, reserveBytes)
     copy.keepUp(check, (error) => {
-      if (!isPassing(error)) losses.count += 1
+      if (!isTransient(error)) losses.count += 1
       log('the copy of the state no longer tracks the changes of its object', { reason: error.message })
       copyLost()
     })
@@ -199,23 +199,23 @@ export class UpgradeAttempt {
       if (!hasDied && this.#isFinal(outcome)) throw outcome
       losses.count += 1
       this.#checkWanted()
-      log(`the copy of the state was lost; ${AFTER_LOSS[this.#manner]}`, { reason: outcome.message })
+      log(`the copy of the state was lost; ${AFTER_LOSS[this.#strategy]}`, { reason: outcome.message })
       await this.#discard()
       if (hasDied) return 0
     }
   }
 
-  get #manner(): CopyStrategy {
+  get #strategy(): CopyStrategy {
     return COPY_STRATEGIES[this.#init.losses.count] ?? 'none'
   }
 
   async #copyOnce(transform: TransformProcess, old: Running): Promise<number> {
     const { progress } = this.#init
-    const [state, manner] = [this.#state, this.#manner]
+    const [state, strategy] = [this.#state, this.#strategy]
     if (state.name === 'following') return await state.copy.catchUp(progress)
     if (state.name === 'caught up') throw new Error('the object has served again since its last changes were copied')
-    if (manner === 'none') return 0
-    const leftMs = state.name === 'warm' && manner === 'following' ? await this.#follow(transform, old) : undefined
+    if (strategy === 'none') return 0
+    const leftMs = state.name === 'warm' && strategy === 'following' ? await this.#follow(transform, old) : undefined
     if (leftMs !== undefined) return leftMs
     this.#advance({ name: 'unfollowed', transform })
     await transform.copyAhead(progress)
@@ -246,7 +246,7 @@ export class UpgradeAttempt {
    */
   #isFinal(error: Error): boolean {
     const isRefused = this.#state.name === 'following' && this.#state.copy.isRefused
-    return this.#isAbandoned || isRefused || isPassing(error) || error.name === ('Usage' satisfies RefusalName)
+    return this.#isAbandoned || isRefused || isTransient(error) || error.name === ('Usage' satisfies RefusalName)
   }
 
   async #discard(): Promise<void> {
@@ -341,7 +341,7 @@ const TRANSIENT_ERRORS: ReadonlySet<string> = new Set<RefusalName | NotStarted['
  * @param isTransform whether the error comes from a full run of a transform function. If so, a full disk counts as the fault of
  * the transform function.
  */
-export const isPassing = (failure: unknown, isTransform = false): boolean =>
+export const isTransient = (failure: unknown, isTransform = false): boolean =>
   (failure instanceof Error && TRANSIENT_ERRORS.has(failure.name)) ||
   isAtLimit(failure) ||
   (!isTransform && lacksSpace(failure))

@@ -28,7 +28,7 @@ export interface FileCalls {
 }
 
 /** Linux's size limit for an attribute value and for the list of attribute names. */
-const MOST_BYTES = 65_536
+const MAX_ATTRIBUTE_BYTES = 65_536
 /** The `whence` values for `lseek`. */
 const [SEEK_DATA, SEEK_HOLE] = [3, 4]
 /** The `ioctl` request that creates a reflink. */
@@ -74,15 +74,15 @@ export function fileCalls(): FileCalls | undefined {
 function load(): FileCalls | null {
   // `upstart check` runs migrations under Node's permission model, which forbids both koffi and FFI.
   if (process.permission !== undefined) return null
-  const library = byKoffi() ?? byNode()
-  return library === undefined ? null : callsOf(library)
+  const library = loadWithKoffi() ?? loadWithFfi()
+  return library === undefined ? null : wrapLibrary(library)
 }
 
 function mapFunctions<To>(change: (name: Name) => To): Record<Name, To> {
   return Object.fromEntries(Object.keys(FUNCTIONS).map((name) => [name, change(name as Name)])) as Record<Name, To>
 }
 
-function byKoffi(): Library | undefined {
+function loadWithKoffi(): Library | undefined {
   let koffi: Koffi
   try {
     koffi = createRequire(import.meta.url)('koffi') as Koffi
@@ -114,7 +114,7 @@ function byKoffi(): Library | undefined {
  * Loads the functions through Node's experimental FFI module. Node 24 lacks it, and early releases of Node 26 need
  * `--experimental-ffi`.
  */
-function byNode(): Library | undefined {
+function loadWithFfi(): Library | undefined {
   const ffi = withoutWarning(() => process.getBuiltinModule('node:ffi'))
   if (ffi === undefined) return undefined
   const { functions } = ffi.dlopen(null, {
@@ -148,9 +148,9 @@ function withoutWarning<Result>(act: () => Result): Result {
   }
 }
 
-function callsOf({ call, errno: lastError, syncFileSystem }: Library): FileCalls {
+function wrapLibrary({ call, errno: lastError, syncFileSystem }: Library): FileCalls {
   const { flistxattr: list, fgetxattr: get, fsetxattr: set, fremovexattr: remove, lseek: seek } = call
-  const space = Buffer.alloc(MOST_BYTES)
+  const space = Buffer.alloc(MAX_ATTRIBUTE_BYTES)
 
   /** Throws if a call has failed. @param expected the errno values for which undefined is returned instead */
   const checked = (name: string, result: number, ...expected: number[]): number | undefined => {
@@ -163,11 +163,11 @@ function callsOf({ call, errno: lastError, syncFileSystem }: Library): FileCalls
   const text = (name: string): Buffer => Buffer.from(`${name}\0`, 'latin1')
   return {
     attributes: (file) => {
-      const length = checked('flistxattr', list(file, space, MOST_BYTES), ENOTSUP) ?? 0
+      const length = checked('flistxattr', list(file, space, MAX_ATTRIBUTE_BYTES), ENOTSUP) ?? 0
       return length === 0 ? [] : space.toString('latin1', 0, length - 1).split('\0')
     },
     attribute: (file, name) => {
-      const length = checked('fgetxattr', get(file, text(name), space, MOST_BYTES), ENODATA)
+      const length = checked('fgetxattr', get(file, text(name), space, MAX_ATTRIBUTE_BYTES), ENODATA)
       return length === undefined ? undefined : Buffer.from(space.subarray(0, length))
     },
     setAttribute: (file, name, value) => void checked('fsetxattr', set(file, text(name), value, value.length, 0)),

@@ -4,9 +4,9 @@
  * The maximum number of tracked keys. The copy consumes keys continuously, so only a huge transaction or a stalled copy reaches
  * this limit.
  */
-const MOST_KEYS = 250_000
+const MAX_KEYS = 250_000
 /** The maximum total length of the tracked keys, which leaves most of the process's memory to the object. */
-const MOST_CHARACTERS = 32_000_000
+const MAX_CHARACTERS = 32_000_000
 
 /** Maps each key space to its keys. */
 type Keys = Map<string, Set<string>>
@@ -23,7 +23,7 @@ export class ChangedKeys {
   #size = 0
   #openSize = 0
   #characters = 0
-  #isOverflown = false
+  #hasOverflowed = false
 
   /** The number of keys that `take` would yield. */
   get size(): number {
@@ -32,7 +32,7 @@ export class ChangedKeys {
 
   /** Records that the open transaction has written an entry. */
   note(space: string, key: string): void {
-    if (this.#isOverflown) return
+    if (this.#hasOverflowed) return
     const open = keysIn(this.#open, space)
     if (open.has(key)) return
     open.add(key)
@@ -40,8 +40,8 @@ export class ChangedKeys {
     if (this.#settled.get(space)?.delete(key) === true) return
     this.#size += 1
     this.#characters += key.length
-    if (this.#size <= MOST_KEYS && this.#characters <= MOST_CHARACTERS) return
-    this.#isOverflown = true
+    if (this.#size <= MAX_KEYS && this.#characters <= MAX_CHARACTERS) return
+    this.#hasOverflowed = true
     this.#settled.clear()
     this.#open.clear()
   }
@@ -58,7 +58,7 @@ export class ChangedKeys {
 
   /** Yields and forgets the keys of committed changes. @throws Error if too many keys have changed */
   *take(): Iterable<[space: string, key: string]> {
-    if (this.#isOverflown) throw new Error('too many entries have changed since the copy was made')
+    if (this.#hasOverflowed) throw new Error('too many entries have changed since the copy was made')
     for (const [space, keys] of this.#settled)
       for (const key of keys) {
         keys.delete(key)

@@ -13,7 +13,7 @@ import { type ChainStore, checkedKey, MAX_VALUE_BYTES } from '../../src/versions
 import { decodeStored, encodeStored } from '../encoding/value-codec.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { ChangedKeys } from './changed-keys.ts'
-import { foundNoRoom, openDatabase, readPragma, SQLITE_BUSY } from './sqlite.ts'
+import { isCausedByFullDisk, openDatabase, readPragma, SQLITE_BUSY } from './sqlite.ts'
 
 export const STATE_FILE = 'state.sqlite'
 /** An empty marker file next to the store. It shows that the object wrote to the store before its upgrade was committed (SPEC L22). */
@@ -44,7 +44,7 @@ const CHECKPOINT_BYTES = 4 * 1024 * 1024
  * A WAL of this size is checkpointed even during a backup. A large WAL slows down reads, and the backup has to compare it while
  * the object is paused.
  */
-const MOST_LOG_BYTES = 128 * 1024 * 1024
+const MAX_WAL_BYTES = 128 * 1024 * 1024
 
 /** The maximum number of changes per batch. Small batches delay calls only briefly. */
 const CHANGES_AT_ONCE = 500
@@ -225,14 +225,14 @@ export class ObjectState implements ChainStore {
    * each commit.
    */
   #keepFileIfCopied(): void {
-    const isKept = this.#follower.name === 'copying' || (this.#isBackedUp?.() === true && this.#isLogShort())
+    const isKept = this.#follower.name === 'copying' || (this.#isBackedUp?.() === true && this.#isWalShort())
     if (isKept === this.#isFileKept) return
     this.#isFileKept = isKept
     this.#db.exec(`PRAGMA wal_autocheckpoint = ${isKept ? 0 : this.#checkpointPages}`)
   }
-  #isLogShort(): boolean {
+  #isWalShort(): boolean {
     const { size = 0 } = statSync(join(this.#directory, `${STATE_FILE}-wal`), { throwIfNoEntry: false }) ?? {}
-    return size < MOST_LOG_BYTES
+    return size < MAX_WAL_BYTES
   }
 
   /**
@@ -352,7 +352,7 @@ export class ObjectState implements ChainStore {
   }
 
   #refused(cause: unknown): Error {
-    const hasRoom = !foundNoRoom(cause, this.#directory)
+    const hasRoom = !isCausedByFullDisk(cause, this.#directory)
     const why = hasRoom ? (cause as Error).message : 'it is full, or a quota is exceeded'
     const fix = hasRoom ? 'check the system log for disk errors' : 'free some space'
     const text = `the disk refused a write (${why}); ${fix}`
@@ -441,7 +441,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
     if (cause instanceof Refusal) throw cause
     const { errcode, message } = cause as Error & { errcode?: number }
     if (errcode === SQLITE_BUSY) throw new Refusal('Locked', `${file} is open in another process`, { cause })
-    if (foundNoRoom(cause, dirname(file)))
+    if (isCausedByFullDisk(cause, dirname(file)))
       throw noSpace(
         `${file} cannot be opened, because the disk is full or a quota is exceeded; free some space`,
         bulk,

@@ -35,7 +35,7 @@ export function sqliteCodeOf(error: unknown): number | undefined {
 }
 
 /** Returns whether a commit may have taken effect even though it failed with this error. */
-export function isDoubtful(error: unknown): boolean {
+export function isOutcomeUnknown(error: unknown): boolean {
   return (error as { errcode?: unknown } | null)?.errcode === SQLITE_SYNC_FAILED
 }
 
@@ -43,13 +43,13 @@ export function isDoubtful(error: unknown): boolean {
  * Returns whether an error in `directory` was caused by a full disk or an exceeded quota. If the error code is ambiguous, this
  * writes a test file.
  */
-export function foundNoRoom(error: unknown, directory: string): boolean {
+export function isCausedByFullDisk(error: unknown, directory: string): boolean {
   if (lacksSpace(error)) return true
   const code = sqliteCodeOf(error)
-  return (code === SQLITE_INPUT_OUTPUT || code === SQLITE_CANNOT_OPEN) && isOutOfRoom(directory)
+  return (code === SQLITE_INPUT_OUTPUT || code === SQLITE_CANNOT_OPEN) && isDiskFull(directory)
 }
 
-function isOutOfRoom(directory: string): boolean {
+function isDiskFull(directory: string): boolean {
   const file = join(directory, 'room-trial')
   try {
     // Use random data, because a compressing file system might still have room for compressible data.

@@ -182,7 +182,7 @@ export function noteRestore(draft: string, at: string): void {
 }
 
 /** Returns a notice that tells operators how old the restored data is, or undefined if there was no restore in the last day. */
-export function restoredText(directory: string): string | undefined {
+export function describeRestore(directory: string): string | undefined {
   const file = join(directory, NOTICE)
   if (!existsSync(file)) return undefined
   const { at, restored } = JSON.parse(readFileSync(file, 'utf8')) as { at: string; restored: string }

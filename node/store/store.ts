@@ -10,8 +10,8 @@ import type { Persist } from '../../src/overlay/protocol/events.ts'
 import { decode, encode } from '../encoding/cbor.ts'
 import { lacksSpace, obstacle } from '../os/system-errors.ts'
 import {
-  foundNoRoom,
-  isDoubtful,
+  isCausedByFullDisk,
+  isOutcomeUnknown,
   openDatabase,
   readPragma,
   SQLITE_BUSY,
@@ -68,7 +68,7 @@ export function openStore(directory: string, isReplaceable: (key: string) => boo
       createDatabase(directory)
       return new SqliteStore(directory, reserve, isReplaceable)
     } catch (error) {
-      if (error instanceof Refusal || !foundNoRoom(error, directory)) throw error
+      if (error instanceof Refusal || !isCausedByFullDisk(error, directory)) throw error
       throw noSpace(storeFile(directory), error)
     }
   }
@@ -186,9 +186,9 @@ class SqliteStore implements Store {
     } catch (error) {
       // SQLite detects a full disk before the commit takes effect, and rolls back. After any other failure the outcome is
       // unknown.
-      const hasRoom = !foundNoRoom(error, this.#directory)
+      const hasRoom = !isCausedByFullDisk(error, this.#directory)
       const failure = hasRoom ? error : noSpace(this.#file, error)
-      if (hasRoom || isDoubtful(error)) this.#failure = failure
+      if (hasRoom || isOutcomeUnknown(error)) this.#failure = failure
       if (this.#database.isTransaction) this.#database.exec('ROLLBACK')
       throw failure
     }
@@ -272,7 +272,7 @@ class SqliteStore implements Store {
         const text = `${this.#directory} is in use by ${ownerOf(this.#directory)}`
         throw new Refusal('Locked', text, { fix: 'stop it, or give this peer another directory', cause: error })
       }
-      if (foundNoRoom(error, this.#directory)) throw noSpace(this.#file, error)
+      if (isCausedByFullDisk(error, this.#directory)) throw noSpace(this.#file, error)
       if (code === READ_ONLY) throw this.#readOnly(error as Error)
       if (code === SQLITE_INPUT_OUTPUT) throw this.#diskFailure((error as Error).message, error)
       if (DAMAGE.has(code)) throw this.#damaged(`is damaged (${(error as Error).message})`, error)

@@ -22,12 +22,12 @@ import { isEnding } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { asPeer, copyOf, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
 import type { ClientHold } from './client-hold.ts'
-import { enterStep, type Journal, makeRecords, type Step } from './journal.ts'
+import { enterStep, type Journal, makeJournalDirectory, type Step } from './journal.ts'
 import { describeProbes, type Probe, probeAddresses } from './old-addresses.ts'
 import { checkUntouched } from './old-server.ts'
-import { openFileText, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
+import { describeOpenFile, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
-import { checkMounts, checkPort, checkSpace, existingOf } from './preconditions.ts'
+import { checkMounts, checkPort, checkSpace, findExistingAncestor } from './preconditions.ts'
 
 /** A failed trial start is retried, because data that changes during the copy may leave the copy inconsistent. */
 const MAX_TRIALS = 3
@@ -81,7 +81,7 @@ export interface Outcome {
   addresses?: Probe[]
 }
 
-const formatTime = (ms: number): string =>
+const formatElapsed = (ms: number): string =>
   ms < 1_000 ? `${Math.ceil(ms)} ms` : `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
 
 /**
@@ -266,7 +266,7 @@ export class ServiceAdoption {
       })
     const [opened] = openFilesBelow(this.#paths, true)
     if (opened !== undefined)
-      throw new Refusal('Usage', `${name} has a copy of the data, but ${openFileText(opened)} in the old place`, {
+      throw new Refusal('Usage', `${name} has a copy of the data, but ${describeOpenFile(opened)} in the old place`, {
         fix: 'stop that process if it is the old service; otherwise change the recipe to refer to the data by a relative path'
       })
     // A server that is not ready may not listen yet.
@@ -282,7 +282,7 @@ export class ServiceAdoption {
     const { name, say } = this.#init
     const [opened] = openFilesBelow(this.#paths)
     if (opened !== undefined)
-      throw new Refusal('Usage', `${openFileText(opened)}, but the data has to be copied back to that location`, {
+      throw new Refusal('Usage', `${describeOpenFile(opened)}, but the data has to be copied back to that location`, {
         fix: 'stop that process'
       })
     checkMounts(this.#paths)
@@ -389,7 +389,7 @@ export class ServiceAdoption {
 
   #pairsToPeer(): Pair[] {
     const { data, name, plan } = this.#init
-    const owner = ownerOf(data)
+    const owner = findInheritedOwner(data)
     return plan.sources.flatMap((one) =>
       withCompanions({ from: one.path, to: placeIn(copyOf(data, name), one), owner })
     )
@@ -410,7 +410,11 @@ export class ServiceAdoption {
       )
     const directory = join(data, 'objects', name, place)
     return this.#init.plan.sources.flatMap((one) =>
-      withCompanions({ from: placeIn(directory, one), to: one.path, owner: this.#owner ?? ownerOf(one.path) })
+      withCompanions({
+        from: placeIn(directory, one),
+        to: one.path,
+        owner: this.#owner ?? findInheritedOwner(one.path)
+      })
     )
   }
 
@@ -448,10 +452,10 @@ export class ServiceAdoption {
   async #copyAhead(copy: () => Promise<Mirrored>): Promise<Mirrored> {
     const { say } = this.#init
     const first = await copy()
-    say(`copied ${sayBytes(first.bytes)} in ${formatTime(first.ms)}`)
+    say(`copied ${sayBytes(first.bytes)} in ${formatElapsed(first.ms)}`)
     const last = await catchUp(first, async () => {
       const next = await copy()
-      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${formatTime(next.ms)}`)
+      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${formatElapsed(next.ms)}`)
       return next
     })
     this.#bytes = last.bytes
@@ -460,10 +464,10 @@ export class ServiceAdoption {
 
   #checkPause({ ms }: Mirrored): void {
     const { atMostMs, say } = this.#init
-    const text = `the pause will take about ${formatTime(ms)} for the final copy, plus the time to stop and start`
+    const text = `the pause will take about ${formatElapsed(ms)} for the final copy, plus the time to stop and start`
     say(text)
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `${text}, which exceeds --at-most ${formatTime(atMostMs)}; nothing was stopped`, {
+    throw new Refusal('Usage', `${text}, which exceeds --at-most ${formatElapsed(atMostMs)}; nothing was stopped`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
   }
@@ -472,7 +476,7 @@ export class ServiceAdoption {
     const { atMostMs } = this.#init
     const ms = performance.now() - begun
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `the copy was not complete within --at-most ${formatTime(atMostMs)}`, {
+    throw new Refusal('Usage', `the copy was not complete within --at-most ${formatElapsed(atMostMs)}`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
   }
@@ -540,7 +544,7 @@ export class ServiceAdoption {
       const saving = this.#listeners.filter((pid) => !isEnding(pid)).map((pid) => `process ${pid} is still running`)
       return [
         ...left.map((pid) => `process ${pid} of ${unit} is still running`),
-        ...opened.map(openFileText),
+        ...opened.map(describeOpenFile),
         ...saving
       ]
     }, boundMs)
@@ -564,7 +568,7 @@ export class ServiceAdoption {
    */
   async #run(flag: string, command: string): Promise<string | undefined> {
     const { data, name } = this.#init
-    const failure = await runCommand(command, join(makeRecords(data, name), `${flag}.log`))
+    const failure = await runCommand(command, join(makeJournalDirectory(data, name), `${flag}.log`))
     if (failure !== undefined) this.#notes.add(`--${flag} failed: ${failure}`)
     return failure
   }
@@ -657,8 +661,8 @@ const portOf = (listener: string): number | undefined => {
 }
 
 /** Returns the owner for new files at a path, which is the owner of its nearest existing ancestor. */
-function ownerOf(path: string): Owner {
-  const { uid, gid } = statSync(existingOf(path))
+function findInheritedOwner(path: string): Owner {
+  const { uid, gid } = statSync(findExistingAncestor(path))
   return { uid, gid }
 }
 

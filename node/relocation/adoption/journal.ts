@@ -77,7 +77,7 @@ const FILE = 'journal.json'
 const RECORDS = '/var/lib/upstart-adoptions'
 
 /** Returns the directory that holds the journal and the output of the journal's commands. */
-export function recordsOf(data: string, name: string): string {
+export function findJournalDirectory(data: string, name: string): string {
   const directory = directoryOf(data, name)
   if (process.geteuid?.() !== 0 || belongsToRoot(directory)) return directory
   const place = createHash('sha256').update(realpathSync(data)).digest('hex').slice(0, 12)
@@ -85,7 +85,7 @@ export function recordsOf(data: string, name: string): string {
 }
 
 export function readJournal(data: string, name: string): KnownJournal | undefined {
-  const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
+  const [directory, records] = [directoryOf(data, name), findJournalDirectory(data, name)]
   const isOfPeer = records === directory || asPeer(data, (at) => existsSync(join(directoryOf(at, name), FILE)))
   // Without the pointer, root's journal is stale: the data directory has been deleted, and a new peer now uses the same path.
   if (!isOfPeer) return undefined
@@ -118,7 +118,7 @@ export function enterStep(
   step: Step
 ): void {
   const { sources, port, addresses, commands, unit, owner, bytes, untouchedSince } = plan
-  const [directory, records] = [directoryOf(data, name), recordsOf(data, name)]
+  const [directory, records] = [directoryOf(data, name), findJournalDirectory(data, name)]
   const since = new Date().toISOString()
   const journal: Journal = {
     format: 1,
@@ -133,14 +133,14 @@ export function enterStep(
     bytes,
     untouchedSince
   }
-  if (records !== directory) writeJson(join(makeRecords(data, name), FILE), journal)
+  if (records !== directory) writeJson(join(makeJournalDirectory(data, name), FILE), journal)
   const forPeer: Journal | Pointer = records === directory ? journal : { format: 2, records, step }
   asPeer(data, (at) => writeJson(join(directoryOf(at, name), FILE), forPeer))
 }
 
-/** Creates the directory given by `recordsOf` if necessary, and returns it. */
-export function makeRecords(data: string, name: string): string {
-  const records = recordsOf(data, name)
+/** Creates the directory given by `findJournalDirectory` if necessary, and returns it. */
+export function makeJournalDirectory(data: string, name: string): string {
+  const records = findJournalDirectory(data, name)
   if (records !== directoryOf(data, name)) makeDirectories(records, 0o700)
   return records
 }
@@ -179,11 +179,11 @@ const lockFile = (data: string, name: string): string => join(directoryOf(data, 
  */
 export function isInterrupted(data: string, name: string): boolean {
   const step = readJson<Journal | Pointer>(join(directoryOf(data, name), FILE))?.step
-  return (step === 'stopping' || step === 'installing' || step === 'restarting') && !isAtWork(data, name)
+  return (step === 'stopping' || step === 'installing' || step === 'restarting') && !isCommandRunning(data, name)
 }
 
 /** Returns whether an `upstart adopt` command is currently running. The peer calls this. */
-export function isAtWork(data: string, name: string): boolean {
+export function isCommandRunning(data: string, name: string): boolean {
   const lock = tryLock(lockFile(data, name), statSync(data), data)
   lock?.close()
   return lock === undefined

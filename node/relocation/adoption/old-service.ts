@@ -41,17 +41,17 @@ export function hiddenProcesses(paths: readonly string[]): string | undefined {
   return 'the data belongs to another user, whose processes only root can inspect'
 }
 
-export const openFileText = ({ pid, name, file }: OpenFile): string => `process ${pid} (${name}) has ${file} open`
+export const describeOpenFile = ({ pid, name, file }: OpenFile): string => `process ${pid} (${name}) has ${file} open`
 
 /** Returns the systemd unit of a process, or undefined if the process has exited or belongs to no unit. */
-export function unitOf(pid: number): string | undefined {
+export function findUnitOfProcess(pid: number): string | undefined {
   const groups = readProcessFile(pid, 'cgroup', 'utf8')
   // If both cgroup v1 and v2 are mounted, only one of their lines names the unit.
   return /\/([^/\n]+\.service)(?:\/|$)/m.exec(groups)?.[1]
 }
 
 /** Returns the processes of a unit. With `KillMode=process`, some may survive after the unit has stopped. */
-export const processesOfUnit = (unit: string): number[] => processIds().filter((pid) => unitOf(pid) === unit)
+export const processesOfUnit = (unit: string): number[] => processIds().filter((pid) => findUnitOfProcess(pid) === unit)
 
 /**
  * Returns the user of a running service, or undefined if it is root or cannot be determined. The owner of the directory is not

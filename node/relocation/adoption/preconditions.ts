@@ -11,14 +11,14 @@ import { unescapeMountField } from '../../os/open-files.ts'
 import { runProgram } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import type { Journal } from './journal.ts'
-import { unitOf } from './old-service.ts'
+import { findUnitOfProcess } from './old-service.ts'
 
 /** @throws Refusal `NoSpace` if there is not enough room for the data that has not been copied yet */
 export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
   const missing = new Map<string, number>()
   for (const { from, to } of pairs) {
-    const place = existingOf(to)
-    missing.set(place, (missing.get(place) ?? 0) + (await bytesOf(from)) - (await bytesOf(to)))
+    const place = findExistingAncestor(to)
+    missing.set(place, (missing.get(place) ?? 0) + (await measureBytes(from)) - (await measureBytes(to)))
   }
   for (const [place, bytes] of missing) {
     const free = freeBytes(place)
@@ -54,9 +54,10 @@ export function checkMounts(paths: readonly string[], table = '/etc/fstab'): voi
 }
 
 /** Returns the path itself if it exists, and otherwise its nearest existing ancestor. */
-export const existingOf = (path: string): string => (existsSync(path) ? path : existingOf(dirname(path)))
+export const findExistingAncestor = (path: string): string =>
+  existsSync(path) ? path : findExistingAncestor(dirname(path))
 
-async function bytesOf(path: string): Promise<number> {
+async function measureBytes(path: string): Promise<number> {
   const status = statSync(path, { throwIfNoEntry: false })
   if (status === undefined) return 0
   return status.isDirectory() ? await sizeOf(path) : allocatedBytes(status)
@@ -68,7 +69,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
   const holders = holdersOf(port)
   const isSystemd = ({ pid, name }: Holder): boolean => pid === 1 && name === 'systemd'
   if (holders.some(isSystemd)) {
-    const socket = await socketUnitOf(port)
+    const socket = await findSocketUnit(port)
     if (socket === undefined || commands.stop.includes(socket)) return
     throw new Refusal(
       'Usage',
@@ -78,7 +79,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
   }
   if (unit === undefined) return
   for (const { pid, name } of holders) {
-    const other = unitOf(pid)
+    const other = findUnitOfProcess(pid)
     // The process may be gone already, because a forking server has short-lived children.
     if (other === unit || !existsSync(`/proc/${pid}`)) continue
     const [whose, fix] =
@@ -90,7 +91,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
 }
 
 /** Returns the socket unit that listens on a port, according to `systemctl list-sockets`. */
-async function socketUnitOf(port: number): Promise<string | undefined> {
+async function findSocketUnit(port: number): Promise<string | undefined> {
   const { stdout } = await runProgram('systemctl', ['list-sockets', '--full', '--plain', '--no-legend'])
   const line = stdout.split('\n').find((one) => one.trim().split(/\s+/)[0]?.endsWith(`:${port}`))
   return line?.trim().split(/\s+/)[1]

@@ -34,10 +34,10 @@ export async function planUnit(name: string): Promise<UnitPlan> {
   if (!/^[\w@.:\\-]+$/.test(name))
     throw new Refusal('Usage', `--unit ${name}: expected the name of a systemd unit, such as notes.service`)
   const unit = await readUnit(name)
-  const obstacle = obstacleTo(unit)
+  const obstacle = findObstacle(unit)
   if (obstacle !== undefined) throw new Refusal('Usage', `--unit ${name}: ${obstacle}`)
   const triggers = await Promise.all(namesIn(unit.TriggeredBy).map(readUnit))
-  return planOf(unit, triggers)
+  return buildUnitPlan(unit, triggers)
 }
 
 async function readUnit(name: string): Promise<Unit> {
@@ -48,7 +48,7 @@ async function readUnit(name: string): Promise<Unit> {
 
 const namesIn = (list: string): string[] => list.split(' ').filter((name) => name !== '')
 
-function obstacleTo({ LoadState, UnitFileState, Transient }: Unit): string | undefined {
+function findObstacle({ LoadState, UnitFileState, Transient }: Unit): string | undefined {
   if (LoadState === 'masked' || UnitFileState.startsWith('masked')) return 'it is masked; run "systemctl unmask" first'
   if (LoadState !== 'loaded') return `systemd cannot load it (${LoadState}); see "systemctl status"`
   // A transient unit disappears when it stops.
@@ -57,7 +57,7 @@ function obstacleTo({ LoadState, UnitFileState, Transient }: Unit): string | und
   return undefined
 }
 
-export function planOf(unit: Unit, triggers: readonly Unit[]): UnitPlan {
+export function buildUnitPlan(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   const all = [unit, ...triggers]
   const names = (units: readonly Unit[]): string => units.map(({ Id }) => `'${Id}'`).join(' ')
   const active = all.filter(({ ActiveState }) => /^(active|activating|reloading)$/.test(ActiveState))

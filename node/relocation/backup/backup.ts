@@ -108,7 +108,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
     data: resolve(data),
     peer: store.peer,
     fleet: store.fleet,
-    objects: versionsOf(store, draft),
+    objects: describeObjects(store, draft),
     ...(Object.keys(paths).length === 0 ? {} : { configuration: paths }),
     ...(spareBundles.length === 0 ? {} : { spareBundles })
   }
@@ -246,7 +246,7 @@ const isPeerPath = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)
 const upgradeFingerprint = ({ objects }: StoredPeer): string =>
   JSON.stringify(objects.map(({ object, current, phase }) => [object, current, phase]))
 
-function versionsOf(store: StoredPeer, draft: string): About['objects'] {
+function describeObjects(store: StoredPeer, draft: string): About['objects'] {
   const versions: About['objects'] = {}
   for (const one of store.installed) {
     const { version, attempt } = one.current

@@ -3,19 +3,19 @@
  * metadata consists of `backup.json` and `SHA256SUMS`, which `sha256sum --check` can also verify. Very sparse files are listed
  * in `DATASUMS` instead, with checksums that cover only their data. Paths are byte paths.
  */
-import { isUtf8 } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { existsSync, fstatSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
+import { bytePath, shownPath } from '../../files/byte-paths.ts'
 import { BLOCK_BYTES, dataIn, isZero, partsOf, readPart } from '../../files/file-contents.ts'
 import { openReadable, walk, withPlace } from '../../files/held-directory.ts'
 import { allocatedBytes } from '../../files/state-files.ts'
 import { yieldTurn } from '../../os/event-loop.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import { isReadableByEarlierReleases } from './earlier-releases.ts'
 
 const ABOUT = 'backup.json'
 const SUMS = 'SHA256SUMS'
@@ -91,13 +91,6 @@ export function readAbout(backup: string): About {
     }
   )
 }
-
-/**
- * Returns whether earlier releases can read this name from a checksum list. They assume UTF-8, and treat U+2028 and U+2029 as
- * line ends.
- */
-const isReadableByEarlierReleases = (path: string): boolean =>
-  isUtf8(systemPath(path)) && !/\xe2\x80[\xa8\xa9]/.test(path)
 
 /**
  * Verifies a copy of a backup against the backup's checksums.

@@ -10,10 +10,10 @@ import { Refusal } from '../../../src/errors.ts'
 import { ProcessRecords, processesOf } from '../../host/orphans.ts'
 import { takeTurn } from '../../host/pause-turn.ts'
 import { isMarked, markOfHost } from '../../host/process-mark.ts'
-import { openFilesBelow } from '../../os/open-files.ts'
 import { pollUntil } from '../../os/polling.ts'
 import { askPs, isStopped, signal, type TaskCounts, taskCounts } from '../../os/processes.ts'
 import { obstacle } from '../../os/system-errors.ts'
+import { findUnmarkedProcesses } from './earlier-releases.ts'
 
 const POLL_MS = 2
 /** A process stops immediately unless it is waiting for disk I/O. */
@@ -93,9 +93,7 @@ async function runningProcesses(data: string, known: readonly number[] = [], sin
   if (process.platform !== 'linux') return leaders.map((pid) => -pid)
   const found = await processesOf(markOfHost(directory), [...leaders, ...known], since)
   if (since !== undefined || leaders.every(isMarked)) return found
-  // The peer runs a release that does not mark processes. Find detached processes by the files that they have open for writing.
-  const writers = openFilesBelow([join(data, 'objects')], true).map(({ pid }) => pid)
-  return [...new Set([...found, ...writers])]
+  return [...new Set([...found, ...findUnmarkedProcesses(data)])]
 }
 
 /**

@@ -91,8 +91,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
       if (!isReached) mkdirSync(draft, { mode: 0o700 })
       const writer = isReached ? owner : ROOT
       say('copying')
-      const copy = (pairs: Pair[]) => mirror(pairs, { owner: writer, bases: [data], moves: movesOf(about, data) })
-      await copy(pairsOf(backup, draft))
+      const copy = (pairs: Pair[]) => mirror(pairs, { owner: writer, bases: [data], moves: planRedirects(about, data) })
+      await copy(planCopy(backup, draft))
       say('comparing checksums')
       await verify(backup, draft)
       // The configuration was copied only so that it could be verified.
@@ -139,7 +139,8 @@ async function enter(data: string, draft: string): Promise<void> {
 }
 
 /** If the backup is restored to a different directory, redirects the absolute symlinks that point into the old data directory. */
-const movesOf = ({ data: from }: About, to: string): Move[] => (from === undefined || from === to ? [] : [{ from, to }])
+const planRedirects = ({ data: from }: About, to: string): Move[] =>
+  from === undefined || from === to ? [] : [{ from, to }]
 
 /**
  * Creates the data directory if it is missing, and returns its owner, who will run the peer.
@@ -181,7 +182,7 @@ function makeOwnedDirectory(directory: string, wanted: Owner | undefined): Owner
   return { uid, gid }
 }
 
-function pairsOf(backup: string, draft: string): Pair[] {
+function planCopy(backup: string, draft: string): Pair[] {
   const names = readdirSync(backup).filter((name) => !OWN_FILES.has(name))
   const stranger = names.find((name) => name !== CONFIGURATION && !PEER_FILES.includes(name))
   if (stranger !== undefined)

@@ -16,7 +16,7 @@ import { showUnit } from '../../os/systemd-unit.ts'
 const RETURNED = 'returned.txt'
 
 /** Returns the line in a unit file that checks for the marker. @param directory the directory of the export */
-export const conditionOf = (directory: string): string =>
+export const formatCondition = (directory: string): string =>
   `ConditionPathExists=!${join(directory, RETURNED).replaceAll('%', '%%')}`
 
 /** Durably blocks the units of an export. @param units the names of their files in the export @returns notes for the operator */
@@ -38,8 +38,8 @@ export async function blockUnits(directory: string, units: readonly string[]): P
 /** Adds the condition to a unit that lacks it, because an earlier release wrote the unit or the export was moved. */
 async function addCondition(file: string, directory: string): Promise<void> {
   const text = existsSync(file) ? readFileSync(file, 'utf8') : undefined
-  if (text === undefined || text.split('\n').includes(conditionOf(directory))) return
-  await writeWhole(file, Buffer.from(`${text}\n[Unit]\n${conditionOf(directory)}\n`))
+  if (text === undefined || text.split('\n').includes(formatCondition(directory))) return
+  await writeWhole(file, Buffer.from(`${text}\n[Unit]\n${formatCondition(directory)}\n`))
 }
 
 /** Stops and disables a unit of this export, which also frees its name for the next export. */

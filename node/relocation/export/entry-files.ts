@@ -56,10 +56,10 @@ export function writeEntries(
   const own = state.space(spaceOf('current', 0))
   const groups = groupsOf(own)
   const unreadable: Line[] = []
-  const entries = to.entries === undefined ? 0 : writeLines(to.entries, entriesOf(own, groups, code, unreadable))
+  const entries = to.entries === undefined ? 0 : writeLines(to.entries, readClassEntries(own, groups, code, unreadable))
   return {
     entries,
-    others: writeLines(to.others, othersOf(state, own, version, unreadable), false),
+    others: writeLines(to.others, readOtherEntries(state, own, version, unreadable), false),
     unreadable: unreadable.length,
     groups: groups.filter((one) => one !== null)
   }
@@ -72,7 +72,7 @@ export const groupsOf = (own: KeyValueStore): (string | null)[] => [
 ]
 
 /** Yields the entries of the class. @param unreadable collects the values that cannot be converted to the current form */
-function* entriesOf(
+function* readClassEntries(
   own: KeyValueStore,
   groups: readonly (string | null)[],
   code: ClassCode,
@@ -111,7 +111,7 @@ function* inBatches<Item>(items: Iterable<Item>): Iterable<Item[]> {
 }
 
 /** Yields the unreadable values, the state of simulation objects, and the extra data that forms keep for other versions. */
-function* othersOf(
+function* readOtherEntries(
   state: ObjectState,
   own: KeyValueStore,
   version: number,

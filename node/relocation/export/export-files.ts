@@ -38,7 +38,7 @@ const aboutSchema = z.looseObject({
   )
 })
 
-export type About = z.infer<typeof aboutSchema>
+export type ExportMetadata = z.infer<typeof aboutSchema>
 
 /** Records that the exported services may be changing their copy of the data without the peer's knowledge. */
 export interface Mark {
@@ -53,10 +53,11 @@ export interface Mark {
   isHalfReturned?: boolean
 }
 
-export const writeAbout = (directory: string, about: About): void => writeJson(join(directory, ABOUT), about)
+export const writeExportMetadata = (directory: string, about: ExportMetadata): void =>
+  writeJson(join(directory, ABOUT), about)
 
 /** @throws Refusal */
-export function readAbout(directory: string): About {
+export function readExportMetadata(directory: string): ExportMetadata {
   const parsed = aboutSchema.safeParse(readJson(join(directory, ABOUT)))
   if (parsed.success) return parsed.data
   throw new Refusal('Usage', `${directory} is not an export that this release can read`, {

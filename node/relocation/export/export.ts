@@ -26,12 +26,12 @@ import { readJournal } from '../adoption/journal.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
 import { type WrittenEntries, writeEntries } from './entry-files.ts'
 import { ExportDraft, STORES } from './export-draft.ts'
-import { type About, mark, writeAbout } from './export-files.ts'
+import { type ExportMetadata, mark, writeExportMetadata } from './export-files.ts'
 import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
 import { digestOfClass, type PackedProgram, programIn, serverIn } from './packed-program.ts'
 import { type ClassCode, convertValues } from './replicated-values.ts'
 import { missingFiles } from './server-files.ts'
-import { type ServiceUnit, serverUnitOf, unitOf } from './service-unit.ts'
+import { buildProgramUnit, buildServerUnit, type ServiceUnit } from './service-unit.ts'
 
 export interface ExportInit {
   /** The data directory of the peer. */
@@ -115,7 +115,7 @@ export class Export {
     say('copying what has changed')
     const { leftOut, unkept } = await this.#copy(plans)
     const at = new Date().toISOString()
-    const about: About = {
+    const about: ExportMetadata = {
       format: 1,
       at,
       peer: held.peer,
@@ -132,7 +132,7 @@ export class Export {
       chmodSync(plan.directory, 0o700)
     }
     await removeTree(join(this.draft.path, STORES))
-    writeAbout(this.draft.path, about)
+    writeExportMetadata(this.draft.path, about)
     await syncTree(this.draft.path)
     checkAway(data, held, await readHeld(data))
     const services = objects.flatMap(({ className, unit }) => (unit === null ? [] : [className]))
@@ -202,23 +202,26 @@ export class Export {
   }
 
   /** Returns the unit of a program or server together with the path of its data in the export, or undefined for a class. */
-  #unitOf({ held, program, server, owner }: Plan, { peer, group }: HeldData): [ServiceUnit, string] | undefined {
+  #buildUnit({ held, program, server, owner }: Plan, { peer, group }: HeldData): [ServiceUnit, string] | undefined {
     const { className: name, version } = held
     const { to, ports } = this.#init
     const home = join(to, name)
     const init = { name, version, peer, group, exported: to, directory: home, state: home, user: findUserName(owner) }
-    if (server !== undefined) return [serverUnitOf(init, server.recipe), name]
+    if (server !== undefined) return [buildServerUnit(init, server.recipe), name]
     if (program === undefined) return undefined
     // After a rollback, clients still use the listener of the version that the rollback restored.
     const port = ports(name, version) ?? ports(name, releaseOf(held.module) ?? version)
     const own = { ...init, program: program.program, port }
-    if (program.program.directory !== undefined) return [unitOf(own), name]
-    return [unitOf({ ...own, directory: join(home, 'program'), state: join(home, 'state') }), join(name, 'state')]
+    if (program.program.directory !== undefined) return [buildProgramUnit(own), name]
+    return [
+      buildProgramUnit({ ...own, directory: join(home, 'program'), state: join(home, 'state') }),
+      join(name, 'state')
+    ]
   }
 
   /** Returns the reasons why the exported service could not start. @throws Refusal if the code that converts a class's values cannot run */
   #verify(plan: Plan, peer: HeldData): string[] {
-    const [unit] = this.#unitOf(plan, peer) ?? []
+    const [unit] = this.#buildUnit(plan, peer) ?? []
     const { className, isReplicated } = plan.held
     if (unit === undefined) {
       if (isReplicated) convertValues(this.#codeOf(plan.held), [])
@@ -229,13 +232,13 @@ export class Export {
     return [...missing, ...unit.obstacles].map((cause) => `the exported unit of ${className} cannot start: ${cause}`)
   }
 
-  #write(plan: Plan, peer: HeldData, about: About, notes: string[]): ExportedObject {
+  #write(plan: Plan, peer: HeldData, about: ExportMetadata, notes: string[]): ExportedObject {
     const { held, server, directory } = plan
     const { object, className, version, attempt } = held
     const of = { class: className, version, attempt }
     const written = server === undefined ? this.#writeEntries(plan) : undefined
     if (written !== undefined) notes.push(...describeEntries(className, written))
-    const [unit, data] = this.#unitOf(plan, peer) ?? []
+    const [unit, data] = this.#buildUnit(plan, peer) ?? []
     if (unit === undefined) {
       const code = digestOfClass(join(held.bundle, held.module))
       about.objects[object] = { ...of, data: join(className, 'files'), unit: null, code }

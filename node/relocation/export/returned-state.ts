@@ -17,11 +17,11 @@ import { openFilesBelow } from '../../os/open-files.ts'
 import { processIds, readProcessLink } from '../../os/processes.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
-import { openFileText } from '../adoption/old-service.ts'
+import { describeOpenFile } from '../adoption/old-service.ts'
 import { checkSpace } from '../adoption/preconditions.ts'
 import { blockUnits } from './blocked-units.ts'
 import { groupsOf } from './entry-files.ts'
-import { type About, mark, readAbout, readMark } from './export-files.ts'
+import { type ExportMetadata, mark, readExportMetadata, readMark } from './export-files.ts'
 import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
 import { digestOfClass } from './packed-program.ts'
 import { takeOut } from './stopped-peer.ts'
@@ -46,7 +46,7 @@ export interface ReturnInit {
 export async function takeDataBack(init: ReturnInit): Promise<string[]> {
   const { data, from } = init
   checkPeerExists(data)
-  const about = readAbout(from)
+  const about = readExportMetadata(from)
   const held = await readHeld(data)
   if (about.peer === held.peer) {
     checkStopped(about, from)
@@ -87,12 +87,12 @@ export async function abandonExport(data: string): Promise<string[]> {
     return [
       `${to} is gone. If it was moved, disable its units, or they will take the ports of ${services.join(', ')} at the next boot`
     ]
-  const about = readAbout(to)
+  const about = readExportMetadata(to)
   checkStopped(about, to)
   return await blockServices(about, to)
 }
 
-async function blockServices(about: About, from: string): Promise<string[]> {
+async function blockServices(about: ExportMetadata, from: string): Promise<string[]> {
   const notes = await blockUnits(from, listUnits(about))
   // A service may have started just before the block.
   checkStopped(about, from)
@@ -104,14 +104,14 @@ async function checkCopy(pairs: readonly Pair[]): Promise<void> {
   await checkSpace(pairs.filter((one) => existsSync(one.from)))
 }
 
-async function copy({ data, from }: ReturnInit, { at }: About, pairs: readonly Pair[]): Promise<void> {
+async function copy({ data, from }: ReturnInit, { at }: ExportMetadata, pairs: readonly Pair[]): Promise<void> {
   const known = { format: 1 as const, at, to: from, services: readMark(data)?.services ?? [] }
   mark(data, { ...known, isHalfReturned: true })
   await mirror(pairs, { moves: pairs, keepsPackages: true, bases: [data, from, tmpdir()] })
   mark(data, known)
 }
 
-function checkStopped(about: About, from: string): void {
+function checkStopped(about: ExportMetadata, from: string): void {
   const units = listUnits(about)
   const user = units.length === 0 ? undefined : findProcessUsing(realpathSync(from))
   if (user !== undefined)
@@ -120,10 +120,10 @@ function checkStopped(about: About, from: string): void {
     })
 }
 
-const servicesOf = ({ objects }: About) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
-const listUnits = (about: About): string[] => servicesOf(about).map(([, { unit }]) => unit!)
+const servicesOf = ({ objects }: ExportMetadata) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
+const listUnits = (about: ExportMetadata): string[] => servicesOf(about).map(([, { unit }]) => unit!)
 
-function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
+function ownPairs(about: ExportMetadata, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
   if (!held.isAway) throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'omit --from' })
   if (servicesOf(about).length > 0 && held.incarnation !== about.incarnation && !isReplaced)
     throw new Refusal(
@@ -147,8 +147,8 @@ function ownPairs(about: About, held: HeldData, { data, from, isReplaced }: Retu
  * a server or a replicated class, returns a Refusal that explains another way to import the data.
  */
 function otherPairs(
-  one: About['objects'][string],
-  about: About,
+  one: ExportMetadata['objects'][string],
+  about: ExportMetadata,
   held: HeldData,
   { data, from, isReplaced, isSameFormat }: ReturnInit,
   scratch: string
@@ -199,7 +199,7 @@ function otherPairs(
  * code must match.
  * @throws Refusal
  */
-function checkFormat(exported: About['objects'][string], found: HeldObject, isSameFleet: boolean): void {
+function checkFormat(exported: ExportMetadata['objects'][string], found: HeldObject, isSameFleet: boolean): void {
   const { class: name, version, code } = exported
   if (isSameFleet && version === found.version) return
   // The exports of earlier releases do not identify the code.
@@ -247,7 +247,7 @@ function extractOwnEntries(exported: string, scratch: string): string | undefine
 /** Describes a process that is using the directory. Working directories are checked too, because a service may have no file open. */
 function findProcessUsing(directory: string): string | undefined {
   const [opened] = openFilesBelow([directory])
-  if (opened !== undefined) return openFileText(opened)
+  if (opened !== undefined) return describeOpenFile(opened)
   const pid = processIds().find((one) => one !== process.pid && isWithin(readProcessLink(one, 'cwd'), directory))
   return pid === undefined ? undefined : `process ${pid} is running`
 }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import type { SettingProblem } from '../../../node/config/setting-problems.ts'
-import { namesOf, OwnAnnex, roomGrade, stepOf } from '../../../node/daemon/own-annex.ts'
+import { OwnAnnex, resolveNames, roomGrade, roundToStep } from '../../../node/daemon/own-annex.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
 
@@ -184,14 +184,14 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
   })
 
   it('a name is the configured one, and the one before stays known', () => {
-    assert.deepEqual(namesOf('web-2', new Map()), { name: 'web-2' })
+    assert.deepEqual(resolveNames('web-2', new Map()), { name: 'web-2' })
     const before = new Map([['name', { name: 'web-1' }]])
-    assert.deepEqual(namesOf('web-2', before), { name: 'web-2', formerName: 'web-1' })
+    assert.deepEqual(resolveNames('web-2', before), { name: 'web-2', formerName: 'web-1' })
     const since = new Map([['name', { name: 'web-2', formerName: 'web-1' }]])
-    assert.deepEqual(namesOf('web-2', since), { name: 'web-2', formerName: 'web-1' })
+    assert.deepEqual(resolveNames('web-2', since), { name: 'web-2', formerName: 'web-1' })
   })
 
   it('steps', () => {
-    assert.deepEqual([0, 1, 4, 7, 19, 29, 99, 100, 4711].map(stepOf), [0, 1, 3, 5, 10, 20, 50, 100, 3000])
+    assert.deepEqual([0, 1, 4, 7, 19, 29, 99, 100, 4711].map(roundToStep), [0, 1, 3, 5, 10, 20, 50, 100, 3000])
   })
 })

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import type { Client } from '../../../../node/index.ts'
-import { type Journal, readJournal, recordsOf } from '../../../../node/relocation/adoption/journal.ts'
+import { findJournalDirectory, type Journal, readJournal } from '../../../../node/relocation/adoption/journal.ts'
 import type { DaemonInit } from '../../../harness/daemons.ts'
 import { type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
 import { NOTES, NotesService, NotesWriter, notes } from '../../../harness/notes-service.ts'
@@ -176,7 +176,7 @@ export class Host {
 
   async end(): Promise<void> {
     // Root keeps some journals outside of the data directory.
-    const records = recordsOf(this.data, 'Notes')
+    const records = findJournalDirectory(this.data, 'Notes')
     if (!records.startsWith(this.data)) removeDirectory(records)
     await this.writer.end()
     await this.fleet.close()

@@ -20,11 +20,11 @@ import { withRightsOf } from '../../../../node/files/owner-rights.ts'
 import { directoryOf } from '../../../../node/relocation/adoption/adoption-directory.ts'
 import {
   enterStep,
+  findJournalDirectory,
   isInterrupted,
   type Journal,
   lockAdoption,
-  readJournal,
-  recordsOf
+  readJournal
 } from '../../../../node/relocation/adoption/journal.ts'
 import { answerRequest, askPeer, type View } from '../../../../node/relocation/adoption/peer-requests.ts'
 import { until } from '../../../harness/fleet.ts'
@@ -84,7 +84,7 @@ describe('Z6: the journal of an adoption', () => {
       chmodSync(data, 0o755)
     })
     afterEach(() => {
-      if (process.getuid?.() === 0) rmSync(recordsOf(data, 'Notes'), { recursive: true, force: true })
+      if (process.getuid?.() === 0) rmSync(findJournalDirectory(data, 'Notes'), { recursive: true, force: true })
     })
 
     it('what that user can write is not trusted', () => {
@@ -105,7 +105,7 @@ describe('Z6: the journal of an adoption', () => {
 
     it('it lies where only root writes; the user is told so', () => {
       enterStep(data, 'Notes', plan, 'stopping')
-      assert.equal(recordsOf(data, 'Notes').startsWith(data), false)
+      assert.equal(findJournalDirectory(data, 'Notes').startsWith(data), false)
       const { journal, isForeign } = readJournal(data, 'Notes')!
       assert.deepEqual([journal.step, journal.commands, isForeign], ['stopping', commands, false])
       withRightsOf({ uid: USER, gid: USER }, () =>
@@ -126,7 +126,7 @@ describe('Z6: the journal of an adoption', () => {
       mkdirSync(directoryOf(volume, 'Notes'), { recursive: true })
       for (const path of [volume, join(volume, 'adoptions'), directoryOf(volume, 'Notes')]) chownSync(path, USER, USER)
       chmodSync(above, 0o700)
-      const records = recordsOf(volume, 'Notes')
+      const records = findJournalDirectory(volume, 'Notes')
       const lock = lockAdoption(volume, 'Notes')
       try {
         enterStep(volume, 'Notes', plan, 'copying')

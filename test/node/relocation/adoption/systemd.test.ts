@@ -1,6 +1,6 @@
 /** SPEC Z9: what `--unit` stands for. `scripts/hosts --on services` runs it on a host with systemd. */
 import assert from 'node:assert/strict'
-import { planOf, type Unit } from '../../../../node/relocation/adoption/systemd.ts'
+import { buildUnitPlan, type Unit } from '../../../../node/relocation/adoption/systemd.ts'
 
 const unit = (Id: string, more: Partial<Unit> = {}): Unit => ({
   ...{ Id, LoadState: 'loaded', ActiveState: 'active', UnitFileState: 'enabled', Transient: 'no' },
@@ -13,26 +13,26 @@ describe('Z9: the commands for a systemd unit', () => {
   const socket = unit('notes.socket')
 
   it('service and socket are kept from starting, and stop together', () => {
-    const { commands } = planOf(service, [socket])
+    const { commands } = buildUnitPlan(service, [socket])
     for (const name of ['notes.service', 'notes.socket'])
       assert.match(commands.disable, new RegExp(`'ConditionPathExists=!/' > '/etc/systemd/system/${name}\\.d/`))
     assert.match(commands.stop, /stop 'notes\.socket' 'notes\.service'$/)
   })
 
   it('what was active starts again', () => {
-    assert.equal(planOf(service, [socket]).commands.start, "systemctl start 'notes.socket'")
+    assert.equal(buildUnitPlan(service, [socket]).commands.start, "systemctl start 'notes.socket'")
     assert.equal(
-      planOf(unit('notes.service'), [socket]).commands.start,
+      buildUnitPlan(unit('notes.service'), [socket]).commands.start,
       "systemctl start 'notes.socket' 'notes.service'"
     )
   })
 
   it('no link of the unit is removed', () => {
-    const { disable, enable } = planOf(service, [socket]).commands
+    const { disable, enable } = buildUnitPlan(service, [socket]).commands
     assert.doesNotMatch(`${disable} ${enable}`, /systemctl (disable|enable|mask)/)
   })
 
   it('units that end with it are named', () => {
-    assert.match(planOf(unit('a.service', { BoundBy: 'b.service' }), []).notes[0]!, /^b\.service .*BindsTo=/)
+    assert.match(buildUnitPlan(unit('a.service', { BoundBy: 'b.service' }), []).notes[0]!, /^b\.service .*BindsTo=/)
   })
 })

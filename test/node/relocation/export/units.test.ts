@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { blockUnits } from '../../../../node/relocation/export/blocked-units.ts'
 import { programIn } from '../../../../node/relocation/export/packed-program.ts'
-import { unitOf } from '../../../../node/relocation/export/service-unit.ts'
+import { buildProgramUnit } from '../../../../node/relocation/export/service-unit.ts'
 import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
 import { startUnit } from './systemd.ts'
 
@@ -22,7 +22,7 @@ describe('the units of an export', () => {
     const command = ['sh', '-c', 'echo "$TOKEN $PORT" > seen']
     const program = objectProgramSchema.parse({ command, environment, http: true, listen: 3000 })
     const places = { exported: directory, directory, state: directory }
-    const unit = unitOf({
+    const unit = buildProgramUnit({
       name: 'Unknown',
       version: 1,
       program,
