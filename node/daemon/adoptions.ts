@@ -117,13 +117,13 @@ export class AdoptionRequests {
     if (step === 'given') return undefined
     const fix = `run: upstart adopt ${name} --data ${data}`
     if (step === 'returned')
-      return { grade: 'bad', cause: 'its data is being returned to the service', fix: `${fix} --undo` }
+      return { grade: 'bad', cause: 'the data of the class is being returned to the service', fix: `${fix} --undo` }
     if (this.#journal?.isInterrupted(data, name) === true) {
-      const cause = '"upstart adopt" was interrupted: possibly neither the service nor its class is running'
+      const cause = '"upstart adopt" was interrupted: the original service and its class may both be down'
       return { grade: 'bad', cause, fix }
     }
     const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
-    return { grade: 'poor', cause: `it waits for the data of the service on this host${last}`, fix }
+    return { grade: 'poor', cause: `the class is waiting for the data of the service on this host${last}`, fix }
   }
 
   async #answer(): Promise<void> {
@@ -360,5 +360,5 @@ const isForbidden = ({ cause }: Refusal): boolean => hasCode(cause, 'EACCES')
 /** The fix suggests a sysctl rather than a capability, because bubblewrap refuses to start with capabilities. */
 const lowPort = (port: number): Refusal =>
   new Refusal('Usage', `only root may listen on port ${port}`, {
-    fix: `allow unprivileged users to use the port: sysctl -w net.ipv4.ip_unprivileged_port_start=${port}, and add the same setting to /etc/sysctl.d`
+    fix: `to let other users listen on the port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}". Add the same setting to /etc/sysctl.d to make it permanent`
   })

@@ -135,7 +135,7 @@ export class BundleEffects {
 
   #table(bundle: string): BundleTable {
     for (const { manifest } of this.#init.entries()) if (manifest.bundle.sha256 === bundle) return manifest.bundle
-    throw new Error(`no entry names bundle ${bundle}`)
+    throw new Error(`no entry of the upgrade log refers to bundle ${bundle}`)
   }
 }
 

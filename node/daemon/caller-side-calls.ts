@@ -161,7 +161,9 @@ export class CallerSideCalls {
     const { method, args, callId, held, signal } = call
     for (const { version, entry, simulation } of placement.links)
       if (simulation !== 'subtype' && !this.#init.isReady(entry.manifest.bundle.sha256))
-        throw unavailable(`${nameOf(call)}: the bundle with the adapter for version ${version} is not here yet`)
+        throw unavailable(
+          `${nameOf(call)}: the bundle with the adapter for version ${version} has not reached this peer yet`
+        )
     const lease = await this.#processes.acquire(object, placement, leftMs(placeable), signal)
     const number = ++this.#lastRun
     const run: Run = { placeable, placement, lease, ended: new AbortController(), sent: false, failure: undefined }
@@ -190,7 +192,8 @@ export class CallerSideCalls {
     const { placeable, placement } = run
     const { className, version, entry, upgrade } = placement.delegate
     const { call, candidate, object } = placeable
-    if (run.sent) throw new CallError('NotStateless', `a second delegate call, ${className}.${method}`)
+    if (run.sent)
+      throw new CallError('NotStateless', `the adapter made a second delegate call, to ${className}.${method}`)
     const simulated = placement.links.at(-1)!.interface.methods[call.method]!.kind
     if (simulated === 'observer' && upgrade.interface.methods[method]?.kind !== 'observer')
       throw new CallError('ApplicationError', `${nameOf(call)} is an observer and may not call ${className}.${method}`)

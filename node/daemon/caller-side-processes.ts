@@ -87,7 +87,9 @@ export class CallerSideProcesses {
       return await unlessAborted(within(pooled.ready, timeoutMs, late), signal)
     } catch (error) {
       pooled.calls -= 1
-      throw error instanceof CallError ? error : unavailable(`the adapters of ${object}: ${errorMessage(error)}`)
+      throw error instanceof CallError
+        ? error
+        : unavailable(`the adapters of ${object} did not start: ${errorMessage(error)}`)
     }
   }
 

@@ -63,7 +63,9 @@ export async function startConfigured(
   options: Pick<PeerOptions, 'log' | 'failed' | 'left' | 'sources' | 'source' | 'checks'>
 ): Promise<StartedPeer> {
   const name = `--root ${configuration.root}`
-  const rootBytes = await readFile(configuration.root).catch(unreadable(name, 'make one with: upstart root new'))
+  const rootBytes = await readFile(configuration.root).catch(
+    unreadable(name, 'create a root file with "upstart root new"')
+  )
   ofFile(name, () => openTrust(rootBytes))
   return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
 }
@@ -200,7 +202,7 @@ class Daemon implements StartedPeer {
   async #watchReturn(): Promise<void> {
     const { options, listeners } = this.#parts
     const { log, data } = options
-    log.warn({ data }, `this peer has left its fleet; to return it: upstart return --data ${data}`)
+    log.warn({ data }, `this peer has left its fleet. To rejoin, run "upstart return --data ${data}"`)
     const { watchReturn } = await import('./return-request.ts')
     const rejoin = (): void => {
       log.info('this peer has rejoined its fleet')
@@ -235,7 +237,7 @@ class Daemon implements StartedPeer {
     const { log, data, left } = this.#parts.options
     log.info(
       { peer: this.id, data },
-      `this peer has left the fleet and keeps its data; to return it: upstart return --data ${data}`
+      `this peer has left the fleet and keeps its data. To rejoin, run "upstart return --data ${data}"`
     )
     this.#closeInBackground()
     left?.()

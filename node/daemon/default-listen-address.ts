@@ -78,7 +78,15 @@ export class Listening {
     const isFleetFar = [...known].some(({ addresses }) => addresses.some(isBeyondLoopback))
     if (!isFleetFar && this.#elsewhere.length === 0) return []
     const outer = this.#outer ?? hostAddresses()[0] ?? '/ip4/ADDRESS'
-    return [{ source, value: '', grade: 'bad', cause: ONLY_INWARD, fix: `give --listen ${outer}/tcp/${USUAL_PORT}` }]
+    return [
+      {
+        source,
+        value: '',
+        grade: 'bad',
+        cause: ONLY_INWARD,
+        fix: `start the peer with --listen ${outer}/tcp/${USUAL_PORT}`
+      }
+    ]
   }
 
   /** Watches the host's addresses and rebinds when they change. Returns a function that stops watching. */
@@ -161,7 +169,7 @@ async function ownHosts(multiaddrs: readonly string[]): Promise<string[]> {
 
 async function ownHostTowards(multiaddr: string): Promise<string> {
   const [, kind = '', host = ''] = multiaddr.split('/')
-  const late = () => new Error('the lookup of a name timed out')
+  const late = () => new Error('the DNS lookup timed out')
   const { address, family } = await within(
     lookup(host, { family: Number(/[46]$/.exec(kind)?.[0] ?? 0) }),
     LOOKUP_MS,

@@ -137,7 +137,7 @@ export class EarlyCopy {
     this.#phase = 'converting'
     void this.#object.ended.then(() => this.end())
     await this.#copy.copyFiles(progress)
-    const held = () => new StoreHeld(`a call has held the object for ${exactDuration(this.#heldMs)}`)
+    const held = () => new StoreHeld(`a call has held the lock of the object for ${exactDuration(this.#heldMs)}`)
     await within(this.#followed.listChanges(true), this.#heldMs, held)
     await this.#draining(async () => {
       await this.#copy.copyStore(progress)

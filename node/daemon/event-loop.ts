@@ -364,7 +364,7 @@ export class EventLoop {
       this.post({ type: 'schedule-answer', question, value })
     } catch (error) {
       const failure = errorMessage(error)
-      this.#init.logs.overlay.warn({ module, failure }, 'a custom schedule failed; the upgrade waits')
+      this.#init.logs.overlay.warn({ module, failure }, 'a custom schedule failed, so the upgrade keeps waiting')
       this.post({ type: 'schedule-answer', question, failure })
     }
   }
@@ -379,7 +379,7 @@ export class EventLoop {
 
 const notStored = (outcome: string): Refusal =>
   new Refusal('NoSpace', `the disk of this peer is full, and ${outcome}`, {
-    fix: 'free space there, or send the command to another peer'
+    fix: 'free some space on that disk, or send the command to another peer'
   })
 
 const stopping = (): Refusal =>

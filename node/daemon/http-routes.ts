@@ -106,7 +106,7 @@ export class HttpRoutes {
     const { refusal } = conflict
     if (refusal !== undefined) return { by: 'refusal', refusal }
     const resolved = core.resolve(className, version)
-    if (resolved === undefined) return unavailable(`this peer knows no version ${version} of ${className}`)
+    if (resolved === undefined) return unavailable(`this peer does not know version ${version} of ${className}`)
     if (resolved.upgrade.interface.methods[HTTP_METHOD] === undefined) {
       const text = `${className} ${version} does not accept HTTP requests; its upgrade must have "http: true"`
       return { by: 'refusal', refusal: new CallError('NoSuchMethod', text) }
@@ -130,7 +130,8 @@ export class HttpRoutes {
     if (this.#init.returning.has(object)) return { by: 'returning', object }
     const isChanging = current === null ? hosted.busy : hosted.begun
     if (isChanging) return waiting(`${object} is being upgraded`, Number.POSITIVE_INFINITY)
-    if (current === null) return unavailable(`${object} is not installed here yet: ${hosted.reason || 'it waits'}`)
+    if (current === null)
+      return unavailable(`${object} is not installed here yet: ${hosted.reason || 'the installation has not started'}`)
     if (core.adoptions.get(object)?.step === 'returned')
       return unavailable(`${object} has stopped here: ${hosted.reason}`)
     if (hosted.service !== 'serving') return waiting(`${object} is being restarted`, RESTART_MS)

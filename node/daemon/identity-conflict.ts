@@ -122,10 +122,10 @@ export class IdentityConflict {
     const own = at(this.#init.network.addresses())
     const elsewhere = at(others.flatMap(({ addresses }) => addresses))
     if (role !== 'stopped')
-      return `another process${elsewhere} has the identity of this one${own}; this one serves, and neither upgrades`
+      return `another process${elsewhere} has the same identity as this process${own}. This process keeps serving, but neither process takes part in upgrades`
     if (others.length === 0)
-      return `another process had the identity of this one${own}, so this process stopped serving; the other process no longer responds`
-    return `another process${elsewhere} has the identity of this one${own}, and serves in its place`
+      return `this process${own} stopped serving because another process had the same identity. The other process no longer responds`
+    return `another process${elsewhere} has the same identity as this process${own}, and serves in its place`
   }
 
   #changed({ role, others }: DuplicateStatus): void {
@@ -160,4 +160,4 @@ const at = (addresses: readonly string[]): string =>
   addresses.length === 0 ? '' : ` at ${addresses.map((address) => address.replace(/\/p2p\/\w+$/, '')).join(', ')}`
 
 const describeFix = (directory: string): string =>
-  `stop the copy, move its data directory away (this process uses ${directory}) and start it again: it then joins as a new peer with an empty state`
+  `stop the duplicate, move its data directory aside (this process uses ${directory}), and restart the duplicate. It then joins as a new peer with an empty state`

@@ -148,7 +148,7 @@ export class IncomingCalls {
     const { adoptions, objects } = this.#init.peer
     const step = adoptions.get(object)?.step
     if (step !== 'awaited' && step !== 'returned') return
-    const text = `${object} does not serve here: ${objects.get(object)!.reason}; not executed`
+    const text = `${object} is not serving on this peer: ${objects.get(object)!.reason}; not executed`
     throw new CallError('Unavailable', text, { retryAfterMs: ADOPTION_RETRY_MS })
   }
 
@@ -245,7 +245,7 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
   if (call.observersOnly && declared.kind !== 'observer')
     throw new CallError(
       'NotCommitted',
-      `${nameOf(call)} is a mutator; before its upgrade is committed the caller may call observers only`
+      `${nameOf(call)} is a mutator, but the caller may call observers only, until its upgrade is committed`
     )
 }
 
@@ -304,7 +304,7 @@ export class CallerAuthorization {
   #ticket(from: string, text: string | undefined): Ticket | Refusal | undefined {
     if (!this.#peer.roots.trust.isPrivate || from === this.#peer.id) return undefined
     const fix =
-      'give one with --ticket FILE --identity KEYFILE; "upstart admit KEYFILE.pub --operator" writes one for this private fleet'
+      'this fleet is private, so pass a ticket with --ticket FILE --identity KEYFILE. To create a ticket, run "upstart admit KEYFILE.pub --operator"'
     if (text === undefined) return new Refusal('NotAdmitted', `${from} has sent no ticket`, { fix })
     const ticket = attempt(() => this.#peer.roots.trust.openTicket(text))
     if (ticket instanceof Refusal) return ticket

@@ -104,13 +104,15 @@ export class InstalledRelease {
   /** Returns the reason why a new process would run a different release, or undefined if the files are unchanged. */
   replaced(): string | undefined {
     const file = this.#startsProcesses ? files?.changed() : undefined
-    return file === undefined ? undefined : `the files of upstart-peer were replaced while it ran (${file})`
+    return file === undefined
+      ? undefined
+      : `the files of upstart-peer were replaced while the peer was running (${file})`
   }
 
   problems(): Problem[] {
     const cause = this.replaced()
     if (cause === undefined) return []
-    const text = `${cause}: this peer starts no upgrades, and will exit when an object has to start`
+    const text = `${cause}. This peer will not start any upgrades, and will exit when an object has to start`
     return [{ source: 'upstart-peer', value: '', grade: 'bad', cause: text, fix: 'restart the peer' }]
   }
 

@@ -80,14 +80,14 @@ const LASTING: ReadonlySet<DialCause> = new Set<DialCause>(['other-peer', 'other
 
 const FIXES: Readonly<Record<DialCause, string>> = {
   'other-peer': 'correct the id at the end of the address',
-  'other-fleet': 'give the address of a peer of this fleet, or use the root.json of the other fleet',
-  'no-peer': 'give the address at which a peer listens; a peer that has just been started needs a few seconds',
-  silent: 'start that host, open the port in any firewalls on the way, or give the address of another peer',
-  refused: 'start that peer, or give the address of another peer',
-  'no-route': 'check the network of this host, or give the address of another peer',
+  'other-fleet': 'specify the address of a peer of this fleet, or use the root.json of the other fleet',
+  'no-peer': 'specify an address that a peer listens on, or wait a few seconds if that peer has just started',
+  silent: 'start that host, open the port in any firewalls between the hosts, or specify the address of another peer',
+  refused: 'start that peer, or specify the address of another peer',
+  'no-route': 'check the network of this host, or specify the address of another peer',
   'unknown-name': 'correct the name, or make sure that this host can resolve it',
-  'no-address': 'give the address of another peer',
-  other: 'give the address of another peer'
+  'no-address': 'specify the address of another peer',
+  other: 'specify the address of another peer'
 }
 
 interface Attempt {
@@ -207,7 +207,10 @@ export class Bootstrap {
       return { cause: `${text}, and belongs to another fleet`, fix: FIXES['other-fleet'] }
     if (core.view.get(answering) === undefined)
       return { cause: text, fix: `if that is the intended peer, change the address to ${right}` }
-    return { cause: `${text}, a member of this fleet: the configured id is outdated`, fix: `change it to ${right}` }
+    return {
+      cause: `${text}. That peer is a member of this fleet, so the configured id is outdated`,
+      fix: `change it to ${right}`
+    }
   }
 }
 
@@ -268,7 +271,7 @@ export class Joining {
     if (this.isIn) return undefined
     const causes = this.#init.bootstrap.problems().map(({ value, cause }) => `${value}: ${cause}`)
     const refusing = this.refusing()
-    if (refusing !== undefined) causes.push(`${refusing} answers, but does not admit this peer`)
+    if (refusing !== undefined) causes.push(`${refusing} responds, but does not admit this peer`)
     return `has not joined its fleet yet${causes.length === 0 ? '' : ` (${causes.join('; ')})`}`
   }
 
@@ -308,7 +311,7 @@ export class Joining {
     if (timeoutMs === null) return
     this.#timer = setTimeout(() => {
       const text = `this peer ${this.obstacle}, and gave up after ${formatDuration(timeoutMs)} (--join-timeout)`
-      const fix = 'correct --bootstrap, or start the peers that it names'
+      const fix = 'correct the --bootstrap addresses, or start the peers at those addresses'
       this.#settle.reject(new Refusal('NotJoined', text, { fix }))
     }, timeoutMs)
   }

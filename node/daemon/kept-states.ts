@@ -86,7 +86,7 @@ function describeKept(object: string, path: string): Pick<Problem, 'cause' | 'fi
   const quoted = /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", `'\\''`)}'`
   return {
     cause: `a failed version of ${object} ran with network access and changed its state, so it may have acknowledged writes that the running version lacks. That state is kept in ${path}`,
-    fix: `recover those writes if clients connect to ${object} directly, then delete the state: rm -r ${quoted}`
+    fix: `if clients connect to ${object} directly, recover those writes first. Then delete the state with: rm -r ${quoted}`
   }
 }
 

@@ -92,7 +92,9 @@ export class LocalListeners {
     this.#pendingUpdates += 1
     this.#updated = this.#updated
       .then(() => gateway.update(this.#allowed()))
-      .catch((error: unknown) => options.log.error({ error }, 'the listeners of an adopted class did not change'))
+      .catch((error: unknown) =>
+        options.log.error({ error }, 'could not open or close the listeners of an adopted class')
+      )
       .finally(() => {
         this.#pendingUpdates -= 1
       })
@@ -136,7 +138,7 @@ export class LocalListeners {
       .map(({ value, place }) => ({
         value,
         place,
-        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'it waits for the data')
+        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'the class is waiting for its data')
       }))
   }
 

@@ -120,7 +120,7 @@ export class CallQueue {
   }
 
   #unavailable(why: string): CallError {
-    return new CallError('Unavailable', `${this.#object} does not serve now: ${why}; not executed`, {
+    return new CallError('Unavailable', `${this.#object} is not serving right now: ${why}; not executed`, {
       retryAfterMs: 100
     })
   }
@@ -250,7 +250,7 @@ export class ObjectService {
 
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
-    this.#gate.shut(new CallError('Unavailable', 'this node is stopping', { retryAfterMs: 1000 }))
+    this.#gate.shut(new CallError('Unavailable', 'this peer is stopping', { retryAfterMs: 1000 }))
     // A server that is already stopping for an upgrade gets its full stop timeout.
     if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
     await this.stop(boundMs)
@@ -345,7 +345,7 @@ export class ObjectService {
       if (this.#state.name !== 'stopping')
         throw new CallError(
           'OutcomeUnknown',
-          `${this.#object} was stopped before this request had ended; send it again`
+          `${this.#object} was stopped before this request finished; send the request again`
         )
       const value = await this.#state.running.process.call({ ...call, continues: true })
       ended?.(value)

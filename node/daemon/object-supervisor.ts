@@ -410,7 +410,7 @@ export class ObjectSupervisor {
     if (refusal !== undefined) throw refusal
     if (leftMs < NOTABLE_MS) return {}
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
-    const reason = `its state changes as fast as it is copied, so the object stops for about ${left}`
+    const reason = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
     this.#init.outward(hosted.name).log(reason, {})
     return { reason }
   }
@@ -454,7 +454,8 @@ export class ObjectSupervisor {
       hosted.next = undefined
       await next.end()
     }
-    if (hosted.service.running?.attempt === attempt) throw new Error(`attempt ${attempt} is the current one`)
+    if (hosted.service.running?.attempt === attempt)
+      throw new Error(`attempt ${attempt} cannot be abandoned, because it is serving`)
     await this.#init.kept?.keepIfChanged(hosted.name, this.#directory(hosted.name, attempt), attempt, adopted)
     // Move the adopted data back, so that the next attempt can use it.
     if (adopted !== undefined) {
@@ -468,7 +469,7 @@ export class ObjectSupervisor {
   async #adopt(object: string, attempt: number): Promise<void> {
     const copy = await this.#findAdopted(object)
     if (moveDirectory(copy, this.filesOf(object, attempt))) return
-    throw new Error(`${copy} is missing; run the command again: upstart adopt ${object}`)
+    throw new Error(`${copy} is missing; run "upstart adopt ${object}" again`)
   }
 
   async #simulate(hosted: Hosted, version: number): Promise<void> {
@@ -521,7 +522,8 @@ export class ObjectSupervisor {
         if (isTransient(error)) return
         failures += 1
         // The reason reaches the core when the process exits.
-        if (failures >= UNHEALTHY) void process.kill(`it was not healthy ${failures} times: ${errorMessage(error)}`)
+        if (failures >= UNHEALTHY)
+          void process.kill(`it failed ${failures} health checks in a row: ${errorMessage(error)}`)
       }
     })
   }
@@ -604,7 +606,7 @@ function checkState(directory: string): void {
   const file = join(directory, STATE_FILE)
   if (existsSync(file)) return
   throw new Refusal('DamagedStore', `${file} is missing`, {
-    fix: 'restore it from a backup, or, if other members of its group have the state, move the data directory away and start a new peer'
+    fix: 'restore the file from a backup. If other members of the group have the state, you can instead move the data directory aside and start a new peer'
   })
 }
 

@@ -177,7 +177,7 @@ export class OwnAnnex {
   }
 
   /**
-   * Counts a restart, unless it was caused by a full disk. A full disk is reported separately. A process that was killed from
+   * Called when the process of an object has died. Counts a restart, unless it was caused by a full disk. A full disk is reported separately. A process that was killed from
    * outside counts too, because a memory leak may have provoked the kill.
    */
   onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {

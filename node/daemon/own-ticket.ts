@@ -15,13 +15,17 @@ export const deliveredTicketFile = (data: string): string => join(data, 'deliver
 
 const POLL_MS = 30_000
 
-const FIX = 'give the ticket that "upstart admit" wrote'
+const FIX = 'specify the ticket file that "upstart admit" created'
 
 /** @throws Refusal */
 export async function readTicket(path: string, fix = FIX): Promise<string> {
   const { size } = await stat(path).catch(unreadable(`--ticket ${path}`, fix))
   if (size > MAX_TICKET_BYTES)
-    throw new Refusal('Oversize', `--ticket ${path}: ${size} bytes, the limit is ${MAX_TICKET_BYTES}`, { fix })
+    throw new Refusal(
+      'Oversize',
+      `--ticket ${path}: the file has ${size} bytes, but the limit is ${MAX_TICKET_BYTES}`,
+      { fix }
+    )
   return (await readFile(path, 'utf8').catch(unreadable(`--ticket ${path}`, fix))).trim()
 }
 
@@ -34,7 +38,7 @@ export async function loadEntitlement(configuration: Configuration, trust: Trust
   const fix = `ask an operator to issue a ticket ("upstart admit ${peer}")`
   if (path === null) {
     const why = `this fleet is private, and peer ${peer} has no ticket`
-    throw new Refusal('NotAdmitted', why, { fix: `${fix} and give it with --ticket FILE` })
+    throw new Refusal('NotAdmitted', why, { fix: `${fix}, then pass the ticket with --ticket FILE` })
   }
   // The fix includes the peer id, because an operator has no other message from which to learn the id of a new peer.
   const ticket = await chooseTicket(path, configuration.data, fix, (text) => {

@@ -27,9 +27,10 @@ function exitCodeOf(name: RefusalName, stage: StartupStage): 1 | 2 | 3 {
   return name === 'Usage' && stage === 'configuration' ? 2 : 1
 }
 
-const READ_ONLY = 'remount its file system read-write; if the kernel made it read-only, check the disk for errors'
+const READ_ONLY =
+  'remount the file system read-write. If the kernel made the file system read-only, check the disk for errors'
 const NO_RIGHTS =
-  'give --data a directory that only this peer uses, and make the user who runs the peer its owner (chown -R)'
+  'set --data to a directory that only this peer uses, and give that directory to the account that the peer runs as (chown -R)'
 
 export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupError {
   const error = blamingDisk(thrown)
@@ -48,7 +49,7 @@ export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupErr
 /** @param obstacle the reason why the log cannot be written, or undefined if it can */
 export function logProblems(obstacle: string | undefined): Problem[] {
   if (obstacle === undefined) return []
-  const cause = `lines of this peer's log are dropped: ${obstacle}`
+  const cause = `lines of this peer's log are being dropped: ${obstacle}`
   return [
     {
       source: 'stderr',

@@ -70,5 +70,5 @@ async function requestReturn(data: string): Promise<void> {
 
 const notAway = (data: string): Refusal =>
   new Refusal('Usage', `the peer of ${data} has not left its fleet`, {
-    fix: 'only a peer that was removed with "upstart leave" can be returned'
+    fix: '"upstart return" applies only to a peer that was removed with "upstart leave"'
   })

@@ -96,21 +96,21 @@ export function groupProblems(core: Peer, source: string, group: string | null):
   const number = statements.newestRoster(group)
   if (number > 0) {
     if (statements.roster(group, number)?.members.includes(core.id) !== false) return []
-    const cause = `roster ${number} of the group does not name this peer, so it gets no permit for an upgrade`
+    const cause = `roster ${number} of the group does not list this peer, so the peer cannot get a permit to upgrade`
     return [{ source, value: group, grade: 'poor', cause, fix: `sign a new roster: upstart roster --group ${group}` }]
   }
   const known = new Set([...statements.all()].flatMap(({ body }) => (body.what === 'roster' ? [body.group] : [])))
   if (known.size === 0) return []
   const meant = nearest(group, [...known])
   const fix = `sign its roster: upstart roster --group ${group}`
-  const cause = `the group has no roster, so its members get no permits (known: ${[...known].slice(0, 8).join(', ')})`
+  const cause = `the group has no roster, so its members cannot get permits to upgrade (groups with a roster: ${[...known].slice(0, 8).join(', ')})`
   return [{ source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `change it to ${meant}, or ${fix}` }]
 }
 
 /** Converts a failure to listen into a problem. The refusal's message has the form `--gateway PLACE: cause; fix`. */
 export function portProblem(source: string, value: string, { problem, fix }: Refusal): Problem {
   const cause = problem.slice(problem.indexOf(': ') + 2)
-  return { source, value, grade: 'bad', cause, fix: fix ?? 'give another port' }
+  return { source, value, grade: 'bad', cause, fix: fix ?? 'use another port' }
 }
 
 /** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It also reports a fault, because clients cannot connect. */
@@ -158,7 +158,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
             // A class may be able to work without the file. If the class does fail on this host, `status` raises the severity.
             grade: allowed.includes(path) ? 'bad' : 'poor',
             cause: `${className} ${version} needs it, but ${pathObstacle(path)?.cause ?? 'it was missing'}`,
-            fix: `create ${path} so that the user of the peer can read it, and restart the peer`,
+            fix: `create ${path}, make it readable by the account that the peer runs as, and restart the peer`,
             fault: { kind: 'file', fields: { object, path } }
           })
         )
@@ -179,20 +179,26 @@ function pathObstacle(path: string): Pick<Problem, 'cause' | 'fix'> | undefined 
   if (!existsSync(path))
     return {
       cause: 'there is no such file or directory',
-      fix: 'create it, or correct the path; objects see it after their next start'
+      fix: 'create the file or directory, or correct the path. Objects can access it after their next start'
     }
   try {
     accessSync(path, constants.R_OK)
     return undefined
   } catch {
-    return { cause: 'the user of the peer cannot read it', fix: `grant read access: chown or chmod ${path}` }
+    return {
+      cause: 'the account that the peer runs as cannot read it',
+      fix: `grant read access to ${path} with chown or chmod`
+    }
   }
 }
 
 const networkObstacle = (): Pick<Problem, 'cause' | 'fix'> | undefined =>
   findProgram('slirp4netns') !== null
     ? undefined
-    : { cause: 'code that needs the network cannot start, since slirp4netns is not on the PATH', fix: 'install it' }
+    : {
+        cause: 'code that needs the network cannot start, since slirp4netns is not on the PATH',
+        fix: 'install slirp4netns'
+      }
 
 /**
  * @param now the current time in milliseconds
@@ -207,14 +213,14 @@ export function ticketProblem(
 ): Omit<Problem, 'source' | 'value'> | undefined {
   const { own } = core.admission
   if (own === undefined) return undefined
-  const fix = `write a new ticket to that path: upstart admit ${core.id}; the file is read again when it changes`
+  const fix = `create a new ticket with "upstart admit ${core.id}" and save it at that path. The peer reloads the file when it changes`
   const bad = (cause: string) => ({ grade: 'bad' as const, cause, fix })
   if (now >= own.expires)
     return { ...bad(`it expired at ${new Date(own.expires).toISOString()}`), fix: `run "upstart renew", or ${fix}` }
   if (own.number <= core.statements.revokedUpTo(core.id)) return bad('it was revoked')
   if (!core.admission.isGood(own)) return bad('the newest root does not list the key that signed it')
   if (refusing !== undefined)
-    return bad(`${refusing} answers but does not admit this peer: the ticket may have been revoked`)
+    return bad(`${refusing} responds but does not admit this peer, so the ticket may have been revoked`)
   const refusal =
     content === own.text ? undefined : content instanceof Refusal ? content : validateTicket(core, content)
   if (refusal === undefined) return undefined

@@ -72,7 +72,7 @@ export class TrialStart implements Trial {
     const opened = openFilesBelow(paths, true).find(({ pid }) => own.has(pid))
     if (opened === undefined) return
     throw new Error(
-      `it writes to ${opened.file}, which the service uses, instead of its own copy; change it to locate its data through UPSTART_STATE`
+      `the program writes to ${opened.file}, a file of the running service, instead of its own copy; change the program to locate its data through UPSTART_STATE`
     )
   }
 }

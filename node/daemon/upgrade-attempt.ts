@@ -23,8 +23,8 @@ const COPY_STRATEGIES = ['following', 'following', 'once', 'none'] as const
 type CopyStrategy = (typeof COPY_STRATEGIES)[number]
 
 const AFTER_LOSS: Record<CopyStrategy, string> = {
-  following: 'it will be restarted',
-  once: 'it will be restarted, but compared and converted only after the object has stopped, which increases the downtime',
+  following: 'the copy will be restarted',
+  once: 'the copy will be restarted, but compared and converted only after the object has stopped, which increases the downtime',
   none: 'the state will be copied after the object has stopped, which increases the downtime'
 }
 

@@ -77,7 +77,7 @@ export interface CopyInit extends ContentsInit {
   /** @default none */
   moves?: readonly Move[]
   /**
-   * The directories that the operator has named. Symlinks above these directories are followed. A symlink on the path from one
+   * The directories that the operator has specified. Symlinks above these directories are followed. A symlink on the path from one
    * of these directories to the source or target is rejected, because another user may have planted it. By default all symlinks
    * in the source and target paths are followed.
    */
@@ -258,9 +258,9 @@ export class Pass {
     const owner = directory.statusOf(name)?.uid
     // Without this check, another user could make root copy a file that only root may read.
     if (this.#isRoot && link.uid !== 0 && owner !== undefined && owner !== link.uid) {
-      const text = `${shownPath(pathOf(from))} is a symlink owned by user ${link.uid} that points to ${shownPath(path)}, which belongs to user ${owner}`
+      const text = `${shownPath(pathOf(from))} is a symlink that belongs to user ${link.uid}, but its target, ${shownPath(path)}, belongs to user ${owner}`
       throw new Refusal('Usage', text, {
-        fix: 'make the user of the peer the owner of both, or run the command as that user'
+        fix: 'give the symlink and its target to the account that the peer runs as, or run the command from that account'
       })
     }
     yield* this.#copyEntry({ directory, name }, to, present)
@@ -275,7 +275,7 @@ export class Pass {
     if (from.directory.statusOf(from.name) === undefined && !from.directory.names().includes(from.name))
       return this.#remove(to, present)
     if (tries < MAX_TRIES) return yield* this.#copyEntry(from, to, present, tries + 1)
-    const problem = `${shownPath(pathOf(from))}: its directory lists it, but it cannot be opened`
+    const problem = `${shownPath(pathOf(from))} appears in the listing of its directory, but cannot be opened`
     throw new Refusal('DiskFailure', problem, { fix: 'check the disk', cause })
   }
 

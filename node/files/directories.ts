@@ -52,5 +52,7 @@ export function giveTree(tree: string, { uid, gid }: Owner): void {
 /** Rejects a symlink, through which another user could make root open an arbitrary file. @throws Refusal */
 export function refuseLink(path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true)
-    throw new Refusal('Usage', `${path} is a symlink, but a peer never creates a symlink there`, { fix: 'remove it' })
+    throw new Refusal('Usage', `${path} is a symlink, but a peer never creates a symlink there`, {
+      fix: 'remove the symlink'
+    })
 }

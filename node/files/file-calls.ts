@@ -18,7 +18,7 @@ export interface FileCalls {
   /** Returns the offset of the first byte at or after `at` that is not in a hole, or undefined if there is none. */
   nextData(descriptor: number, at: number): number | undefined
   nextHole(descriptor: number, at: number): number
-  /** Makes an empty file share the blocks of another (a reflink). @throws if the file system cannot do that */
+  /** Makes an empty file share the blocks of another file (a reflink). @throws if the file system cannot do that */
   clone(source: number, target: number): void
   /**
    * Syncs the whole file system that contains an open file. Returns false if that is not possible, in which case the caller

@@ -45,7 +45,7 @@ export const withCompanions = (pair: Pair): Pair[] =>
 export function checkSources(pairs: readonly Pair[]): void {
   for (const { from, isOptional = false } of pairs)
     if (!isOptional && !existsSync(from))
-      throw new Refusal('DiskFailure', `${from} is missing, and nothing was copied`, {
+      throw new Refusal('DiskFailure', `${from} is missing, so nothing was copied`, {
         fix: 'check that its disk is mounted'
       })
 }

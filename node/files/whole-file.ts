@@ -120,7 +120,7 @@ export function writeAtomically(path: string, contents: string | Uint8Array, ini
 }
 
 /**
- * Writes a file that a user has named on the command line. An existing file keeps its permissions and its owner, and a symlink keeps its
+ * Writes a file that a user has specified on the command line. An existing file keeps its permissions and its owner, and a symlink keeps its
  * target. Devices and pipes, such as `/dev/stdout`, are written to directly.
  *
  * @param mode the permissions of a new file, regardless of the umask

@@ -83,7 +83,7 @@ export class LogOutput {
   write(text: string): void {
     const bytes = Buffer.from(this.#format(text))
     if (this.#waitingBytes + bytes.length > MAX_WAITING_BYTES) {
-      this.#drop(bytes, 'its reader is too slow')
+      this.#drop(bytes, 'the program that reads the log is too slow')
       return
     }
     this.#waiting.push(bytes)

@@ -142,7 +142,7 @@ export function signal(pid: number, name: NodeJS.Signals): void {
   unlessGone(() => process.kill(pid, name))
 }
 
-/** Kills a process group by its leader. The group may have ended already. */
+/** Kills a process group, given the PID of its leader. Does nothing if the group has already exited. */
 export const killGroup = (pid: number): void => signal(-pid, 'SIGKILL')
 
 /** The errors for a process that is gone. Reading the mounts of a zombie process fails with EINVAL. */

@@ -92,10 +92,10 @@ export function unreadable(path: string, remedy: string): (cause: unknown) => ne
 /** Returns a `catch` handler that throws a Refusal for a file that cannot be written. */
 export function unwritable(path: string): (cause: unknown) => never {
   return (cause) => {
-    // For a new file this code means that its directory is missing.
+    // For a new file, ENOENT means that the directory is missing.
     const isLost = hasCode(cause, 'ENOENT')
     const why = isLost ? `there is no directory ${dirname(path)}` : obstacle(cause)
-    const fix = isLost ? 'create it, or choose another path' : 'fix the cause, or choose another path'
+    const fix = isLost ? 'create that directory, or choose another path' : 'fix the cause, or choose another path'
     throw new Refusal('Usage', `${path}: cannot be written: ${why}`, { fix, cause })
   }
 }

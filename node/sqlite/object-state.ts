@@ -199,7 +199,7 @@ export class ObjectState implements ChainStore {
     const begin = (): void => {
       try {
         // The copy may have been abandoned while it waited for a long-running call to commit.
-        if (this.#follower !== announced) throw new Error('no copy needs the changes any more')
+        if (this.#follower !== announced) throw new Error('the copy was abandoned before change tracking began')
         this.#db.exec('PRAGMA wal_checkpoint(TRUNCATE)')
         this.#follower = { name: 'copying', changed: new ChangedKeys() }
         begun.resolve()
@@ -417,7 +417,9 @@ function open(file: string, bulk: boolean): DatabaseSync {
     const id = readPragma(db, 'application_id')
     const { tables } = db.prepare('SELECT count(*) AS tables FROM sqlite_schema').get() as { tables: number }
     if (id !== APPLICATION_ID && (id !== 0 || tables !== 0)) {
-      throw new Refusal('DamagedStore', `${file} is the database of another program`, { fix: 'move it away' })
+      throw new Refusal('DamagedStore', `${file} is the database of another program`, {
+        fix: 'move that file to another directory'
+      })
     }
     // Set this first, because changing the journal mode of a new file already writes to it.
     db.exec(`PRAGMA synchronous = ${bulk ? 'OFF' : 'FULL'}`)
@@ -431,7 +433,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
         'DamagedStore',
         `${file} has format ${format}, but this release supports only format ${FORMAT}`,
         {
-          fix: 'install the release that wrote it'
+          fix: 'install the release that wrote the file'
         }
       )
     }
@@ -448,7 +450,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
         cause
       )
     throw new Refusal('DamagedStore', `${file} cannot be opened (${message})`, {
-      fix: 'restore it from a backup',
+      fix: 'restore the file from a backup',
       cause
     })
   }

@@ -1,3 +1,4 @@
+/** Passes the faster loading of dependencies (`bundled-dependencies.ts`) on to child processes and threads. */
 import { extname } from 'node:path'
 
 /** The Node flags that make another process or thread load libraries as quickly as this process does. */

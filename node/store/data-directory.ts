@@ -40,7 +40,7 @@ export const storeFile = (directory: string): string => join(directory, STORE)
 
 /** Returns the suggested fix for a data directory whose state is lost. */
 export const restoreOrReplace = (directory: string): string =>
-  `restore ${directory} from a backup; or, if other members of its group have the state, move it away and start a new peer`
+  `restore ${directory} from a backup. If other members of the group have the state, you can instead move the directory aside and start a new peer`
 
 /**
  * Checks that a peer has been started in the directory, so that commands do not create a store by accident.
@@ -49,7 +49,7 @@ export const restoreOrReplace = (directory: string): string =>
 export function checkPeerExists(directory: string): void {
   if (existsSync(storeFile(directory))) return
   throw new Refusal('Usage', `no peer was ever started in ${directory}`, {
-    fix: 'pass the data directory of the peer with --data'
+    fix: 'specify the data directory with --data'
   })
 }
 
@@ -187,7 +187,7 @@ export function describeRestore(directory: string): string | undefined {
   if (!existsSync(file)) return undefined
   const { at, restored } = JSON.parse(readFileSync(file, 'utf8')) as { at: string; restored: string }
   if (Date.now() - Date.parse(restored) > NOTICE_MS) return undefined
-  return `this peer was restored from a backup taken at ${at.slice(0, 19)}Z: anything that its objects wrote between then and ${restored.slice(0, 19)}Z is lost, unless other members of their group have it`
+  return `this peer was restored from a backup taken at ${at.slice(0, 19)}Z: all writes to its objects between that time and ${restored.slice(0, 19)}Z are lost, unless other members of the group have a copy`
 }
 
 /** Replaces the current data with the draft, which must be complete and durable. If this is interrupted, the next start finishes it. */
@@ -236,7 +236,7 @@ export function createDatabase(directory: string): void {
   const used = existsSync(join(directory, OWNER))
   if (existsSync(file)) return
   if (used) {
-    throw new Refusal('DamagedStore', `${file} is missing from a directory that has been in use`, {
+    throw new Refusal('DamagedStore', `${file} is missing, although a peer has already used this directory`, {
       fix: restoreOrReplace(directory)
     })
   }

@@ -153,7 +153,7 @@ class SqliteStore implements Store {
 
   commit(change: Persist): void {
     if (this.#failure !== undefined) {
-      const text = `${this.#file} accepts no changes after an earlier failure`
+      const text = `${this.#file} cannot be changed, because an earlier write failed`
       throw new Refusal('DamagedStore', text, { fix: 'restart the peer', cause: this.#failure })
     }
     const encoded = change.put.map(([key, value]): Row => {
@@ -205,7 +205,7 @@ class SqliteStore implements Store {
     const format = readPragma(this.#database, 'user_version')
     if (format > FORMAT) {
       const text = `${this.#file} has format ${format}, but this release supports only formats up to ${FORMAT}`
-      throw new Refusal('NewerFormat', text, { fix: 'start the release that wrote it, or a newer one' })
+      throw new Refusal('NewerFormat', text, { fix: 'use the release that wrote the file, or a newer release' })
     }
     // With these settings, the main file holds all data between commits, and each commit is synced before it returns.
     this.#database.exec('PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA cell_size_check = ON')
@@ -251,7 +251,7 @@ class SqliteStore implements Store {
     try {
       accessSync(this.#file, constants.W_OK)
     } catch (denied) {
-      const fix = `make the user that runs the peer the owner of ${this.#directory} and all files in it (chown -R)`
+      const fix = `use "chown -R" to give ${this.#directory} to the account that the peer runs as`
       return new Refusal('Usage', `${this.#file} cannot be written: ${obstacle(denied)}`, { fix, cause })
     }
     return this.#damaged(`is damaged (${cause.message})`, cause)
@@ -270,7 +270,10 @@ class SqliteStore implements Store {
       if (code === undefined) throw error
       if (code === SQLITE_BUSY) {
         const text = `${this.#directory} is in use by ${ownerOf(this.#directory)}`
-        throw new Refusal('Locked', text, { fix: 'stop it, or give this peer another directory', cause: error })
+        throw new Refusal('Locked', text, {
+          fix: 'stop that process, or use another data directory for this peer',
+          cause: error
+        })
       }
       if (isCausedByFullDisk(error, this.#directory)) throw noSpace(this.#file, error)
       if (code === READ_ONLY) throw this.#readOnly(error as Error)

@@ -169,11 +169,11 @@ export class ServiceAdoption {
     if (isServer) return trial === 'none' ? undefined : await this.#try()
     const { trial: last, isConfined = false } = await this.#ask('look')
     const obstacle = trialObstacle(trial, last === undefined, isConfined)
-    if (obstacle !== undefined) say(`note: ${name} gets no trial start: ${obstacle}`)
+    if (obstacle !== undefined) say(`note: ${name} cannot be started as a trial: ${obstacle}`)
     if (trial === 'none' || obstacle !== undefined) return
     if (!isConfined)
       say(
-        `note: without a sandbox, the trial start of ${name} could modify the live data of the service if it uses that path`
+        `note: without a sandbox, the trial start of ${name} could modify the live data of the service, if the program accesses that data by an absolute path`
       )
     await this.#try()
   }
@@ -197,7 +197,7 @@ export class ServiceAdoption {
           fix: `restart the peer with ${lost.map((one) => `--proxy ${name}@1=${formatAddress(one)}`).join(' ')}, or upgrade the peer to this release`
         }
       )
-    if (addresses.length > 0) say(`the peer will listen at ${values.join(', ')}`)
+    if (addresses.length > 0) say(`the peer will listen on ${values.join(', ')}`)
   }
 
   /** Starts the class on a copy while the service keeps running. The next copy pass reverts whatever the trial changed. @throws Refusal */
@@ -246,7 +246,7 @@ export class ServiceAdoption {
     const failed = addresses.filter(({ reached }) => !reached)
     if (failed.length === 0) return { ...outcome, addresses }
     throw new Refusal('Usage', `${name} has the data, but does not respond at ${describeProbes(failed)}`, {
-      fix: 'see "upstart status" for the cause, or return the data with --undo'
+      fix: 'run "upstart status" to see the cause, or return the data to the service with --undo'
     })
   }
 
@@ -261,14 +261,18 @@ export class ServiceAdoption {
     const isDecided = ({ server }: View): boolean => server!.isReady || server!.hasCrashed
     const server = (await this.#askUntil('look', isDecided, WATCH_MS)).server!
     if (server.hasCrashed && !server.isReady)
-      throw new Refusal('Usage', `${name} has the data, but does not run: ${server.reason}`, {
-        fix: `correct that ("upstart logs ${name}" may have details), or return the data with --undo`
+      throw new Refusal('Usage', `${name} has the data, but is not running: ${server.reason}`, {
+        fix: `fix the cause ("upstart logs ${name}" may have details), or return the data to the service with --undo`
       })
     const [opened] = openFilesBelow(this.#paths, true)
     if (opened !== undefined)
-      throw new Refusal('Usage', `${name} has a copy of the data, but ${describeOpenFile(opened)} in the old place`, {
-        fix: 'stop that process if it is the old service; otherwise change the recipe to refer to the data by a relative path'
-      })
+      throw new Refusal(
+        'Usage',
+        `${name} has a copy of the data, but ${describeOpenFile(opened)} in the old location`,
+        {
+          fix: 'if that process is the old service, stop it. Otherwise, change the recipe to refer to the data by a relative path'
+        }
+      )
     // A server that is not ready may not listen yet.
     const addresses = server.isReady ? await probeAddresses(this.#init.plan.addresses ?? [], false) : []
     return { ...outcome, addresses, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
@@ -344,8 +348,8 @@ export class ServiceAdoption {
     if (plan.port !== null && !(await pollUntil(() => this.#isServiceBack(), POLL_MS, waitMs)))
       throw new Refusal(
         'Usage',
-        `the service has its data, but does not listen on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
-        { fix: 'start it by hand, then repeat the command' }
+        `the service has its data, but is not listening on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
+        { fix: 'start the service manually, then run the command again' }
       )
     const backAt = performance.now()
     // Make the result durable before the journal records the next step. Until the journal does so, a rerun would enable the
@@ -422,7 +426,7 @@ export class ServiceAdoption {
   #checkNotEmpty({ bytes }: Mirrored): void {
     if (bytes > 0 || this.#bytes === 0) return
     throw new Refusal('Usage', `${this.#paths.join(', ')} was empty after the service stopped`, {
-      fix: 'check that its disk is still mounted'
+      fix: 'check that the disk with the data is still mounted'
     })
   }
 
@@ -582,7 +586,7 @@ export class ServiceAdoption {
     const cause = findObstacle(await this.#askUntil('look', (view) => findObstacle(view) === undefined, SERVICE_MS))
     if (cause === undefined) return
     throw new Refusal('Usage', `${this.#init.name} has the data, but is not serving (${cause})`, {
-      fix: 'fix that, or return the data with --undo'
+      fix: 'fix the cause, or return the data to the service with --undo'
     })
   }
 
@@ -609,7 +613,7 @@ export class ServiceAdoption {
       if (!(error instanceof Refusal) || error.code !== 'Unreachable') throw error
       if (asPeer(data, (at) => moveDirectory(copyOf(at, name), withdrawnCopyOf(at, name)))) return
       throw new Refusal('Unreachable', `the peer of ${data} has the data but is not responding`, {
-        fix: 'start it, and repeat the command'
+        fix: 'start the peer, then run the command again'
       })
     }
   }
@@ -643,16 +647,16 @@ export class ServiceAdoption {
 }
 
 export const describeServerTrial = (name: string): string =>
-  `the files of ${name} are checked on the copy, and its "check" command runs if it has one. The server itself is not started, because a second instance must never contact the other members`
+  `checking the files of ${name} on the copy, and running its "check" command if it has one. The server itself is not started, because a second instance must never contact the other members`
 
 /** Returns why a requested trial start is not possible, or undefined if it is possible or was not requested. */
 function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {
   if (reach === 'none') return undefined
-  if (isEarlier) return 'its peer runs an earlier release; restart it'
+  if (isEarlier) return 'the peer runs an earlier release. Restart the peer with this release to enable trials'
   // Without a sandbox the trial would have network access, and might bind the service's port.
   return isConfined || reach === 'network'
     ? undefined
-    : 'its peer has no sandbox (see "upstart doctor"); add --trial network to try it anyway'
+    : 'the peer has no sandbox (see "upstart doctor"). Add --trial network to run the trial anyway'
 }
 
 const portOf = (listener: string): number | undefined => {

@@ -155,19 +155,21 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
   } catch (cause) {
     if (!hasCode(cause, 'ENOENT')) throw accessRefusal(data, cause)
     throw new Refusal('Usage', `the peer of ${data} is not waiting for the data of ${name}`, {
-      fix: `start a peer that has no state for ${name} with --adopt ${name}`
+      fix: `start the peer with --adopt ${name}. The peer must not have any state for ${name} yet`
     })
   }
   // Wait briefly, because the peer takes the lock for an instant to check whether a command is running.
   const lock = tryLock(lockFile(data, name), statSync(data), data, 500)
   if (lock !== undefined) return lock
-  throw new Refusal('Locked', `another "upstart adopt ${name}" is running`, { fix: 'wait until it has finished' })
+  throw new Refusal('Locked', `another "upstart adopt ${name}" is running`, {
+    fix: 'wait until that command has finished'
+  })
 }
 
 /** Creates the error for a user who cannot access the peer's data directory. */
 const accessRefusal = (data: string, cause: unknown): Refusal =>
   new Refusal('Usage', `--data ${data}: ${obstacle(cause)}`, {
-    fix: 'run the command as root, or as the user of the peer',
+    fix: 'run the command as root, or from the account that the peer runs as',
     cause
   })
 

@@ -38,9 +38,9 @@ export function readAddresses(port: number): { addresses: ListeningAddress[]; no
   const others = addressesOf(processes).filter((one) => one.port !== port)
   const notes = [
     others.length > 0 &&
-      `the service also listens on ${others.map(formatAddress).join(', ')}, where nothing will listen after the adoption; adopt it as a server to keep all of its ports`,
+      `the service also listens on ${others.map(formatAddress).join(', ')}, but nothing will listen there after the adoption. To keep all of its ports, adopt the service as a server`,
     addresses.some(({ address }) => isOwnHost({ host: address, port })) &&
-      'on a loopback address the peer refuses requests for host names other than localhost; if a reverse proxy forwards other names, allow them with the --proxy-name option of the peer'
+      'on a loopback address, the peer refuses requests for host names other than localhost. If a reverse proxy forwards requests for other names, start the peer with --proxy-name for each name'
   ].filter((note) => note !== false)
   return { addresses, notes }
 }

@@ -19,7 +19,7 @@ export interface OldServerInit {
   /** Where the old service has its data. */
   paths: readonly string[]
   unit: string | undefined
-  /** The port that the operator has named. */
+  /** The port that the operator has specified. */
   port: number | undefined
 }
 
@@ -54,7 +54,7 @@ export class OldServer {
     }
     const usedMib = Math.floor(Math.max(0, ...this.#pids.map(residentOf)) / 2 ** 20)
     if (server.memoryLimitMib === null || usedMib <= server.memoryLimitMib) return
-    const problem = `the service uses ${usedMib} MiB of memory, and the peer kills a server at ${server.memoryLimitMib} MiB`
+    const problem = `the service uses ${usedMib} MiB of memory, but the peer kills any server that uses more than ${server.memoryLimitMib} MiB`
     throw new Refusal('Usage', problem, { fix: 'restart the peer with a higher --server-memory-limit' })
   }
 
@@ -114,6 +114,6 @@ export function checkUntouched(name: string, paths: readonly string[], sinceMs: 
   const written = paths.map(findWritten).find((one) => one !== undefined)
   if (written === undefined) return
   throw new Refusal('Usage', `${written} was written after the adoption, and --undo would overwrite it`, {
-    fix: `find out whether the old service or ${name} wrote it. If the peer's data is the right one, move the newer files away and repeat the command`
+    fix: `find out whether the old service or ${name} wrote that file. If the peer has the correct data, move the newer files elsewhere and run the command again`
   })
 }

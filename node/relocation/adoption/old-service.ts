@@ -82,6 +82,6 @@ export async function untilStopped(remains: () => Promise<string[]>, boundMs: nu
   }
   if (await pollUntil(hasStopped, POLL_MS, boundMs)) return
   throw new Refusal('Usage', `the service has not stopped: ${signs[0]}`, {
-    fix: 'correct --stop, or stop that process'
+    fix: 'fix the --stop command, or stop that process manually'
   })
 }

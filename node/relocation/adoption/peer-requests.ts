@@ -148,7 +148,9 @@ export async function askPeer(
     return answer.view
   }
   asPeer(data, (at) => removeFile(requestFile(at, name)))
-  throw new Refusal('Unreachable', `the peer of ${data} is not responding`, { fix: 'start it, and repeat the command' })
+  throw new Refusal('Unreachable', `the peer of ${data} is not responding`, {
+    fix: 'start the peer, then run the command again'
+  })
 }
 
 /**

@@ -25,7 +25,7 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
     const needed = bytes + HOST_DEFAULTS.reserveBytes
     if (bytes <= 0 || free >= needed) continue
     const text = `the copy needs ${sayBytes(needed)}, but only ${sayBytes(free)} are free at ${place}`
-    throw new Refusal('NoSpace', text, { fix: 'free some space, and repeat the command' })
+    throw new Refusal('NoSpace', text, { fix: 'free some space, then run the command again' })
   }
 }
 
@@ -48,7 +48,7 @@ export function checkMounts(paths: readonly string[], table = '/etc/fstab'): voi
     const path = paths.find((one) => point !== '/' && isWithin(one, point))
     if (path === undefined || mounted.has(point)) continue
     throw new Refusal('DiskFailure', `${path} is on a disk that is not mounted (${point} in ${table})`, {
-      fix: 'mount it, and repeat the command'
+      fix: 'mount the disk, then run the command again'
     })
   }
 }
@@ -73,7 +73,7 @@ export async function checkPort({ port, unit, commands }: Pick<Journal, 'port' |
     if (socket === undefined || commands.stop.includes(socket)) return
     throw new Refusal(
       'Usage',
-      `port ${port} belongs to ${socket}, which ${unit === undefined ? '--stop' : `stopping ${unit}`} does not stop`,
+      `port ${port} belongs to ${socket}, and ${unit === undefined ? 'the --stop command' : `stopping ${unit}`} does not stop that socket unit`,
       { fix: 'use --unit with the service that this socket unit starts' }
     )
   }

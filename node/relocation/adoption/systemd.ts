@@ -49,11 +49,12 @@ async function readUnit(name: string): Promise<Unit> {
 const namesIn = (list: string): string[] => list.split(' ').filter((name) => name !== '')
 
 function findObstacle({ LoadState, UnitFileState, Transient }: Unit): string | undefined {
-  if (LoadState === 'masked' || UnitFileState.startsWith('masked')) return 'it is masked; run "systemctl unmask" first'
-  if (LoadState !== 'loaded') return `systemd cannot load it (${LoadState}); see "systemctl status"`
+  if (LoadState === 'masked' || UnitFileState.startsWith('masked'))
+    return 'the unit is masked; run "systemctl unmask" first'
+  if (LoadState !== 'loaded') return `systemd cannot load the unit (${LoadState}); see "systemctl status"`
   // A transient unit disappears when it stops.
   if (Transient === 'yes')
-    return 'it was created by systemd-run, so it could not be restarted; write a unit file for it'
+    return 'systemd-run created this unit, so it cannot be restarted after it stops; write a unit file for the service'
   return undefined
 }
 

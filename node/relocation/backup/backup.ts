@@ -83,11 +83,11 @@ export function checkPlace(data: string, to: string): void {
     throw new Refusal('Usage', `${to} already exists and will not be replaced`, { fix: 'choose another path' })
   if (!existsSync(dirname(resolve(to))))
     throw new Refusal('Usage', `${to}: there is no directory ${dirname(resolve(to))}`, {
-      fix: 'create it, or choose another path'
+      fix: 'create that directory, or choose another path'
     })
   if (relative(realpathSync(data), realpathSync(dirname(resolve(to)))).split('/')[0] !== '..')
     throw new Refusal('Usage', `${to} is in the data directory itself`, {
-      fix: 'choose a path outside it, preferably on another disk'
+      fix: 'choose a path outside the data directory, preferably on another disk'
     })
 }
 
@@ -139,7 +139,7 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
     if (objects.ms > atMostMs && (await hasObjects(data)))
       throw new Refusal(
         'Usage',
-        `the objects would be stopped for about ${Math.ceil(objects.ms / 1000)} s to compare all data`,
+        `the objects would be paused for about ${Math.ceil(objects.ms / 1000)} s while the backup compares their data`,
         { fix: 'allow a longer pause with --at-most, or stop the peer first' }
       )
     say('copying what has changed')
@@ -162,7 +162,7 @@ async function copyInstant({ data, atMostMs, say }: BackupInit, copier: DataCopi
     if (isWhole) return { at, pauseMs: pause.isEmpty ? 0 : performance.now() - begun, store, objects }
     await delay(RETRY_MS)
   }
-  throw new Refusal('Usage', `${data}: an upgrade is under way`, {
+  throw new Refusal('Usage', `${data}: an upgrade is in progress`, {
     fix: 'run the backup again when the upgrade has finished'
   })
 }

@@ -36,7 +36,7 @@ export function copyConfiguration(data: string, draft: string, hints: PeerHints 
   const owner = statSync(data)
   const seen = existsSync(hints.data) ? statSync(hints.data) : undefined
   if (Object.keys(hints.files).length > 0 && (seen?.dev !== owner.dev || seen.ino !== owner.ino))
-    return lacking(`the peer ran with other paths (${hints.data}), such as those of a container`)
+    return lacking(`the peer saw its data directory at a different path (${hints.data}), as it does in a container`)
   const copied: CopiedConfiguration = { paths: {}, notes: [] }
   for (const name of NAMES) {
     const path = hints.files[name]
@@ -71,7 +71,7 @@ export function planConfiguration(backup: string, directory: string, replace: bo
   for (const [path, contents] of files)
     if (!replace && existsSync(path) && !readFileSync(path).equals(contents))
       throw new Refusal('Usage', `${path} differs from the file in the backup, and would be replaced`, {
-        fix: 'add --replace to overwrite it, or omit --configuration'
+        fix: 'add --replace to overwrite the file, or omit --configuration'
       })
   return files
 }

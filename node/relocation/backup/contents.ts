@@ -87,7 +87,7 @@ export function readAbout(backup: string): About {
     'NewerFormat',
     `${backup} has format ${format}, but this release supports only formats up to ${FORMAT}`,
     {
-      fix: 'restore it with the release that wrote it'
+      fix: 'restore the backup with the release that created it'
     }
   )
 }
@@ -109,11 +109,13 @@ export async function verify(backup: string, copy: string): Promise<void> {
         throw new Refusal('DamagedStore', `${shown(path)} is damaged: it does not match its checksum`, { fix })
     }
   for (const stranger of found)
-    throw new Refusal('DamagedStore', `${shown(stranger)} is not part of the backup`, { fix: `remove it, or ${fix}` })
+    throw new Refusal('DamagedStore', `${shown(stranger)} is not part of the backup`, {
+      fix: `remove that file. Otherwise, ${fix}`
+    })
   const { links: wanted = links } = readAbout(backup)
   if (links !== wanted)
     throw new Refusal('DamagedStore', `${backup} should contain ${wanted} symbolic links but contains ${links}`, {
-      fix: 'copy the backup again, with a tool that keeps them (cp -a, rsync -a, tar)'
+      fix: 'copy the backup again, with a tool that preserves symlinks (cp -a, rsync -a, tar)'
     })
 }
 

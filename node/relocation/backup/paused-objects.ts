@@ -120,7 +120,7 @@ function stop(one: number): void {
     signal(one, 'SIGSTOP')
   } catch (cause) {
     throw new Refusal('Usage', `the objects of the peer cannot be stopped for the copy: ${obstacle(cause)}`, {
-      fix: 'run the command as the user that runs the peer',
+      fix: 'run the command from the account that the peer runs as',
       cause
     })
   }

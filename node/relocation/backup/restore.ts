@@ -187,7 +187,7 @@ function planCopy(backup: string, draft: string): Pair[] {
   const stranger = names.find((name) => name !== CONFIGURATION && !PEER_FILES.includes(name))
   if (stranger !== undefined)
     throw new Refusal('DamagedStore', `${join(backup, stranger)} is not part of the backup`, {
-      fix: 'remove it, or copy the backup again'
+      fix: 'remove that file, or copy the backup again'
     })
   return names.map((name) => ({ from: join(backup, name), to: join(draft, name) }))
 }
@@ -196,8 +196,8 @@ function checkReplaced(data: string, replace: boolean): void {
   lockStore(data)()
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
-  throw new Refusal('Usage', `${data} holds the data of a peer, which would be deleted`, {
-    fix: 'add --replace to overwrite it, or choose another directory with --data'
+  throw new Refusal('Usage', `${data} already holds the data of a peer, and the restore would delete that data`, {
+    fix: 'add --replace to overwrite the data, or choose another directory with --data'
   })
 }
 
@@ -217,7 +217,7 @@ function lockStore(data: string): () => void {
     if (sqliteCodeOf(cause) === SQLITE_BUSY) {
       database.close()
       throw new Refusal('Locked', `the peer of ${data} is running`, {
-        fix: 'stop it before its data is replaced',
+        fix: 'stop the peer before you restore the backup',
         cause
       })
     }

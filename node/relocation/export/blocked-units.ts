@@ -57,9 +57,9 @@ async function disable(unit: string, directory: string): Promise<string[]> {
     await runProgram('systemctl', ['stop', '--', unit])
     await runProgram('systemctl', ['disable', '--', unit])
     await runProgram('sync')
-    return [`${unit} is disabled, and cannot start any more`]
+    return [`${unit} is disabled and can no longer start`]
   } catch (error) {
     const cause = errorMessage(error).trim().split('\n').at(-1)
-    return [`${unit} could not be disabled (${cause}); as root, run: systemctl disable ${unit}`]
+    return [`${unit} could not be disabled (${cause}). Run "systemctl disable ${unit}" as root`]
   }
 }

@@ -32,7 +32,7 @@ export async function untilObjectsEnded(data: string): Promise<void> {
   const haveEnded = await pollUntil(async () => !(await hasObjects(data)), POLL_MS / 5, timeoutMs)
   if (!haveEnded && isRunning(data))
     throw new Refusal('Usage', `the peer of ${data} has left, but its objects are still running`, {
-      fix: 'stop the peer, and repeat the command'
+      fix: 'stop the peer, then run the command again'
     })
   if (existsSync(host) && !isRunning(data)) await endSurvivors(host, join(data, 'objects'))
 }

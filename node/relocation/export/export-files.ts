@@ -86,8 +86,8 @@ export const removeMark = (data: string): void => asPeer(data, (at) => removeFil
 export function checkWhole(data: string): void {
   const found = readMark(data)
   if (found?.isHalfReturned !== true) return
-  throw new Refusal('Usage', `${data} has only a part of ${found.to}, because the copy was interrupted`, {
-    fix: `complete it: upstart return --data ${data} --from ${found.to}`
+  throw new Refusal('Usage', `${data} has only part of the data from ${found.to}, because the copy was interrupted`, {
+    fix: `run "upstart return --data ${data} --from ${found.to}" to complete the copy`
   })
 }
 
@@ -96,6 +96,6 @@ export function checkUnchanged(data: string): void {
   const { to, at, services, servers = [] } = readMark(data) ?? { services: [] }
   if (services.length === 0) return
   throw new Refusal('Usage', `${services.join(', ')} may have written to ${to} since the export at ${at}`, {
-    fix: `add --from ${to} to keep those changes, or --discard-changes to continue with the data from before the export${servers.length === 0 ? '' : ', which is unsafe for a member of a consensus cluster'}`
+    fix: `add --from ${to} to keep those changes, or --discard-changes to continue with the data from before the export${servers.length === 0 ? '' : '. Discarding changes is unsafe for a member of a consensus cluster'}`
   })
 }

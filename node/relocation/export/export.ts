@@ -102,7 +102,9 @@ export class Export {
     this.draft.saveProgress()
     const [obstacle] = plans.flatMap((plan) => this.#verify(plan, held))
     if (obstacle !== undefined)
-      throw new Refusal('Usage', `${obstacle}. The peer has not left`, { fix: 'correct that, and repeat the command' })
+      throw new Refusal('Usage', `${obstacle}. The peer has not left`, {
+        fix: 'fix the cause, then run the command again'
+      })
   }
 
   /** Completes the export after the peer has left and its objects have stopped. @throws Refusal */
@@ -282,9 +284,9 @@ function describeEntries(className: string, written: WrittenEntries & { file: st
   return [
     groups.length > 0 && `${className} is replicated: the remaining members may have newer entries`,
     others > unreadable &&
-      `${others - unreadable} entries that only callers of other versions of ${className} see are in ${file}`,
+      `${file} has ${others - unreadable} entries that are visible only to callers of other versions of ${className}`,
     unreadable > 0 &&
-      `${unreadable} values that this version of ${className} cannot read are in ${file}, each with its form and the cause`
+      `${file} has ${unreadable} values that this version of ${className} cannot read, each with its form and the error`
   ].filter((note) => note !== false)
 }
 
@@ -310,7 +312,7 @@ async function installProgram({ directory, owner }: Plan, { program, packed, bun
 function checkAway(data: string, before: HeldData, now: HeldData): void {
   if (!now.isAway || now.incarnation !== before.incarnation)
     throw new Refusal('Usage', `the peer of ${data} rejoined its fleet during the export`, {
-      fix: 'repeat the command'
+      fix: 'run the command again'
     })
 }
 

@@ -40,7 +40,7 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
   const { object, current } = installed
   if (stored.adoptions.get(object)?.step === 'returned')
     throw new Refusal('Usage', `the data of ${object} is being returned to its original service`, {
-      fix: `complete that first: upstart adopt ${object} --data ${data} --undo`
+      fix: `first run "upstart adopt ${object} --data ${data} --undo" to finish returning the data`
     })
   const found = stored.findClass(installed)
   if (found === undefined) throw lacksEntry(object, current.version)
@@ -57,5 +57,5 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
 
 const lacksEntry = (object: string, version: number): Refusal =>
   new Refusal('DamagedStore', `the store does not have the upgrade that introduced version ${version} of ${object}`, {
-    fix: 'start the peer, which fetches it from its neighbours, or restore a backup'
+    fix: 'start the peer so that it fetches the upgrade from its neighbours, or restore a backup'
   })

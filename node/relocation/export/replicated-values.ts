@@ -23,7 +23,7 @@ export interface ClassCode {
   className: string
   /** The absolute path of its built module. */
   module: string
-  /** The user of the peer, if root runs this process. */
+  /** The account that the peer runs as, if root runs this process. */
   owner: Owner | undefined
 }
 
@@ -48,8 +48,8 @@ export function convertValues(code: ClassCode, entries: readonly FormedEntry[]):
   })
   if (status === 0) return deserialize(output[RESPONSE]!) as Response
   const cause = error?.message ?? signal ?? stderr.toString().trim().split('\n').at(-1)
-  throw new Refusal('Usage', `the code of ${code.className}, which converts its values, could not be run: ${cause}`, {
-    fix: 'start the peer, which repairs its bundles, and repeat the command'
+  throw new Refusal('Usage', `the code that converts the values of ${code.className} could not be run: ${cause}`, {
+    fix: 'start the peer so that it repairs its bundles, then run the command again'
   })
 }
 

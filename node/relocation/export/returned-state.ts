@@ -69,7 +69,9 @@ export async function takeDataBack(init: ReturnInit): Promise<string[]> {
     await checkCopy(pairs)
     // Take the peer out of its fleet, so that no object starts on half-copied data.
     if (!held.isAway && !takeOut(data))
-      throw new Refusal('Locked', `the peer of ${data} is running`, { fix: 'stop it, and repeat the command' })
+      throw new Refusal('Locked', `the peer of ${data} is running`, {
+        fix: 'stop the peer, then run the command again'
+      })
     await copy(init, about, pairs)
     return omitted.map(({ message }) => message)
   })
@@ -85,7 +87,7 @@ export async function abandonExport(data: string): Promise<string[]> {
   if (to === undefined || services.length === 0) return []
   if (!existsSync(to))
     return [
-      `${to} is gone. If it was moved, disable its units, or they will take the ports of ${services.join(', ')} at the next boot`
+      `${to} no longer exists. If you moved the export, disable its units. Otherwise they will take the ports of ${services.join(', ')} at the next boot`
     ]
   const about = readExportMetadata(to)
   checkStopped(about, to)
@@ -128,9 +130,9 @@ function ownPairs(about: ExportMetadata, held: HeldData, { data, from, isReplace
   if (servicesOf(about).length > 0 && held.incarnation !== about.incarnation && !isReplaced)
     throw new Refusal(
       'Usage',
-      `${from} was exported at ${about.at}, so it lacks what the peer has stored since it returned`,
+      `${from} was exported at ${about.at}, so it lacks the data that the peer has stored since rejoining its fleet`,
       {
-        fix: 'use the newest export, or omit --from, or add --discard-changes to overwrite the newer data of the peer'
+        fix: 'use the newest export, or omit --from. To overwrite the newer data on the peer, add --discard-changes'
       }
     )
   return servicesOf(about).map(([object, one]) => {
@@ -156,25 +158,25 @@ function otherPairs(
   const exported = join(from, one.class)
   if (one.server === true)
     return new Refusal('Usage', `${one.class} is a server, and its export belongs to another peer`, {
-      fix: `start ${one.unit}, then bring it in with "upstart init --server" and "upstart adopt"`
+      fix: `start ${one.unit}, then import the running server with "upstart init --server" and "upstart adopt"`
     })
   if (one.unit !== null)
-    return new Refusal('Usage', `${one.class} is a program, which this peer does not have`, {
-      fix: `bring it in as a service: upstart init NAME --service ${exported}`
+    return new Refusal('Usage', `${one.class} is a program, and its export belongs to another peer`, {
+      fix: `import it as a service with "upstart init NAME --service ${exported}"`
     })
   if (!existsSync(join(exported, STATE_FILE)))
-    throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, and nothing was copied`, {
+    throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, so nothing was copied`, {
       fix: 'copy the whole export to this host'
     })
   const state = extractOwnEntries(exported, join(scratch, one.class))
   if (state === undefined)
-    return new Refusal('Usage', `${one.class} is replicated, and its votes are those of the old group`, {
-      fix: `load the values from ${join(exported, 'entries.jsonl')} by calling its methods`
+    return new Refusal('Usage', `${one.class} is replicated, and its stored votes are valid only in the old group`, {
+      fix: `load the values from ${join(exported, 'entries.jsonl')} by calling the methods of the class`
     })
   const found = held.objects.find(({ className }) => className === one.class)
   if (found === undefined)
     throw new Refusal('Usage', `the peer of ${data} has no class ${one.class}`, {
-      fix: `inject an upgrade that adds the class with the code of its version ${one.version}, then stop the peer once the class is running`
+      fix: `inject an upgrade that adds the class, using the code of the exported version ${one.version}. Stop the peer once the class is running`
     })
   if (isSameFormat !== true) checkFormat(one, found, about.fleet === held.fleet)
   const files = filesOf(found.directory, OWN)
@@ -184,7 +186,7 @@ function otherPairs(
   }
   for (const [what, count] of Object.entries(present))
     if (count > 0 && !isReplaced)
-      throw new Refusal('Usage', `${one.class} has ${count} ${what} on this peer, which would be deleted`, {
+      throw new Refusal('Usage', `${one.class} has ${count} ${what} on this peer that the import would delete`, {
         fix: 'add --discard-changes if they are no longer needed'
       })
   return [
@@ -210,9 +212,9 @@ function checkFormat(exported: ExportMetadata['objects'][string], found: HeldObj
   const difference = code === undefined ? 'may have different code' : 'has different code'
   throw new Refusal(
     'Usage',
-    `the export has the data of version ${version} of ${name}, and version ${found.version} on this peer ${difference}, which could misread it; nothing was copied`,
+    `the export has the data of version ${version} of ${name}, but version ${found.version} on this peer ${difference} and could misread that data. Nothing was copied`,
     {
-      fix: `import it into a peer that runs the code of the exported version, and upgrade that peer afterwards; or add --same-format if both versions store their data in the same format`
+      fix: `import the data into a peer that runs the code of the exported version, and upgrade that peer afterwards. If both versions store their data in the same format, add --same-format instead`
     }
   )
 }

@@ -86,12 +86,12 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
   const notes = [
     ...Object.entries(ports).map(
       ([outer, inner]) =>
-        `nothing listens on port ${outer} any more, because the peer held it. Clients of ${name} must now use port ${inner}, unless you change the server's port to ${outer}. Also check which addresses the server listens on`
+        `port ${outer} is now closed, because the peer provided it. Clients of ${name} must now use port ${inner}, unless you change the server's port to ${outer}. Also check which addresses the server listens on`
     ),
     ...(recipe.alive === undefined
       ? []
       : [`systemd restarts ${name} when it exits, but does not run its "alive" hook`]),
-    `${name} is down until you start its unit, and the fleet no longer counts it. Wait until it has caught up before you export, upgrade or restart another member`,
+    `${name} is down until you start its unit, and the fleet no longer counts it. Wait until ${name} has caught up before you export, upgrade or restart another member`,
     ...nodeNotes(name, command)
   ]
   return { ...written, port: Object.values(ports)[0] ?? null, notes }
@@ -177,7 +177,7 @@ function nodeNotes(name: string, command: readonly string[]): string[] {
   const usesNode = command.some((word) => /\b(node|npm|npx|node_modules)\b/.test(word))
   if (!usesNode || ['/usr/bin', '/usr/local/bin'].includes(node)) return []
   return [
-    `${name} uses the Node.js installation in ${node}; before you remove it, change the unit to use another installation`
+    `${name} uses the Node.js installation in ${node}. Before you remove that installation, change the unit to use another one`
   ]
 }
 
@@ -193,7 +193,7 @@ function listProgramNotes(
   return [
     called !== '' && `${name} calls ${called} through its peer; those calls will fail from now on`,
     early === true &&
-      `${name} opens its state when it receives "POST /start", which its peer used to send; add that request to its unit`,
+      `${name} opens its state only when it receives "POST /start". The peer used to send that request, so add it to the unit`,
     port !== null &&
       known === undefined &&
       `if clients reached ${name} on a port other than ${port}, change PORT in its unit`,

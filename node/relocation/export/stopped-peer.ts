@@ -21,9 +21,13 @@ export function changeStopped(data: string, decide: (stored: StoredPeer) => Pers
   return asPeer(data, (at) => {
     // SQLite opens files by absolute path, and only root can traverse the parents of some container volumes.
     if (!canReach(statSync(at), resolve(at)))
-      throw new Refusal('Usage', `the user of the peer cannot access the parent directories of ${resolve(at)}`, {
-        fix: 'run the command where the peer runs, such as in a container with this volume'
-      })
+      throw new Refusal(
+        'Usage',
+        `the account that the peer runs as cannot access the parent directories of ${resolve(at)}`,
+        {
+          fix: 'run the command where the peer runs, such as in a container with this volume'
+        }
+      )
     let store: Store | undefined
     try {
       store = openStore(at)
