@@ -107,7 +107,8 @@ async function checkCopy(pairs: readonly Pair[]): Promise<void> {
 }
 
 async function copy({ data, from }: ReturnInit, { at }: ExportMetadata, pairs: readonly Pair[]): Promise<void> {
-  const known = { format: 1 as const, at, to: from, services: readMark(data)?.services ?? [] }
+  const { services = [], servers = [] } = readMark(data) ?? {}
+  const known = { format: 1 as const, at, to: from, services, servers }
   mark(data, { ...known, isHalfReturned: true })
   await mirror(pairs, { moves: pairs, keepsPackages: true, bases: [data, from, tmpdir()] })
   mark(data, known)
