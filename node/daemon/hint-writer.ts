@@ -3,6 +3,9 @@
  *
  * Piece announcements do not reveal which bundles other peers hold, because a peer that has a complete bundle is not told about
  * new holders or removals. Each peer therefore lists in its annex the bundles that it keeps only for other peers.
+ *
+ * A backup omits such a bundle only if a connected neighbour with a lower rank also lists it. Without the ranks, two peers would
+ * each rely on the other, and the bundle would be in neither backup.
  */
 import { resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -10,6 +13,7 @@ import { attempt, Refusal } from '../../src/errors.ts'
 import { neededBundles } from '../../src/overlay/bundles/needed-bundles.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { MAX_KEPT_BUNDLES } from '../../src/overlay/protocol/annex.ts'
+import { hash53 } from '../../src/overlay/protocol/record-signing.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { repeat } from '../os/repeating.ts'
 import { HINTS_KEY, type PeerHints } from '../store/peer-hints.ts'
@@ -35,13 +39,20 @@ function findKept({ log, objects, pieces }: Peer): Entry[] {
   })
 }
 
-function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
+/** Returns a peer's rank among the holders of a bundle. Ranks differ between bundles, so that no peer has to back up all of them. */
+const rank = (sha256: string, peer: string): number => hash53(`${sha256}/${peer}`)
+
+/** Returns the hashes of the bundles in `kept` that a backup of this peer may omit. */
+export function findSpareBundles(core: Peer, kept: readonly Entry[]): string[] {
   const { neighbours, statements } = core
   const staying = neighbours
     .all()
     .filter((peer) => neighbours.isConnected(peer) && statements.leaveOrders(peer).length === 0)
-  const elsewhere = new Set(staying.flatMap((peer) => core.annexOf(peer).keeps ?? []))
-  return kept.filter(({ version }) => elsewhere.has(version)).map(({ manifest }) => manifest.bundle.sha256)
+  const isSpare = ({ version, manifest: { bundle } }: Entry): boolean =>
+    staying.some(
+      (peer) => core.annexOf(peer).keeps?.includes(version) && rank(bundle.sha256, peer) < rank(bundle.sha256, core.id)
+    )
+  return kept.filter(isSpare).map(({ manifest }) => manifest.bundle.sha256)
 }
 
 /** Updates the hints periodically. Returns a function that stops the updates. */

@@ -13,7 +13,7 @@ export interface PeerHints {
   /** The peer's `--proxy` listeners, through which clients reach its programs. */
   proxy: readonly string[]
   /**
-   * The bundles that this peer does not need and of which a connected peer has a complete copy. The list is valid only for the
+   * The bundles that this peer does not need and that another peer includes in its backups. The list is valid only for the
    * incarnation that wrote it, because the peer may later run an earlier release, which does not update the hints.
    */
   spare?: { bundles: string[]; incarnation: number }

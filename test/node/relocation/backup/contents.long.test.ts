@@ -17,10 +17,11 @@ describe('the contents of a backup', function () {
   const bundlesIn = (backup: string) => new Set(readdirSync(at(backup, 'bundles')).map((name) => name.slice(0, 64)))
 
   it('D34, D35: it has the configuration, and only the bundles that the peer needs or holds alone', async () => {
-    writeFileSync(at('p0.yaml'), `allow: [${at('secrets.env')}]\n`)
+    writeFileSync(at('peer.yaml'), `allow: [${at('secrets.env')}]\n`)
     writeFileSync(at('secrets.env'), 'PASSWORD=1\n')
-    const first = await fleet.spawn('p0', 'g0', [], { flags: ['--config', at('p0.yaml')] })
-    const second = await fleet.spawn('p1', 'g1')
+    const flags = ['--config', at('peer.yaml')]
+    const first = await fleet.spawn('p0', 'g0', [], { flags })
+    const peers = { p0: first, p1: await fleet.spawn('p1', 'g1', first.addresses, { flags }) }
     const client = await fleet.client()
     // Version 2 serves the callers of version 1 itself, so nothing needs the first bundle once both peers have upgraded.
     for (const version of [1, 2]) {
@@ -37,33 +38,30 @@ describe('the contents of a backup', function () {
         (await client.status()).peers.filter((one) => one.objects['Slow']?.version === version).length === 2
       await until(`both run version ${version}`, isDone, 120_000)
     }
-    await until(
-      'the peer knows a spare bundle',
-      async () => (await readStoredPeer(at('p0'))).hints?.spare !== undefined,
-      60_000
-    )
-    const lean = await upstart('backup lean --data p0')
+    const hasSpare = async (name: string) => (await readStoredPeer(at(name))).hints?.spare !== undefined
+    await until('a peer has a spare bundle', async () => (await hasSpare('p0')) || (await hasSpare('p1')), 60_000)
+    // The hashes of the peers decide which of them omits the bundle.
+    const [own, other] = (await hasSpare('p0')) ? (['p0', 'p1'] as const) : (['p1', 'p0'] as const)
+    await upstart(`backup complete --data ${other}`)
+    assert.equal(bundlesIn('complete').size, 2)
+    const lean = await upstart(`backup lean --data ${own}`)
     assert.deepEqual([lean.spareBundles.length, bundlesIn('lean').size], [1, 1])
     assert.ok(!bundlesIn('lean').has(lean.spareBundles[0]))
     assert.deepEqual(readdirSync(at('lean/configuration')).sort(), ['peer.yaml', 'root.json'])
 
-    await fleet.processes.stop(second, 'SIGTERM')
-    await until(
-      'it holds the bundle alone',
-      async () => (await readStoredPeer(at('p0'))).hints?.spare === undefined,
-      60_000
-    )
-    await upstart('backup whole --data p0')
+    await fleet.processes.stop(peers[other], 'SIGTERM')
+    await until('it holds the bundle alone', async () => !(await hasSpare(own)), 60_000)
+    await upstart(`backup whole --data ${own}`)
     assert.equal(bundlesIn('whole').size, 2)
 
-    await fleet.processes.stop(first, 'SIGTERM')
+    await fleet.processes.stop(peers[own], 'SIGTERM')
     await upstart('restore lean --data new --configuration etc')
-    assert.equal(readFileSync(at('etc/peer.yaml'), 'utf8'), readFileSync(at('p0.yaml'), 'utf8'))
+    assert.equal(readFileSync(at('etc/peer.yaml'), 'utf8'), readFileSync(at('peer.yaml'), 'utf8'))
     assert.ok(!existsSync(at('new/configuration')))
     writeFileSync(at('etc/peer.yaml'), 'name: edited\n')
     assert.equal((await upstart('restore lean --data other --configuration etc')).code, 2)
-    assert.equal((await upstart('restore lean --data p0 --replace')).code, 0)
-    const alone = await fleet.client((await fleet.spawn('p0', 'g0', [])).addresses)
+    assert.equal((await upstart(`restore lean --data ${own} --replace`)).code, 0)
+    const alone = await fleet.client((await fleet.spawn(own, own === 'p0' ? 'g0' : 'g1', [])).addresses)
     await until(
       'it serves without any other peer',
       async () => (await alone.status()).objects['Slow']?.serving === true,
