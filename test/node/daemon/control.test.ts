@@ -97,7 +97,7 @@ describe('control of a roll-out in flight (real peers)', function () {
     const late = await fleet.embed('late', null)
     await until(
       'it waits for the pause',
-      () => /^paused by statement/.test(late.status().objects['IntSet']?.reason ?? ''),
+      () => late.status().objects['IntSet']?.why?.kind === 'pause',
       60_000,
       () => late.status().objects
     )

@@ -61,10 +61,12 @@ describe('where a peer listens (SPEC N25)', () => {
   it('N25: a peer that others cannot reach names the --listen to give', async () => {
     const far = [{ addresses: ['/ip4/192.0.2.1/tcp/4001'] }]
     const problems = async (given: Partial<ListeningInit>, known = far) =>
-      (await of(given)).problems('--listen', known).map(({ fix }) => fix.replace(/ip[46]\/[^/]+/, 'HOST'))
-    assert.deepEqual(await problems({}), ['give --listen /HOST/tcp/4001'])
-    assert.deepEqual(await problems({ bootstrap: FAR }, []), ['give --listen /HOST/tcp/4001'])
-    assert.deepEqual(await problems({ listen: LOOPBACK }), ['give --listen /HOST/tcp/4001'])
+      (await of(given))
+        .problems('--listen', known)
+        .map(({ fix }) => /--listen \S+/.exec(fix)?.[0].replace(/ip[46]\/[^/]+/, 'HOST'))
+    assert.deepEqual(await problems({}), ['--listen /HOST/tcp/4001'])
+    assert.deepEqual(await problems({ bootstrap: FAR }, []), ['--listen /HOST/tcp/4001'])
+    assert.deepEqual(await problems({ listen: LOOPBACK }), ['--listen /HOST/tcp/4001'])
     assert.deepEqual(await problems({ bootstrap: NEAR }, [{ addresses: NEAR }]), [])
     assert.deepEqual(await problems({ listen: ['/ip4/0.0.0.0/tcp/4001'] }), [])
     assert.deepEqual(await problems({ listen: [] }), [])

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { DISK_IS_FULL } from '../../../node/daemon/event-loop.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 import { smallDisk } from '../store/small-disk.ts'
 
@@ -30,7 +31,7 @@ describe('a peer whose disk stays full (SPEC D40)', function () {
       const faultsAtOther = async () =>
         (await atOther.status()).peers.find(({ peer }) => peer === full.peer)?.faults ?? []
       await until('the other peer knows', async () =>
-        (await faultsAtOther()).some(({ text }) => /takes no part/.test(text))
+        (await faultsAtOther()).some(({ text }) => text.includes(DISK_IS_FULL))
       )
       assert.equal(await get(), true)
       const roster = fleet.statement({ what: 'roster', group: 'g1', number: 2, members: [full.peer] })
@@ -40,7 +41,7 @@ describe('a peer whose disk stays full (SPEC D40)', function () {
       disk.free()
       await until('version 2 runs', async () => allAt(await atOther.status(), 'IntSet', 2, 2), 120_000)
       await until('the fault is gone', async () =>
-        (await faultsAtOther()).every(({ text }) => !/takes no part/.test(text))
+        (await faultsAtOther()).every(({ text }) => !text.includes(DISK_IS_FULL))
       )
       assert.equal(full.process.exitCode, null)
     } finally {

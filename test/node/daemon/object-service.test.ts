@@ -14,7 +14,7 @@ describe('calls that wait while an object does not serve (SPEC D23)', () => {
 
   it('D23: a peer that stops takes no more calls, though an object has just started', async () => {
     const gate = new CallQueue('KV')
-    gate.shut(new CallError('Unavailable', 'this node is stopping'))
+    gate.shut(new CallError('Unavailable', 'this peer is stopping'))
     gate.open()
     assert.equal(gate.isOpen, false)
     await assert.rejects(gate.wait(1000), { name: 'Unavailable', message: /stopping/ })

@@ -301,7 +301,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     const [long] = await stage.run(warm).finally(() => {
       performance.now = now
     })
-    assert.match(long!.type === 'done' ? long!.reason : '', /so the object stops for about \d+ ?s$/)
+    assert.match(long!.type === 'done' ? long!.reason : '', /about \d+ ?s$/)
   })
 
   it('an object that dies just before it is drained counts as drained', async () => {
@@ -383,7 +383,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     watched.processes[0]!.healthy = false
     const died = () => watched.told.find((event) => event.type === 'died')
     while (died() === undefined) await new Promise(setImmediate)
-    assert.match(died()!.reason, /not healthy 3 times: sick/)
+    assert.match(died()!.reason, /\b3\b.*: sick/)
     await watched.hosting.close(100)
   })
 

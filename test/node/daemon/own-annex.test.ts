@@ -180,7 +180,9 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     directory = join(tmpdir(), 'upstart-never-made')
     start()
     annex.publishChanges()
-    assert.match(told.at(-1)!.faults![0]!.text, /upstart-never-made cannot be read/)
+    const { kind, grade, text } = told.at(-1)!.faults![0]!
+    assert.deepEqual([kind, grade], ['disk', 'bad'])
+    assert.ok(text.includes(directory), text)
   })
 
   it('a name is the configured one, and the one before stays known', () => {

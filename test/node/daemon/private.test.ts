@@ -59,7 +59,7 @@ describe('a private fleet (real libp2p)', function () {
   it('A9: a peer without a ticket, or with that of another, does not start, and is told what to do', async () => {
     await assert.rejects(fleet.embed('p9'), { name: 'NotAdmitted', message: /upstart admit 12D3Koo\w+/ })
     const missing = fleet.embed('p9', 'g0', { ticket: join(fleet.directory, 'later.ticket') })
-    await assert.rejects(missing, /later\.ticket: cannot be read: .*upstart admit 12D3Koo\w+/)
+    await assert.rejects(missing, /later\.ticket: .*upstart admit 12D3Koo\w+/)
     const ticket = join(fleet.directory, 'p0.ticket')
     await assert.rejects(fleet.embed('p9', 'g0', { ticket }), {
       name: 'NotAdmitted',

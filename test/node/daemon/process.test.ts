@@ -19,7 +19,7 @@ describe('daemon: why it does not start', () => {
   it('C1: a file system that is read-only is not mended by other rights', () => {
     const failure = (code: string) => Object.assign(new Error(`${code}: no, open 'd/owner'`), { code })
     const { text } = startupErrorOf(failure('EROFS'), 'host')
-    assert.match(text, /^upstart-peer: EROFS: no, open 'd\/owner'; remount its file system read-write; [^\n]*\n$/)
+    assert.match(text, /^upstart-peer: EROFS: no, open 'd\/owner'; remount the file system read-write\. [^\n]*\n$/)
     assert.doesNotMatch(text, /chown/)
     assert.match(startupErrorOf(failure('EACCES'), 'host').text, /^upstart-peer: EACCES: no, .*chown -R\)\n$/)
   })

@@ -49,7 +49,7 @@ describe('a peer whose program is replaced (real peer)', function () {
     const [record] = readdirSync(join(fleet.directory, 'p0/host/processes'))
     process.kill(Number.parseInt(record!, 10), 'SIGKILL')
     assert.deepEqual(await exit, [1, null])
-    assert.match(daemon.stderr.join('\n'), /upstart-peer: Replaced: .*start the peer again/)
+    assert.match(daemon.stderr.join('\n'), /upstart-peer: Replaced: /)
 
     writeFileSync(file, text)
     await fleet.processes.restart(daemon)

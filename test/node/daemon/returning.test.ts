@@ -46,7 +46,7 @@ describe('the return of a peer that has left (SPEC O12, C30)', () => {
   })
 
   it('C30: a directory without a peer is refused, and not made into one', async () => {
-    await assert.rejects(returnPeer(join(data, 'none')), { ...isUsage, message: /no peer was ever started/ })
+    await assert.rejects(returnPeer(join(data, 'none')), { ...isUsage, message: /--data/ })
     await assert.rejects(returnPeer(data), isUsage)
   })
 

@@ -75,7 +75,7 @@ describe('a live fleet upgrades itself (real peers, real children)', function ()
     await until('all know the pause', () => fleet.peers.every((peer) => peer.status().pauses.length === 1))
     await client.injectUpgrade(await fleet.pack('kv/v2'))
     await until('all wait for it', () =>
-      fleet.peers.every((peer) => /^paused by statement/.test(peer.status().objects['KV']!.reason))
+      fleet.peers.every((peer) => peer.status().objects['KV']!.why?.kind === 'pause')
     )
     assert.ok(fleet.peers.every((peer) => peer.status().objects['KV']!.version === 1))
     const { hash } = fleet.peers[0]!.status().pauses[0]!

@@ -20,7 +20,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1']), [])
     const [found] = classProblems(lone.peer, '--class', ['Ab1'])
     assert.deepEqual([found?.source, found?.value, found?.grade], ['--class', 'Ab1', 'bad'])
-    assert.match(found!.fix, /^change it to Av1,/)
+    assert.match(found!.fix, /\bAv1\b/)
     lone.inject()
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
   })
@@ -28,16 +28,16 @@ describe('what is wrong with a setting (SPEC J9)', () => {
   it('J9: a listener is pinned to a class and version that the fleet has, and that is not retired', () => {
     const lone = new LonePeer()
     const first = lone.installed()
-    const causeOf = (what: string) => listenerProblems(lone.peer, '--gateway', [`${what}=127.0.0.1:1`])[0]?.cause
-    assert.equal(causeOf('Av1@1'), undefined)
-    assert.match(causeOf('Av1@2')!, /Av1 has no version 2/)
-    assert.match(causeOf('Other@1')!, /no upgrade .* has a class Other/)
+    const findProblem = (what: string) => listenerProblems(lone.peer, '--gateway', [`${what}=127.0.0.1:1`])[0]
+    assert.equal(findProblem('Av1@1'), undefined)
+    assert.partialDeepStrictEqual(findProblem('Av1@2')?.fault, { kind: 'listener', fields: { newest: 'Av1@1' } })
+    assert.deepEqual(findProblem('Other@1')?.fault, { kind: 'listener', fields: { inUse: false } })
     lone.inject()
-    assert.equal(causeOf('Av2@2'), undefined)
+    assert.equal(findProblem('Av2@2'), undefined)
     lone.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
     lone.state({ what: 'retire', target: first.hash, callers: false })
-    assert.match(causeOf('Av1@1')!, /version 1 of Av1 is retired/)
-    assert.equal(causeOf('Av2@2'), undefined)
+    assert.partialDeepStrictEqual(findProblem('Av1@1')?.fault, { kind: 'retired', fields: { class: 'Av2', newest: 2 } })
+    assert.equal(findProblem('Av2@2'), undefined)
   })
 
   it('J9: a misspelt group, and one whose roster lacks the peer, get no permits', () => {
@@ -45,10 +45,11 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     const problem = (group: string | null = 'shop') => groupProblems(lone.peer, '--group', group)[0]
     assert.deepEqual([problem(), problem(null)], [undefined, undefined], 'nobody has a roster yet')
     lone.state({ what: 'roster', group: 'shop', number: 1, members: ['peerOther'] })
-    assert.match(problem()!.cause, /^roster 1 of the group does not name this peer/)
+    assert.equal(problem()?.grade, 'poor')
+    assert.match(problem()!.cause, /roster 1\b/)
     lone.state({ what: 'roster', group: 'shop', number: 2, members: ['peerOther', lone.peer.id] })
     assert.equal(problem(), undefined)
-    assert.match(problem('shpo')!.fix, /^change it to shop, .*: upstart roster --group shpo$/)
+    assert.match(problem('shpo')!.fix, /\bshop\b.*upstart roster --group shpo$/)
   })
 
   it('J9: a path that is to be allowed exists', () => {
@@ -64,7 +65,8 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     process.env['PATH'] = '/nowhere'
     try {
       const [found] = pathProblems('--allow', ['outside-network'])
-      assert.match(found!.cause, /slirp4netns is not on the PATH/)
+      assert.equal(found?.value, 'outside-network')
+      assert.match(found!.cause, /slirp4netns/)
     } finally {
       process.env['PATH'] = path
     }
@@ -76,15 +78,15 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     const causeOf = (now: number, told: string | Refusal = text, refusing?: string) =>
       ticketProblem(lone.peer, now, told, refusing)
     assert.equal(causeOf(lone.now), undefined)
-    assert.match(causeOf(lone.now, text, 'peer-b')!.cause, /peer-b answers but does not admit/)
+    assert.match(causeOf(lone.now, text, 'peer-b')!.cause, /peer-b/)
     const unread = causeOf(
       lone.now,
       new Refusal('Usage', '--ticket t: cannot be read: permission denied; give another')
     )
     assert.deepEqual([unread?.grade, unread?.cause.endsWith('the previous ticket remains in use')], ['poor', true])
     const other = lone.world.admit('peer-b', { number: 1 })
-    assert.match(causeOf(lone.now, other)!.cause, /its ticket is for peer peer-b/)
-    assert.match(causeOf(ENDS)!.cause, /it expired at/)
+    assert.match(causeOf(lone.now, other)!.cause, /peer-b/)
+    assert.match(causeOf(ENDS)!.cause, /expired/)
     lone.state({ what: 'revoke', peer: 'peer-a', upTo: 1 })
     assert.equal(causeOf(lone.now)?.cause, 'it was revoked')
   })

@@ -64,7 +64,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       const second = await host.fleet.spawn('p1', 'g0', host.fleet.bootstrap, { flags: ['--adopt', 'Notes'] })
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       const { error } = await host.adoptAt('p1', ...host.service.flags)
-      assert.match(error?.message, /has data for Notes; .*--each-host/)
+      assert.match(error?.message, /Notes.*--each-host/)
       assert.equal((await host.adoptAt('p1', '--empty'))['state'], 'empty')
       assert.match((await host.adoptAt('p1'))['error']?.message, /is not waiting for the data of Notes/)
       await host.check()

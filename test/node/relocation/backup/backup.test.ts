@@ -150,7 +150,7 @@ describe('backup and restore', () => {
       [save(data, 'backup'), /already exists/],
       [save(data, 'p1/inside'), /in the data directory itself/],
       [save(data, 'link/inside'), /in the data directory itself/],
-      [save(at('none'), 'other'), /no peer was ever started/],
+      [save(at('none'), 'other'), /none.*--data/],
       [save(data, 'no/where'), /there is no directory/],
       [bring('p1', at('p2')), /backup\.json.*"upstart backup"/],
       [bring('backup', at('p2'), { members: [at('backup')] }), /second backup of peer/]
@@ -188,10 +188,10 @@ describe('backup and restore', () => {
     assert.deepEqual(ownersIn(at('of another user/new')), [1234], 'that of the directory above')
     await bring('backup', at('named'), { owner: { uid: 1235, gid: 1235 } })
     assert.deepEqual(ownersIn(at('named')), [1235])
-    await assert.rejects(
-      bring('backup', at('named'), { replace: true, owner: { uid: 1, gid: 1 } }),
-      /belongs to user 1235/
-    )
+    await assert.rejects(bring('backup', at('named'), { replace: true, owner: { uid: 1, gid: 1 } }), {
+      name: 'Usage',
+      message: /\b1235\b.*--owner/
+    })
   })
 
   it('D34: state on another disk, to which a link in the data directory leads', async () => {
@@ -217,7 +217,7 @@ describe('backup and restore', () => {
     renameSync(state, at('disk'))
     symlinkSync(at('disk'), state)
     lchownSync(state, 1234, 1234)
-    await assert.rejects(save(data, 'backup'), { name: 'Usage', message: /user 1234 .*disk, .*user 0; / })
+    await assert.rejects(save(data, 'backup'), { name: 'Usage', message: /user 1234\b.*disk.*user 0\b/ })
     chownSync(at('disk'), 1234, 1234)
     await save(data, 'backup')
   })

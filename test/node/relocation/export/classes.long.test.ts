@@ -89,7 +89,7 @@ describe('upstart leave --export, of classes', function () {
     const second = sourceOf(fleet, 2, 'BoxOffice', 'box-office/v2/box-office.ts', 'manual')
     const peer = await peerOf(fleet, 'BoxOffice', first, second)
     await caller(peer, 'BoxOffice', 2)('sell', 'A1', 1250, 'box')
-    assert.match(await exportOf(peer), /BoxOffice 1: 2 entries[\s\S]*only callers of other versions of BoxOffice see/)
+    assert.match(await exportOf(peer), /BoxOffice 1: 2 entries[\s\S]*other versions of BoxOffice/)
     assert.deepEqual(linesOf(at('out/BoxOffice/entries.jsonl')), [
       { key: 'order/A1', value: { price: 12.5 } },
       { key: 'revenue/all', value: 12.5 }
@@ -113,7 +113,7 @@ describe('upstart leave --export, of classes', function () {
     const files = filesOf(join(other.directory, 'p/objects/BoxOffice/1'), OWN)
     mkdirSync(files, { recursive: true })
     writeFileSync(join(files, 'poster.png'), '')
-    assert.match((await importOf()).error, /BoxOffice has 1 files on this peer, which would be deleted/)
+    assert.match((await importOf()).error, /BoxOffice has 1 files.*--discard-changes/)
     assert.equal((await importOf('--discard-changes')).code, 0)
     const call = caller(await other.embed('p', null), 'BoxOffice', 1)
     assert.deepEqual(await call('order', 'A2'), { price: 1250, zone: 'box' })
@@ -125,7 +125,7 @@ describe('upstart leave --export, of classes', function () {
     await caller(peer, 'BoxOffice', 1)('sell', 'A1', 3)
     await exportOf(peer)
     await (await peerOf(other, 'BoxOffice', sourceOf(other, 1, 'BoxOffice', 'box-office/v2/box-office.ts'))).close()
-    assert.match((await importOf('--discard-changes')).error, /version 1 on this peer has different code/)
+    assert.match((await importOf('--discard-changes')).error, /has different code.*--same-format/)
     assert.equal((await importOf('--same-format')).code, 0)
   })
 
@@ -169,7 +169,7 @@ describe('upstart leave --export, of classes', function () {
     await next.close()
     const { code, out } = await importOf()
     assert.equal(code, 0)
-    assert.match(out, /note: Seats is replicated, and its votes are those of the old group; load the values from/)
+    assert.match(out, /note: Seats .*entries\.jsonl/)
     assert.equal(await caller(await other.embed('p', null), 'OwnedSeats', 1)('book', 'B1', 'carl'), 'waiting')
   })
 

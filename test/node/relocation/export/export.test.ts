@@ -116,16 +116,13 @@ describe('upstart leave --export, of a service', function () {
 
   it('Z15: the peer comes back with what the service has written since', async () => {
     await write('later')
-    assert.match(await refused('return --data p'), /Shelf may have written to \S+out since .*; add --from/)
-    assert.match(
-      await refused('return --data p --from out'),
-      /process \d+ .*; stop the service first: systemctl stop shelf-exported/
-    )
+    assert.match(await refused('return --data p'), /Shelf .*--from \S+out .*--discard-changes/)
+    assert.match(await refused('return --data p --from out'), /process \d+ .*systemctl stop shelf-exported/)
     service!.kill('SIGTERM')
     await once(service!, 'exit')
     await interruptedReturn()
     for (const line of ['return --data p --discard-changes', 'leave --export again --data p'])
-      assert.match(await refused(line), /p has only a part of \S+out, because the copy was interrupted; complete it/)
+      assert.match(await refused(line), /upstart return --data \S*p --from \S+out/)
     await shelf.upstart('return --data p --from out')
     await assert.rejects(startUnit(shelf.at('out/shelf-exported.service')), /its condition does not hold/)
     await shelf.restart()
@@ -137,7 +134,7 @@ describe('upstart leave --export, of a service', function () {
   it('Z15: an export from before its return does not replace what the peer has stored since', async () => {
     await write('in the fleet again')
     await shelf.upstart('leave --export newer --data p --sign me')
-    assert.match(await refused('return --data p --from out'), /lacks what the peer has stored since it returned/)
+    assert.match(await refused('return --data p --from out'), /out was exported at .*--discard-changes/)
     await shelf.upstart('return --data p --from newer')
     await shelf.restart()
     await until('the object serves', async () => (await titles().catch(() => undefined)) !== undefined, 60_000)

@@ -116,17 +116,14 @@ describe('upstart leave --export, in every state of a peer', function () {
       await elsewhere.injectUpgrade(await other.pack('', join(FIXTURES, 'slow1')))
       await until('it runs there', () => peer.status().objects['Slow']?.serving === true)
       const back = ['return', '--data', join(other.directory, 'q'), '--from', at('p1.out')]
-      assert.match((await upstart(...back)).error, /the peer of \S+ is running; stop it/)
+      assert.match((await upstart(...back)).error, /the peer of \S+ is running/)
       await peer.close()
       assert.equal((await upstart(...back)).code, 0)
       peer = await start()
       const call = { class: 'Slow', version: 1, method: 'get', args: ['x'] }
       assert.equal(await peer.call(call), 1)
       await peer.close()
-      assert.match(
-        (await upstart(...back)).error,
-        /Slow has 2 entries on this peer, which would be deleted; add --discard/
-      )
+      assert.match((await upstart(...back)).error, /Slow has 2 entries.*--discard-changes/)
     } finally {
       await other.close()
     }
