@@ -24,14 +24,14 @@ describe('the listeners of an adopted service', () => {
   }
   const LOOPBACK = 'Notes@2=127.0.0.1:80'
 
-  it('Z16: they cover every address of the service, and none of them is in the way of another', () => {
+  it('Z16: they cover every address of the service without conflicting with each other', () => {
     assert.deepEqual(after([], ['0.0.0.0', '::']), ['Notes@2=[::]:80'])
     assert.deepEqual(after([LOOPBACK, 'Notes@3=[::1]:81'], ['0.0.0.0']), ['Notes@3=[::1]:81', 'Notes@2=0.0.0.0:80'])
     assert.deepEqual(after([LOOPBACK], ['192.0.2.1']), ['Notes@2=192.0.2.1:80', LOOPBACK])
     assert.deepEqual(after(['Notes@2=localhost:80'], ['127.0.0.1', '::1']), ['Notes@2=localhost:80'])
   })
 
-  it('Z16: listeners that the operator gives the port later replace them', () => {
+  it('Z16: they are replaced if the operator later configures listeners for the port', () => {
     assert.deepEqual(after([LOOPBACK], ['0.0.0.0'], ['Notes@3=127.0.0.1:80']), ['Notes@3=127.0.0.1:80'])
     assert.deepEqual(after([LOOPBACK], ['0.0.0.0'], []), ['Notes@2=0.0.0.0:80'])
   })

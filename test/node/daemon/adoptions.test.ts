@@ -14,7 +14,7 @@ import { askPeer } from '../../../node/relocation/adoption/peer-requests.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { until } from '../../harness/fleet.ts'
 
-describe('Z3: the answers of a peer', () => {
+describe('Z3: how a peer answers adoption requests', () => {
   let data: string
   beforeEach(() => {
     data = mkdtempSync(join(tmpdir(), 'upstart-answers-'))
@@ -22,7 +22,7 @@ describe('Z3: the answers of a peer', () => {
   })
   afterEach(() => rmSync(data, { recursive: true, force: true }))
 
-  it('a peer that starts answers when it knows its objects', async () => {
+  it('a starting peer answers once it has loaded its objects', async () => {
     const objects = new Map<string, object>()
     const core = {
       id: 'a',
@@ -55,7 +55,7 @@ describe('Z3: the answers of a peer', () => {
   })
 })
 
-describe('Z10: a trial beside the service', () => {
+describe('Z10: a trial start while the service is running', () => {
   let data: string
   beforeEach(() => {
     data = mkdtempSync(join(tmpdir(), 'upstart-trial-'))
@@ -83,7 +83,7 @@ describe('Z10: a trial beside the service', () => {
     return trial.failure
   }
 
-  it('fails if the program opens the data of the service in place of its copy', async function () {
+  it("fails if the program opens the service's data instead of its own copy", async function () {
     if (process.platform !== 'linux') this.skip() // lacks: the proc file system
     assert.equal(await tryWith(join(data, 'elsewhere')), '')
     assert.match(await tryWith(join(data, 'live', 'notes.db')), /live\/notes\.db.*UPSTART_STATE/)

@@ -63,7 +63,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     )
   })
 
-  it('replay: a pause that was lifted stays lifted, however often it is sent again', async () => {
+  it('replay: a lifted pause stays lifted, however often it is resent', async () => {
     const pause = fleet.statement({ what: 'pause', target: null })
     await client.injectStatement(pause)
     const [{ hash } = { hash: '' }] = victim.status().pauses
@@ -77,7 +77,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     assert.deepEqual(one.ended, [])
   })
 
-  it('Sybils, and a flood of the view: it stays bounded, and who matters stays in it', async () => {
+  it('Sybil flood: the view stays bounded and keeps the important peers', async () => {
     const one = await neighbour()
     const keys = await Promise.all(Array.from({ length: SYBILS }, () => createPeerKey()))
     const records = keys.map((key) => recordOf(fleet.keys.trust, key, { group: 'g0' }))
@@ -95,7 +95,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     )
   })
 
-  it('streams: of those that somebody opens without a bound of its own few stay, and others call on', async () => {
+  it('stream flood: only a few of the streams stay open, and other clients can still call', async () => {
     const node = await createNode({ key: await createPeerKey(), listen: [] }, () => false)
     try {
       const connection = await node.dial(multiaddr(victim.addresses()[0]!))
@@ -113,7 +113,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     }
   })
 
-  it('half frames: who begins one and does not end it holds up nobody but itself', async () => {
+  it('incomplete frames: a sender that never finishes a frame blocks only itself', async () => {
     const one = await comes()
     const claim = Buffer.alloc(4)
     claim.writeUInt32BE(4 * 1024 * 1024)
@@ -124,7 +124,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     for (let time = 0; time < 20; time++) assert.equal(await contains(1), true)
   })
 
-  it('a flood of calls: another caller is answered beside it', async () => {
+  it('call flood: another caller is still answered', async () => {
     const flooder = await fleet.client()
     const call = { class: 'IntSet', version: 1, method: 'contains', args: [1], to: { peer: victim.id } }
     await flooder.call(call)
@@ -136,7 +136,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     assert.ok(ended.every((one) => one.status === 'fulfilled' || one.reason.name === 'Unavailable'))
   })
 
-  it('freeze: a neighbour that says that all is old, and withholds, keeps nothing from its victim', async () => {
+  it('freeze: a neighbour that withholds updates cannot keep them from its victim', async () => {
     const liars = await Promise.all([neighbour(), neighbour(), neighbour()])
     const { head } = victim.status()
     const lie = (): void => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Uploads } from '../../../node/daemon/bundle-effects.ts'
 
-describe('pieces on their way to others (SPEC B7)', () => {
+describe('outgoing pieces (SPEC B7)', () => {
   const begin = (bytesPerSecond: number | null) => {
     const sent: string[] = []
     const uploads = new Uploads({
@@ -12,13 +12,13 @@ describe('pieces on their way to others (SPEC B7)', () => {
     return { uploads, sent }
   }
 
-  it('without a limit nothing waits', async () => {
+  it('without an upload limit, no piece waits', async () => {
     const { uploads, sent } = begin(null)
     await Promise.all([1, 2, 3].map((index) => uploads.send('a', 'bundle', index)))
     assert.deepEqual([sent.length, uploads.sentBytes], [3, 3000])
   })
 
-  it('with a limit each waits until the time of those before it is over', async () => {
+  it('with an upload limit, each piece waits for the transfer time of the earlier pieces', async () => {
     // 1000 bytes take more than a day.
     const { uploads, sent } = begin(0.01)
     const waiting = [1, 2].map((index) => uploads.send('a', 'bundle', index))

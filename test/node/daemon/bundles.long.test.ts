@@ -38,7 +38,7 @@ describe('bundles between real peers', function () {
   const has = (name: string, { sha256, pieces }: { sha256: string; pieces: string[] }) =>
     until(`${name} has all pieces`, () => piecesOf(name, sha256).length === pieces.length, 60_000)
 
-  it('U11: of a version that shares most files with the last only what changed travels, from the operator, too', async () => {
+  it('U11: only the changed files of a version are transferred, even from the operator', async () => {
     const source = await fleet.embed('source')
     await fleet.embed('other')
     const files = ballast(8 * MIB)
@@ -56,7 +56,7 @@ describe('bundles between real peers', function () {
     assert.equal(source.status().bundles.sentBytes - before, bytes)
   })
 
-  it('D8: after kill -9 in the middle of a bundle no piece that was verified is fetched again', async () => {
+  it('D8: after kill -9 during a download, verified pieces are not fetched again', async () => {
     // So slow that the other end is killed on the way.
     const source = await fleet.embed('source', 'g0', { uploadLimitKib: 2048 })
     const daemon = await fleet.spawn('other')

@@ -7,7 +7,7 @@ import { type FailureStatus, isFailureStatus } from '../../../src/http-method.ts
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('metrics of calls (SPEC S24, S25)', () => {
+describe('call metrics (SPEC S24, S25)', () => {
   const measuring = () => {
     const told: Event[] = []
     const clock = { now: 0 }
@@ -37,7 +37,7 @@ describe('metrics of calls (SPEC S24, S25)', () => {
     assert.equal(told.length, 1, 'of the next attempt nothing is known')
   })
 
-  it('S24: what a member of a replicated class refuses until it has caught up does not count', () => {
+  it('S24: calls that a replica refuses while it catches up do not count', () => {
     const { told, clock, measures, calls } = measuring()
     const unavailable = new CallError('Unavailable', 'A is overloaded')
     calls(1, new CallError('NotCommitted', 'it does not vote yet'))
@@ -101,7 +101,7 @@ describe('metrics of calls (SPEC S24, S25)', () => {
   })
 })
 
-describe('calls that fail, in the record of a real peer (SPEC S24)', function () {
+describe('failed calls in the record of a real peer (SPEC S24)', function () {
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 

@@ -147,7 +147,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(guests.counts()[0]!.count, 3)
   })
 
-  it('G5: a callee that serves the version by now is called directly, with the same id', async () => {
+  it('G5: a callee that has started to serve the version is called directly, with the same id', async () => {
     const callee = new Played(1, 1)
     make(callee)
     await call(2, 'contains', 7)
@@ -160,7 +160,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(guests.counts()[0]!.count, 1)
   })
 
-  it('G1: a past SO that the callee hosts no more runs here, over a subtype that has no code', async () => {
+  it('G1: a past SO that the callee no longer hosts runs here, across a subtype that has no code', async () => {
     const callee = new Played(3, 3)
     callee.answer = ({ method }) => (method === 'all' ? [[1, 'red']] : null)
     make(callee)
@@ -179,7 +179,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.deepEqual(callee.ways.slice(2), ['all@3 for 1', 'all@2 for 1'])
   })
 
-  it('G2: an SO that may not run here leaves the callee’s answer: not stateless, not ready, retired for callers, no SO', async () => {
+  it('G2: the callee’s answer stands if the SO is not stateless, not ready, retired for callers, or missing', async () => {
     const callee = new Played(1, 1)
     make(callee)
     await assert.rejects(call(2, 'size'), { name: 'Unavailable', message: /size of its future .* not stateless/ })
@@ -196,7 +196,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.deepEqual(started, [])
   })
 
-  it('G4: a method that is not stateless as declared is found before its second delegate call, logged, and not run here again', async () => {
+  it('G4: a method that is wrongly declared stateless is detected before its second delegate call, logged, and not run here again', async () => {
     const callee = new Played(1, 1)
     callee.answer = () => false
     make(callee)
@@ -265,7 +265,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     })
   })
 
-  it('G7: a process that ends during a call: the outcome is unknown once its delegate call was sent, else it was not executed', async () => {
+  it('G7: if the process exits during a call, the outcome is unknown only if the delegate call was already sent', async () => {
     const callee = new Played(1, 1)
     make(callee)
     await call(2, 'contains', 1)
@@ -298,7 +298,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(starts, 1)
   })
 
-  it('G8: there are at most four processes; the one that was idle longest ends for a new one', async () => {
+  it('G8: at most four processes run; the one that has been idle longest makes room for a new one', async () => {
     const callee = new Played(1, 1)
     let object = 0
     const busy = Promise.withResolvers<void>()

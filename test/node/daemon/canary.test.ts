@@ -42,7 +42,7 @@ describe('canaries (SPEC S7 to S9; real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('a version that fails stops at the canaries and says so everywhere; after a retry there it goes on', async () => {
+  it('a failing version stops at the canaries, every peer reports that, and the rollout continues after a retry', async () => {
     for (let index = 0; index < PEERS; index++) await fleet.embed(`p${index}`, null)
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))

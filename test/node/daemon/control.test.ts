@@ -7,7 +7,7 @@ import { runUpstart } from '../cli/run-upstart.ts'
 
 const PEERS = 3
 
-describe('control of a roll-out in flight (real peers)', function () {
+describe('controlling a running rollout (real peers)', function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofSuite()
 
@@ -28,7 +28,7 @@ describe('control of a roll-out in flight (real peers)', function () {
   }
   const object = (peer: RunningPeer) => peer.status().objects['IntSet']!
 
-  it('a held node waits and any other peer says why; released, it goes on; history tells it all', async () => {
+  it('a held peer waits, other peers report why, it continues when released, and the history shows every step', async () => {
     const [first, second, held] = fleet.peers as [RunningPeer, RunningPeer, RunningPeer]
     const client = await fleet.client()
     await client.injectStatement(fleet.statement({ what: 'pause', target: null, of: { peer: held.id } }))
@@ -72,7 +72,7 @@ describe('control of a roll-out in flight (real peers)', function () {
     assert.equal((await upstart(first, 'retire', '1', '--out', join(fleet.directory, 'retire'))).code, 0)
   })
 
-  it('R7: a call at the old version at one peer is known at the others', async () => {
+  it('R7: other peers learn that one peer was called at the old version', async () => {
     const client = await fleet.client()
     const [first] = fleet.peers
     await client.call({

@@ -32,7 +32,7 @@ export interface Case {
 }
 
 export function killInSteps(cases: readonly Case[]): void {
-  describe('kill -9 in steps of an upgrade (real processes)', function () {
+  describe('kill -9 at each step of an upgrade (real processes)', function () {
     this.timeout(180_000)
     // Each step begins where the one before ended.
     this.bail(true)

@@ -38,7 +38,7 @@ describe('a daemon that dies (real processes)', function () {
     for (let x = 0; x < 20; x++) await call(1, 'insert', x)
   })
 
-  it('D3: a second daemon on one data directory is refused, by name, and the first is not hurt', async () => {
+  it('D3: a second daemon on the same data directory is refused, and the first is unaffected', async () => {
     const args = [PROGRAM, '--data', join(fleet.directory, 'p0'), '--root', join(fleet.directory, 'root.json')]
     const second = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 20_000 })
     assert.equal(second.status, 1)
@@ -46,7 +46,7 @@ describe('a daemon that dies (real processes)', function () {
     assert.equal(await call(1, 'contains', 7), true)
   })
 
-  it('D26: SIGTERM ends it cleanly, and it serves what it had', async () => {
+  it('D26: SIGTERM stops the daemon cleanly, and it serves the same data after a restart', async () => {
     assert.equal(await gone(daemon, 'SIGTERM'), 0)
     await restart()
     await until('it serves again', async () => allAt(await client.status(), 'IntSet', 1, 1))
@@ -56,7 +56,7 @@ describe('a daemon that dies (real processes)', function () {
     )
   })
 
-  it('kill -9 between writes loses none that was acknowledged', async () => {
+  it('kill -9 between writes loses no acknowledged write', async () => {
     let acknowledged = 20
     const writing = (async () => {
       for (let x = 20; x < 5_000; x++) {
@@ -73,7 +73,7 @@ describe('a daemon that dies (real processes)', function () {
     for (let x = 0; x < acknowledged; x++) assert.ok(found.has(x), `${x} was acknowledged and is lost`)
   })
 
-  it('L8: a future SO that was started is there again after kill -9, with its state @long', async () => {
+  it('L8: a running future SO is restarted with its state after kill -9 @long', async () => {
     await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v2')))
     await call(2, 'insertColor', 5, 'red')
@@ -86,7 +86,7 @@ describe('a daemon that dies (real processes)', function () {
     assert.equal(await call(2, 'getColor', 6), 'blue')
   })
 
-  it('L3: kill -9 in the middle of the TF: the next start goes on in a fresh attempt, and what v2 callers wrote through the future SO is there @long', async () => {
+  it('L3: after kill -9 during the TF, the upgrade restarts with a new attempt and keeps the writes made through the future SO @long', async () => {
     // The test before left version 2 waiting, with 5 red.
     await call(2, 'insertColor', 3, 'red')
     const elements = (await call(1, 'all')) as number[]

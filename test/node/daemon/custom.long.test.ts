@@ -7,11 +7,11 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 const CODE = fileURLToPath(new URL('../../fixtures/host/schedule.ts', import.meta.url))
 const MOODS = ['go', 'wait', 'throw', 'loop', 'rubbish'] as const
 
-describe('code as a schedule (SPEC S60 to S62; real peers)', function () {
+describe('custom schedules (SPEC S60 to S62; real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('each node asks its own; what throws, hangs or says rubbish waits and is named; the objects serve meanwhile', async () => {
+  it('each peer runs the schedule; if it throws, hangs or returns garbage, the upgrade waits with that reason and the objects keep serving', async () => {
     // What hangs would hang this process.
     for (const mood of MOODS)
       await fleet.embed(mood, null, { labels: { mood }, hosted: mood === 'loop' ? 'in processes' : 'here' })
@@ -58,7 +58,7 @@ describe('code as a schedule (SPEC S60 to S62; real peers)', function () {
     assert.equal(await client.call({ ...insert, class: 'ColorSet', version: 2, method: 'getColor' }), 'blue')
   })
 
-  it('S60: a module that exports no function, or is not there, is refused where it is packed', async () => {
+  it('S60: packing refuses a module that is missing or exports no function', async () => {
     const source = await fleet.variant('v1', 'v1', [
       ['immediately }', 'custom }'],
       ['immediately()', "custom('./schedule.ts')"]

@@ -6,7 +6,7 @@ import { DashboardPort } from '../../../node/daemon/dashboard-port.ts'
 describe('the port of the dashboard', () => {
   const portAt = (host: string) => new DashboardPort({ host, port: 0 }, {} as never, pino({ enabled: false }))
 
-  it('W1: an address that the host lacks is a problem of a daemon, and a refusal for an embedded peer', async () => {
+  it('W1: if the host lacks the address, a daemon reports a problem and an embedded peer refuses to start', async () => {
     const port = portAt('203.0.113.77')
     await assert.rejects(port.open(false), { name: 'Usage' })
     await port.open(true)
@@ -14,7 +14,7 @@ describe('the port of the dashboard', () => {
     await port.close()
   })
 
-  it('W1: an address that the host has is no problem', async () => {
+  it('W1: an address that the host has is accepted', async () => {
     const port = portAt('127.0.0.1')
     await port.open(true)
     assert.deepEqual([port.url?.startsWith('http://127.0.0.1:'), port.problems('--http', 'x')], [true, []])

@@ -23,7 +23,7 @@ describe('where a peer listens (SPEC N25)', () => {
       ...given
     })
 
-  it('N25: in a private fleet on the address by which it reaches others, at a port that it keeps; it follows that address', async function () {
+  it('N25: in a private fleet, on its outgoing address and a stable port, even when the address changes', async function () {
     const network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces, or nftables
     try {
@@ -44,7 +44,7 @@ describe('where a peer listens (SPEC N25)', () => {
     }
   }).timeout(60_000)
 
-  it('N25: where it is told, and in an open fleet, or with others of its own host, on the loopback', async () => {
+  it('N25: on the configured address, or on loopback if the fleet is open or entirely local', async () => {
     const listen = ['/ip4/192.0.2.7/tcp/1']
     const cases = [
       of({ listen, isPrivate: true, bootstrap: FAR }),
@@ -58,7 +58,7 @@ describe('where a peer listens (SPEC N25)', () => {
     )
   })
 
-  it('N25: a peer that others cannot reach names the --listen to give', async () => {
+  it('N25: an unreachable peer suggests a --listen address', async () => {
     const far = [{ addresses: ['/ip4/192.0.2.1/tcp/4001'] }]
     const problems = async (given: Partial<ListeningInit>, known = far) =>
       (await of(given))

@@ -10,17 +10,17 @@ describe('discovery on the local network (SPEC N17)', () => {
     return 'configuration' in request ? request.configuration.mdns : undefined
   }
 
-  it('N17: it can be asked for and refused; else it is for who listens to decide', async () => {
+  it('N17: discovery can be turned on or off; by default, the listen addresses decide', async () => {
     assert.deepEqual(await Promise.all([mdnsOf('--mdns'), mdnsOf('--no-mdns'), mdnsOf()]), [true, false, null])
   })
 
-  it('N17: the name asked for is a service name of the fleet', () => {
+  it('N17: the queried service name is specific to the fleet', () => {
     const [one, other] = ['ab', 'cd'].map((text) => serviceTagOf(text.repeat(32)))
     assert.notEqual(one, other)
     assert.match(one!, /^_[a-z0-9]{1,15}\._udp\.local$/)
   })
 
-  it('N17: peers of one fleet find each other, those of another stay among themselves @long', async function () {
+  it('N17: peers find the peers of their own fleet only @long', async function () {
     const network = await TwoSides.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const fleets = await Promise.all([LiveFleet.create(), LiveFleet.create(100)])

@@ -73,7 +73,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     return folder
   }
 
-  it('D29: a call longer than the bound is cut, without effect, and said so; what waited behind it is executed once, later @long', async () => {
+  it('D29: a call that exceeds the drain limit is aborted without effect, and queued calls run once afterwards @long', async () => {
     await begin(300, 'in processes')
     await open('transform')
     await open('start')
@@ -89,7 +89,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(((await call('calls')) as string[]).length, 3)
   })
 
-  it('D29: what ends within the bound is answered, and its effect is there after the upgrade', async () => {
+  it('D29: a call that finishes within the limit is answered, and its effect survives the upgrade', async () => {
     await begin(20_000)
     await open('transform')
     await open('start')
@@ -104,7 +104,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(object().cutCalls, 0)
   })
 
-  it('D23: calls that come while it transforms or is proved wait, and the new version answers them at the version they name', async () => {
+  it('D23: calls that arrive during the transform or health check wait, and the new version answers them at their own version', async () => {
     await begin(1_000)
     await upgrade()
     await inPhase('transforming')
@@ -119,7 +119,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await call('get', 'x'), 7)
   })
 
-  it('D23: who gives up while it waits hears so at once and leaves nothing behind; deadlines end typed, in time', async () => {
+  it('D23: a waiting call that is cancelled or times out fails promptly with the right error and leaves nothing behind', async () => {
     await begin(1_000)
     await upgrade()
     await inPhase('transforming')
@@ -147,7 +147,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.deepEqual(await call('calls'), [], 'what was given up was not executed')
   })
 
-  it('D29: who gives up a call from a future that nobody knows keeps no place', async () => {
+  it('D29: a cancelled call at an unknown future version frees its place in the queue', async () => {
     await begin(1_000)
     const controller = new AbortController()
     const unknown = { ...request('get', ['x'], { signal: controller.signal }), class: 'Slowest', version: 9 }
@@ -159,7 +159,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await client.call(request('get', ['x'], { timeoutMs: 3_000 })), undefined)
   })
 
-  it('D29: under load, with deadlines and cancellations, every call ends once and as it says', async () => {
+  it('D29: under load, with deadlines and cancellations, every call ends once and reports its outcome correctly', async () => {
     await begin(200, 'in processes')
     await open('start')
     const ended = new Map<string, unknown>()
@@ -199,7 +199,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.ok(new Set(ended.values()).size >= 3, 'nothing was given up')
   })
 
-  it('G5: a delegate call of a guest that waits while its callee upgrades is not executed; the call goes directly', async () => {
+  it("G5: a guest's delegate call that waits while the callee upgrades is not executed, and the call is sent directly", async () => {
     await begin(1_000)
     const other = await fleet.embed('p1')
     await until('the other serves v1', () => other.status().objects['Slow']?.serving === true)
@@ -218,7 +218,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.deepEqual(other.status().guests, [])
   })
 
-  it('L4: when the upgrade goes back, what waited is answered by the old version', async () => {
+  it('L4: after a rollback, the old version answers the waiting calls', async () => {
     await begin(1_000)
     await client.injectUpgrade(await fleet.pack('', await failing()))
     await inPhase('transforming')
@@ -229,7 +229,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await call('get', 'x'), 5)
   })
 
-  it('N8: large arguments and results pass through an upgrade whole, under the window, each call once @long', async () => {
+  it('N8: large arguments and results survive an upgrade intact, within the window, and each call runs once @long', async () => {
     await begin(20_000, 'in processes')
     const body = (at: number) => new Uint8Array(3 * MIB).fill(at)
     const echoes = Array.from({ length: 6 }, (_, at) => call('echo', body(at)))

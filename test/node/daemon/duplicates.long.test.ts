@@ -11,7 +11,7 @@ describe('a cloned machine (real processes, SPEC I)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('I8, I9: the original serves all the while, the copy refuses calls, and operators are told at each', async () => {
+  it('I8, I9: the original keeps serving, the copy refuses calls, and both report the conflict', async () => {
     const first = await fleet.spawn('p0')
     const source = await fleet.spawn('p1')
     const client = await fleet.client(first.addresses)

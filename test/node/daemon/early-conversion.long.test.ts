@@ -11,10 +11,10 @@ const ROLLING = `import { defineUpgrade, immediately } from '${join(import.meta.
 const schedule = { when: immediately(), constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }] }
 export default defineUpgrade({ version: 2, description: 'by a form', classes: { Heap: { object: './heap.ts', schedule } } })`
 
-describe('a peer that is killed while it converts a state whose object serves', function () {
+describe('a peer that is killed while it converts the state of a serving object', function () {
   this.timeout(600_000)
 
-  it('goes on with the old version, converts it again, and leaves nothing behind', async () => {
+  it('keeps serving the old version, converts the state again, and leaves nothing behind', async () => {
     const fleet = await LiveFleet.create()
     try {
       const daemon = await fleet.spawn('p0', 'g0', [])

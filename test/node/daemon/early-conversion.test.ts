@@ -80,7 +80,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
   })
   after(() => removeDirectory(compiledDirectory))
 
-  it('what changes meanwhile, at the end and in files is there', async () => {
+  it('changes made during the conversion, in its last round and in files are all kept', async () => {
     await call(1, 'write', 'early', 'text')
     let isOver = false
     const running = copy
@@ -108,7 +108,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
   })
 
   for (const moment of ['meanwhile', 'before the last changes were converted'])
-    it(`an object that is killed ${moment} starts again at once, and its state is converted as a whole @long`, async () => {
+    it(`an object that is killed ${moment} restarts at once, and its whole state is converted @long`, async () => {
       const running = copy.catchUp(() => undefined)
       if (moment === 'meanwhile') {
         await until('it converts', () => existsSync(join(place.attempt(2), 'state.sqlite')))
@@ -143,7 +143,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     assert.equal(isConverted, false)
   })
 
-  it('a last round that does not end is given up, and the state is converted as a whole @long', async () => {
+  it('a last round that takes too long is abandoned, and the whole state is converted @long', async () => {
     const following = transform.following!
     let isStopped = false
     const follow: typeof following.follow = (changes) =>
@@ -157,7 +157,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await complete()
   })
 
-  it('what the converted state cannot take over is converted as a whole @long', async () => {
+  it('if a change cannot be applied to the converted state, the whole state is converted @long', async () => {
     await copy.catchUp(() => undefined)
     // The object has removed its own directory.
     rmSync(filesOf(place.attempt(1), 'object'), { recursive: true })
@@ -195,7 +195,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await complete()
   })
 
-  it('progress is reported from the copy to the end of the conversion @long', async () => {
+  it('progress is reported from the start of the copy to the end of the conversion @long', async () => {
     const fractions: number[] = []
     await copy.catchUp((fraction) => fractions.push(fraction))
     assert.ok(fractions[0]! > 0 && fractions[0]! < 0.5 && fractions.at(-1)! < 1, `${fractions}`)
@@ -205,7 +205,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     )
   })
 
-  it('an entry that the form refuses is found while the old version serves', async () => {
+  it('an entry that the form rejects is detected while the old version serves', async () => {
     await put('row/5', -1)
     await assert.rejects(
       copy.catchUp(() => undefined),
@@ -215,7 +215,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     await put('row/5', 5)
   })
 
-  it('one that comes later is left to the conversion of the whole state @long', async () => {
+  it('an invalid entry that is written later is left to the conversion of the whole state @long', async () => {
     await copy.catchUp(() => undefined)
     await put('row/5', -1)
     await object.stop(1000, async () => assert.match((await copy.finish())!, /-1 is negative/))

@@ -40,7 +40,7 @@ describe('a peer among hostile neighbours (SPEC O2, O7; real libp2p)', function 
   }
   const second = async () => await fleet.client(honest.addresses())
 
-  it('eclipse: hostile peers that withhold take all places, again and again; it hears of a new version all the same', async () => {
+  it('eclipse: a peer learns of a new version although silent hostile peers keep taking all neighbour slots', async () => {
     for (let index = 0; index < HOSTILE; index++) await comes()
     // The honest one is evicted, too, and comes back at once, since it has no other neighbour.
     const isHostile = (peer: string) => outsiders.some(({ key }) => key.peer === peer)

@@ -48,7 +48,7 @@ const persist: Effect = { type: 'persist', put: [['key', 1]], delete: [] }
 const send: Effect = { type: 'send', to: 'peer-b', message: MESSAGE }
 
 describe('the loop around the core (SPEC D20)', () => {
-  it('E1, E2: nothing leaves when the commit fails, and nothing happens afterwards', async () => {
+  it('E1, E2: if the commit fails, no effect is carried out and the loop stops', async () => {
     let steps = 0
     const step = () => {
       steps += 1
@@ -104,7 +104,7 @@ describe('the loop around the core (SPEC D20)', () => {
     )
   })
 
-  it('a defect of the core ends the loop as well', async () => {
+  it('a defect in the core also stops the loop', async () => {
     const { driver, left, failed } = driven(
       () => {
         throw new Error('illegal transition')
@@ -116,7 +116,7 @@ describe('the loop around the core (SPEC D20)', () => {
     assert.deepEqual(left, [])
   })
 
-  it('D20: events that wait together share one commit, before anything of them leaves', async () => {
+  it('D20: queued events share one commit, which precedes all of their effects', async () => {
     const order: string[] = []
     const settled = Promise.withResolvers<void>()
     const { driver, left } = driven(
@@ -132,7 +132,7 @@ describe('the loop around the core (SPEC D20)', () => {
     assert.deepEqual([order, left], [['1 written, 0 left'], ['peer-b', 'peer-b', 'settled']])
   })
 
-  it('D21: a clock that is set while it runs is told to the core before all else; the time that passes goes on', async () => {
+  it('D21: the core learns of a clock change before any other event, and elapsed time is unaffected', async () => {
     const times: number[] = []
     const seen: (string | number)[] = []
     const { driver } = driven(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { allAt, assertUnavailable, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('a fork: two upgrades signed on one parent, injected at two ends (SPEC T6, L10; real peers)', function () {
+describe('a fork: two upgrades with the same parent, injected at different peers (SPEC T6, L10; real peers)', function () {
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
@@ -16,7 +16,7 @@ describe('a fork: two upgrades signed on one parent, injected at two ends (SPEC 
     return await fleet.packBeside(await fleet.variant(name, 'v2', changes), fleet.entries)
   }
 
-  it('no peer runs either, every status shows it, service goes on, and each end refuses the other at inject', async () => {
+  it('no peer runs either upgrade, every status shows the fork, service continues, and each peer refuses the other upgrade', async () => {
     const left = await fleet.embed('left', null)
     const v1 = await fleet.pack('', join(FIXTURES, 'v1'))
     const atLeft = await fleet.client(left.addresses())

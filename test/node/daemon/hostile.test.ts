@@ -13,7 +13,7 @@ import { FAR } from '../../src/upgrade/fleet.ts'
 
 const FIXTURES = fileURLToPath(new URL('../../fixtures/fleet/', import.meta.url))
 
-describe('a hostile peer costs only its own session (real libp2p)', function () {
+describe('a hostile peer harms only its own session (real libp2p)', function () {
   this.timeout(60_000)
   let fleet: LiveFleet
   let client: Client
@@ -134,7 +134,7 @@ describe('a hostile peer costs only its own session (real libp2p)', function () 
     })
   }
 
-  it('a wrong piece: its sender loses the session, the right one is fetched elsewhere', async () => {
+  it("a wrong piece: the sender's session is closed, and the piece is fetched elsewhere", async () => {
     const one = await liar()
     const bytes = addSignature(
       signEntry(v2.envelope.content, FAR, fleet.keys.release.slice(0, 1)),

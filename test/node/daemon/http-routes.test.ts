@@ -9,7 +9,7 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 const PROGRAM = join(import.meta.dirname, '../../fixtures/program')
 const ROOT = join(import.meta.dirname, '../../..')
 
-describe('listeners for HTTP', function () {
+describe('HTTP listeners', function () {
   this.timeout(120_000)
   let fleet: LiveFleet
   beforeEach(async () => {
@@ -27,7 +27,7 @@ describe('listeners for HTTP', function () {
   }
   const listener = (name: string, version: number): string => `Value@${version}=unix:${join(fleet.directory, name)}`
 
-  it('Y8 an unknown version, and a class that is not installed here yet, are refused at once, to come again', async () => {
+  it('Y8 requests for an unknown version or a class that is not installed yet are refused at once, with Retry-After', async () => {
     const host = await fleet.embed('host', 'g0', { proxy: [listener('one', 1), listener('nine', 9)] })
     const refused = /^HTTP\/1\.1 503 .*retry-after: 1\r\n/s
     assert.match(await ask('one'), refused)

@@ -25,13 +25,13 @@ describe('program files', () => {
     }
   })
 
-  it('J14: takes a removed package for a replaced one', () => {
+  it('J14: treats a removed package as replaced', () => {
     const known = files()
     renameSync(join(directory, 'a.js'), join(directory, 'a.old'))
     assert.equal(known.changed(), join(directory, 'a.js'))
   })
 
-  it('J14: takes a file that this user cannot read any more for a replaced one', () => {
+  it('J14: treats a file that has become unreadable as replaced', () => {
     const known = files()
     for (const unreadable of [
       () => mkdirSync(join(directory, 'a.js')),
@@ -43,14 +43,14 @@ describe('program files', () => {
     }
   })
 
-  it('J14: takes no notice of the same release, nor of files that objects do not load', () => {
+  it('J14: ignores a reinstallation of the same release, and files that objects do not load', () => {
     const known = files()
     write('a.js', '')
     for (const name of ['type.js', 'other.js']) write(name, 'changed')
     assert.equal(known.changed(), undefined)
   })
 
-  it('J14: knows what objects of this package load', () => {
+  it('J14: knows which files of this package the objects load', () => {
     assert.ok(new ProgramFiles().size > 30)
   })
 })

@@ -31,7 +31,7 @@ describe('keepers (SPEC B; real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('a late peer finds the bundles that the others have removed; after a forget nobody keeps them', async () => {
+  it('a late peer finds bundles that most peers have removed, and no peer keeps forgotten bundles', async () => {
     for (const name of PEERS) await fleet.embed(name, null, KEEP)
     let late = await fleet.embed('late', null, KEEP)
     const client = await fleet.client()

@@ -28,7 +28,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     for (const x of [1, 2]) await client.call({ class: 'IntSet', version: 1, method: 'insert', args: [x], to })
   }
 
-  it('one three versions behind goes v1 → v4, one TF each, and answers calls at 1 to 4 all the while', async () => {
+  it('a peer three versions behind upgrades from v1 to v4, one TF at a time, and answers calls at 1 to 4 throughout', async () => {
     const stays = await fleet.embed('stays', null)
     let late = await fleet.embed('late', null)
     client = await fleet.client()
@@ -62,7 +62,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     assert.deepEqual([at(late).lowest, at(late).highest], [1, 4])
   })
 
-  it('one that has no state yet makes its calls wait, and writes nothing to the state of another peer (N12)', async () => {
+  it('a peer without state makes its calls wait, and writes nothing to the state of another peer (N12)', async () => {
     const first = await fleet.embed('first', null)
     client = await fleet.client()
     await inject('v1')
@@ -81,7 +81,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     assert.equal(await first.call(contains), false)
   })
 
-  it('one that joins empty installs the newest version; its past SOs begin with initial', async () => {
+  it('a new peer installs the newest version, and its past SOs start with their initial state', async () => {
     const first = await fleet.embed('first', null)
     client = await fleet.client()
     await inject('v1', 'trivial', 'v3')
@@ -95,7 +95,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     assert.equal(await client.call({ class: 'ColorSet', version: 2, method: 'getColor', args: [5], to }), 'blue')
   })
 
-  it('R6: one that returns after its next version was retired upgrades all the same; retired calls say so', async () => {
+  it('R6: a peer that returns after its next version was retired still upgrades, and calls at retired versions are refused', async () => {
     const stays = await fleet.embed('stays', null)
     let late = await fleet.embed('late', null)
     client = await fleet.client()

@@ -22,7 +22,7 @@ describe('upstart leave (real processes, SPEC O12, P11, C10)', function () {
     return out + error
   }
 
-  it('takes a peer out of roster and views, ends its process with 0, keeps its data; it stays out until it is returned @long', async () => {
+  it('removes a peer from the roster and views, stops it with exit code 0, and keeps its data until it returns @long', async () => {
     const key = join(fleet.directory, 'operator.key')
     const pem = privateKeyFromSeed(OPERATOR_SEED).export({ format: 'pem', type: 'pkcs8' }) as string
     await writeFile(key, pem, { mode: 0o600 })

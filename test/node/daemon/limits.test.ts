@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import { hostedProcesses } from '../../harness/faults.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('what operators allow to hosted code (real peer)', function () {
+describe('resource limits for hosted code (real peer)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('H12: an object that works without end is held to --cpu-limit, and still answers @long', async () => {
+  it('H12: an object in a busy loop is limited to --cpu-limit, and still answers @long', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { flags: ['--cpu-limit', '0.1'] })
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'busy1')))

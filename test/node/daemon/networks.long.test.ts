@@ -110,7 +110,7 @@ describe('fleets on several hosts (network namespaces)', function () {
     await upgrade(await install(hosts[1]!, await members), await members)
   })
 
-  it('with public addresses, IPv6 only, in a private fleet, where only the first is told where to listen', async () => {
+  it('a private fleet on public IPv6 addresses, in which only the first peer has --listen', async () => {
     fleet = await LiveFleet.create(0, true)
     const segment = network.segment()
     const hosts = [1, 2, 3].map((number) => network.host(`h${number}`).join(segment, `3fff::${number}/64`))
@@ -130,7 +130,7 @@ describe('fleets on several hosts (network namespaces)', function () {
     await install(hosts[1]!, members, { UPSTART_TICKET: ticket, UPSTART_IDENTITY: key })
   })
 
-  it('in containers with one private address, behind forwarded ports, announced by address and name after one that swallows packets', async () => {
+  it('containers that share one private address behind forwarded ports, announced by address and by name after an address that drops packets', async () => {
     fleet = await LiveFleet.create()
     const outside = network.segment()
     network.host('silent').join(outside, '10.0.0.9/24').filter(SILENCE)

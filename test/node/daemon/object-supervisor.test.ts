@@ -183,7 +183,7 @@ const prove: HostCommand = { command: 'prove', object: OBJECT, attempt: 2, versi
 const serve: HostCommand = { command: 'serve', object: OBJECT, attempt: 2, version: 2 }
 const call = { version: 1, method: 'm', args: Encoded.of([]), callId: 'c', held: false, timeoutMs: 1000 }
 
-describe('hosting of objects (SPEC D22, D23)', () => {
+describe('the object supervisor (SPEC D22, D23)', () => {
   let directory: string
   let stage: Stage
   beforeEach(async () => {
@@ -210,7 +210,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.equal(stage.copies, 1)
   })
 
-  it('H15: a copy that was made before its upgrade is only brought up to date when that begins', async () => {
+  it('H15: an early copy is only updated, not repeated, when its upgrade begins', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     await stage.run(start, copy)
     assert.equal(stage.processes.length, 1, 'the new version is not needed yet')
@@ -237,7 +237,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
       await new Promise(setImmediate)
   })
 
-  it('H15: a copy that loses its object begins again, once, and then the state is copied without following it', async () => {
+  it('H15: a copy whose object dies restarts once, and then the state is copied without change tracking', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     stage.loses = true
     const [, told] = await stage.run(start, copy)
@@ -247,7 +247,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.followed.begun, stage.copies], [2, 2])
   })
 
-  it('H15: the copy of an abandoned attempt leaves the list of changes to the next one', async () => {
+  it('H15: the copy of an abandoned attempt leaves change tracking to the next attempt', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     await stage.run(start, copy)
     const [object] = stage.processes
@@ -265,14 +265,14 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.equal(object!.asked, asked)
   })
 
-  it('L11: each of several attempts that are abandoned at once ends', async () => {
+  it('L11: several attempts that are abandoned together all end', async () => {
     await stage.run(start)
     const abandon = (attempt: number): HostCommand => ({ command: 'abandon', object: OBJECT, attempt })
     await stage.run(copy, abandon(2), { ...copy, attempt: 3 }, abandon(3))
     assert.deepEqual([stage.copies, await readdir(join(directory, OBJECT))], [0, ['1']])
   })
 
-  it('H15: an object that dies does not wait for the copy of its files, and one that keeps dying is upgraded without', async () => {
+  it('H15: a dead object restarts without waiting for the copy of its files, and one that keeps dying is upgraded without an early copy', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     stage.filesCopied = new Promise(() => undefined)
     const copyFor = (attempt: number) => stage.run({ ...copy, attempt })
@@ -290,7 +290,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.partialDeepStrictEqual(await copyFor(5), [{ command: 'copy', ok: true }])
   })
 
-  it('H15: where rounds do not get shorter, the core is told how long the pause will be', async () => {
+  it('H15: if the rounds do not get shorter, the core is told how long the pause will be', async () => {
     stage.followed = { begun: 0, rounds: 0 }
     stage.backlog = 1000
     const [, short] = await stage.run(start, warm)
@@ -315,7 +315,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.equal(await stage.hosting.call(OBJECT, call), NULL)
   })
 
-  it('the end of a process is told whenever it comes: proven, or in service', async () => {
+  it('the exit of a process is reported both after its health check and while it serves', async () => {
     await stage.run(start, warm, drain, transform, prove)
     await stage.processes[1]!.kill()
     const told = await stage.run(serve)
@@ -332,13 +332,13 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     })
   })
 
-  it('calls that wait at the gate are answered when the node stops', async () => {
+  it('calls that wait at the gate are answered when the peer stops', async () => {
     await stage.run(start, drain)
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 })
     await Promise.all([stage.hosting.close(100), assert.rejects(waiting, { name: 'Unavailable' })])
   })
 
-  it('D23: the code of an object that drains does not wait for itself', async () => {
+  it('D23: a draining object that calls itself does not wait at the gate', async () => {
     await stage.run(start, drain)
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 }, 'another')
     await assert.rejects(stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 }, OBJECT), { name: 'Unavailable' })
@@ -347,7 +347,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.equal(await stage.hosting.call(OBJECT, call, OBJECT), NULL)
   })
 
-  it('D23: calls that only waited when their object was stopped are answered by the next one', async () => {
+  it('D23: calls that had not started when their object was stopped are answered by its successor', async () => {
     await stage.run(start, warm)
     stage.processes[0]!.busy = true
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 })
@@ -355,19 +355,19 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.equal(await waiting, NULL)
   })
 
-  it('D23: a call that was cancelled before it came to the gate does not wait there', async () => {
+  it('D23: a call that was cancelled before it reached the gate does not wait there', async () => {
     await stage.run(start, drain)
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000, signal: AbortSignal.abort() })
     await assert.rejects(waiting, { name: 'Cancelled' })
   })
 
-  it('clean spares what is current and what is under way', async () => {
+  it('clean keeps the current attempt and the attempt in progress', async () => {
     await stage.run({ ...transform, from: null }, { ...transform, attempt: 7, from: null }, warm)
     await stage.run({ command: 'clean', object: OBJECT, keep: 7 })
     assert.deepEqual((await readdir(join(directory, OBJECT))).sort(), ['2', '7'])
   })
 
-  it('L12: want of space is found before the old object stops, and is no fault of the version', async () => {
+  it('L12: a lack of space is detected before the old object stops, and is not blamed on the version', async () => {
     const scarce = new Stage(directory, { reserveBytes: Number.MAX_SAFE_INTEGER })
     await mkdir(join(directory, OBJECT, '1'), { recursive: true })
     const [, told] = await scarce.run(start, warm)
@@ -377,7 +377,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     await scarce.hosting.close(100)
   })
 
-  it('L13: an object that fails its probe three times in a row is ended, and the core hears of it', async () => {
+  it('L13: an object that fails its probe three times in a row is killed, and the core is told', async () => {
     const watched = new Stage(directory, { healthMs: 1 })
     await watched.run(start)
     watched.processes[0]!.healthy = false
@@ -387,7 +387,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     await watched.hosting.close(100)
   })
 
-  it('L13, L20: a probe that the host could not run says nothing about the object', async () => {
+  it('L13, L20: a probe that the host could not run does not count against the object', async () => {
     const watched = new Stage(directory, { healthMs: 1 })
     await watched.run(start)
     const [process] = watched.processes
@@ -406,7 +406,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.processes.length, stage.ends], [1, []])
   })
 
-  it('J14: files that are replaced during the copy keep the upgrade from beginning', async () => {
+  it('J14: files that are replaced during the copy prevent the upgrade from starting', async () => {
     await stage.run(start)
     const copied = Promise.withResolvers<void>()
     stage.filesCopied = copied.promise
@@ -417,7 +417,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.partialDeepStrictEqual((await told)[0], { ok: false, again: true, reason: 'the files were replaced' })
   })
 
-  it('J14: an upgrade whose processes have loaded their code goes on with replaced files', async () => {
+  it('J14: an upgrade whose processes have loaded their code continues despite replaced files', async () => {
     await stage.run(start, warm)
     stage.replaced = 'the files were replaced'
     const told = await stage.run(drain, transform, prove, serve)
@@ -425,7 +425,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.hosting.serving(OBJECT)?.version, stage.ends], [2, []])
   })
 
-  it('J14: with replaced files a peer ends when an object has to start', async () => {
+  it('J14: with replaced files, a peer exits when an object has to start', async () => {
     await stage.run(start)
     const told = stage.told.length
     stage.replaced = 'the files were replaced'
@@ -434,7 +434,7 @@ describe('hosting of objects (SPEC D22, D23)', () => {
     assert.deepEqual([stage.told.length, stage.ends], [told, ['the files were replaced']])
   })
 
-  it('J14: a start that fails since the files were replaced meanwhile is no failure of the object', async () => {
+  it('J14: a start that fails because the files were just replaced is not blamed on the object', async () => {
     stage.hosting.run({ ...start, attempt: 7 })
     stage.replaced = 'the files were replaced'
     while (stage.ends.length === 0) await new Promise(setImmediate)

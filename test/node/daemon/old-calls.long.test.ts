@@ -12,7 +12,7 @@ describe('calls at old versions', function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('R7 another peer knows exactly which versions were called, also after a restart of the host', async () => {
+  it('R7 another peer knows exactly which versions were called, even after the host restarts', async () => {
     const other = await fleet.embed('other', null, { classes: [] })
     const host = await fleet.embed('host', null)
     const client = await fleet.client()

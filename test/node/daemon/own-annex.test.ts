@@ -9,7 +9,7 @@ import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
 
 const HOUR_MS = 3_600_000
 
-describe('what a peer says of itself beside its record (SPEC O31)', () => {
+describe("a peer's own annex (SPEC O31)", () => {
   let now: number
   let stored: Map<string, unknown>
   let told: AnnexFields[]
@@ -72,7 +72,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     start()
   })
 
-  it('restarts within a day, in steps, over a restart of the daemon too', () => {
+  it('restarts within a day are counted in steps, and the count survives a restart of the daemon', () => {
     die(3)
     assert.deepEqual(last(), { Cart: { version: 3, restarts: 3, reason: 'out of memory' } })
     start()
@@ -83,7 +83,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.ok(told.length <= 8, `${told.length} annexes for 44 deaths`)
   })
 
-  it('a day later they are forgotten, and those of an earlier version at once', () => {
+  it('restarts are forgotten after a day, or at once when the version changes', () => {
     die(5)
     now += 23 * HOUR_MS
     annex.publishChanges()
@@ -97,7 +97,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.equal(last(), undefined)
   })
 
-  it('an object has recovered when it has run three times as long as between any two of its restarts', () => {
+  it('an object has recovered once it has run for three times the longest interval between its restarts', () => {
     for (let time = 0; time < 3; time++) {
       now += HOUR_MS
       die(1)
@@ -134,13 +134,13 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.deepEqual([faults()[0]!.text, told.at(-1)!.faults!.length, told.at(-1)!.reportsAll], ['worst', 8, false])
   })
 
-  it('a death for want of space, or of another attempt, is no restart of the version', () => {
+  it('a death from lack of space, or of another attempt, does not count as a restart of the version', () => {
     die(5, { again: true })
     die(5, { attempt: 6 })
     assert.deepEqual(stored.get('restarts'), undefined)
   })
 
-  it('a fault is told in the words in which it was found, until it is gone', () => {
+  it('a fault keeps its original text until it is resolved', () => {
     for (const minutes of [61, 62, 63]) {
       clockProblem = `the clock is ${minutes}m ahead`
       annex.publishChanges()
@@ -152,7 +152,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.ok(told.length <= 2)
   })
 
-  it('addresses that fail keep their own digits', () => {
+  it('each failing address is reported with its own numbers', () => {
     const addresses = ['/ip4/10.0.0.1/tcp/4001', '/ip4/10.0.0.2/tcp/4001']
     problems = addresses.map((value) => ({
       ...{ source: '--bootstrap', value, grade: 'bad', cause: 'no answer', fix: 'correct it' },
@@ -167,7 +167,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     }
   })
 
-  it('a little more room than it had gets a disk no worse grade, and no better one', () => {
+  it('a small change in free space does not change the grade of a disk', () => {
     const [mib, all] = [2 ** 20, 2 ** 40]
     assert.equal(roomGrade(300 * mib, all), 'poor')
     assert.equal(roomGrade(300 * mib, all, 'poor'), 'poor')
@@ -176,7 +176,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.equal(roomGrade(2100 * mib, all), 'good')
   })
 
-  it('a data directory that is gone is told, and does not end the peer', () => {
+  it('a missing data directory is reported and does not stop the peer', () => {
     directory = join(tmpdir(), 'upstart-never-made')
     start()
     annex.publishChanges()
@@ -185,7 +185,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.ok(text.includes(directory), text)
   })
 
-  it('a name is the configured one, and the one before stays known', () => {
+  it('the annex has the configured name, and also the previous one', () => {
     assert.deepEqual(resolveNames('web-2', new Map()), { name: 'web-2' })
     const before = new Map([['name', { name: 'web-1' }]])
     assert.deepEqual(resolveNames('web-2', before), { name: 'web-2', formerName: 'web-1' })
@@ -193,7 +193,7 @@ describe('what a peer says of itself beside its record (SPEC O31)', () => {
     assert.deepEqual(resolveNames('web-2', since), { name: 'web-2', formerName: 'web-1' })
   })
 
-  it('steps', () => {
+  it('rounding to steps', () => {
     assert.deepEqual([0, 1, 4, 7, 19, 29, 99, 100, 4711].map(roundToStep), [0, 1, 3, 5, 10, 20, 50, 100, 3000])
   })
 })

@@ -51,7 +51,7 @@ describe('a partition of real peers (network namespaces)', function () {
     return { state, ended: Promise.all(lanes) }
   }
 
-  it('P1, P8, O2: six peers in two halves: both stay safe and go on answering, also while one only hears; healed, they end on one version, one of a group at a time', async () => {
+  it('P1, P8, O2: both halves of six peers stay safe and keep answering, even in a one-way partition; after it heals, all reach one version, one member of a group at a time', async () => {
     const [here, there] = network!.sides
     const root = join(fleet.directory, 'root.json')
     const [a, b] = [network!.client(here, root), network!.client(there, root)]

@@ -8,7 +8,7 @@ import { allAt, assertUnavailable, LiveFleet, until } from '../../harness/fleet.
 
 const FIXTURES = fileURLToPath(new URL('../../fixtures/fleet/', import.meta.url))
 
-describe('SOs on the node of the caller (SPEC G; real peers)', function () {
+describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
   let caller: RunningPeer
@@ -42,7 +42,7 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
   const call = (version: number, method: string, ...args: Value[]) => caller.call(request(version, method, ...args))
   const hosted = () => caller.status().guests.reduce((sum, { count }) => sum + count, 0)
 
-  it('G1, G10: a peer at v2 calls one at v1 that cannot have v2 through future SOs of its own', async () => {
+  it('G1, G10: a peer at v2 uses its own future SOs to call a peer that is stuck at v1', async () => {
     await call(1, 'insert', 1)
     assert.deepEqual(await call(2, 'all'), [[1, 'blue']])
     await call(2, 'insertColor', 2, 'blue')
@@ -54,7 +54,7 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
     ])
   })
 
-  it('G2, G4: what is not stateless is Unavailable; a false claim is found out', async () => {
+  it('G2, G4: a method that is not stateless is Unavailable, and a false declaration is detected', async () => {
     const counted = hosted()
     const short = { class: 'ColorSet', version: 2, args: [1, 2], to: { peer: callee.id }, timeoutMs: 1_500 }
     await assertUnavailable(() => caller.call({ ...short, method: 'size' }))
@@ -66,7 +66,7 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
     assert.equal(hosted(), counted)
   })
 
-  it('G1: SOs stack: a call at version 3 of a peer at version 1', async () => {
+  it('G1: SOs stack when a peer at version 1 is called at version 3', async () => {
     const v3 = await fleet.pack('', join(FIXTURES, 'direct3'))
     const second = join(fleet.directory, 'callee', 'bundles', `${v3.envelope.content.bundle.sha256}.pieces`)
     await writeFile(second, '')
@@ -105,7 +105,7 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
     )
   }
 
-  it('G5: once the callee is able it says so, and is called directly', async () => {
+  it('G5: once the callee serves the version, it announces that and is called directly', async () => {
     await call(1, 'insert', 4)
     assert.equal(await call(2, 'contains', 4), true)
     await enable()
@@ -120,7 +120,7 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
     assert.equal(hosted(), counted)
   })
 
-  it('G1, G2, R6: a past SO that was retired runs on the node of the caller, where the retirement leaves that to it', async () => {
+  it("G1, G2, R6: a retired past SO runs on the caller's peer if the retirement allows that", async () => {
     await enable()
     const object = () => callee.status().objects['IntSet']!
     const { version } = caller.status().objects['IntSet']!
@@ -146,11 +146,11 @@ describe('SOs on the node of the caller (SPEC G; real peers)', function () {
   })
 })
 
-describe('SOs on the node of a caller that is behind (SPEC G; real peers)', function () {
+describe('SOs that run on the peer of a caller with an older version (SPEC G; real peers)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('G1: code of version 1 calls a node at version 2 whose past SO was retired; what it may not simulate is Retired', async () => {
+  it('G1: code at version 1 calls a peer at version 2 whose past SO was retired; calls that it may not simulate fail with Retired', async () => {
     const ahead = await fleet.embed('ahead', 'g0')
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'asking1')))

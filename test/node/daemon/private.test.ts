@@ -56,7 +56,7 @@ describe('a private fleet (real libp2p)', function () {
     }
   })
 
-  it('A9: a peer without a ticket, or with that of another, does not start, and is told what to do', async () => {
+  it("A9: a peer with no ticket or another peer's ticket does not start, and the error says what to do", async () => {
     await assert.rejects(fleet.embed('p9'), { name: 'NotAdmitted', message: /upstart admit 12D3Koo\w+/ })
     const missing = fleet.embed('p9', 'g0', { ticket: join(fleet.directory, 'later.ticket') })
     await assert.rejects(missing, /later\.ticket: .*upstart admit 12D3Koo\w+/)
@@ -82,7 +82,7 @@ describe('a private fleet (real libp2p)', function () {
     assert.equal((await runUpstart(['unlock', ...where], connect)).code, 0)
   })
 
-  it('A7: without a ticket no status and no call; what proves itself is taken', async () => {
+  it('A7: status and calls need a ticket, but signed statements are accepted without one', async () => {
     const outside = await fleet.client()
     await assert.rejects(outside.status(), { name: 'NotAdmitted', message: /upstart admit/ })
     await assert.rejects(call(outside, 'contains', [1]), { name: 'Forbidden', message: /not executed/ })
@@ -92,7 +92,7 @@ describe('a private fleet (real libp2p)', function () {
     await until('everybody knows', () => peers.every((one) => pauses(one) === 1))
   })
 
-  it("A7: an operator's ticket, or a member's, is worth nothing in other hands", async () => {
+  it('A7: a ticket of an operator or a member is useless without its key', async () => {
     const key = join(fleet.directory, 'thief.key')
     await generateKeyFiles(key)
     for (const name of ['op', 'p1']) {
@@ -102,7 +102,7 @@ describe('a private fleet (real libp2p)', function () {
     }
   })
 
-  it('A8: who is on the list of a method may call it', async () => {
+  it('A8: callers on the list of a method may call it', async () => {
     await assert.rejects(call(operator, 'insert', [7]), { name: 'Forbidden', message: /class IntSet only/ })
     await call(operator, 'ask', [peers[1]!.id, 'insert', 7])
     assert.equal(await call(operator, 'contains', [7], peers[1]), true)
@@ -114,7 +114,7 @@ describe('a private fleet (real libp2p)', function () {
     )
   })
 
-  it('A4, A6: a stranger that speaks the overlay is told nothing, by nobody, and its valid statement is taken', async () => {
+  it('A4, A6: no peer reveals anything to a stranger that speaks the overlay protocol, but its valid statement is accepted', async () => {
     const { id } = peers[0]!
     const { network, heard, broadcasts } = stranger!
     network.send(id, { kind: 'neighbour', what: 'ask', urgent: true })
@@ -146,7 +146,7 @@ describe('a private fleet (real libp2p)', function () {
     assert.deepEqual(peers[0]!.status().relayed, { reservations: [], circuits: [], bytes: 0 })
   })
 
-  it('A5: a revoked peer is out of all views and may not call; with a later ticket it is back', async () => {
+  it('A5: a revoked peer is removed from all views and may not call, until it gets a newer ticket', async () => {
     const out = peers[2]!
     const said = { format: 1 as const, fleet: fleet.keys.trust.fleet, sequence: 900, note: '' }
     const revoked = signStatement({ ...said, what: 'revoke', peer: out.id, upTo: 1 }, FAR, [fleet.keys.admission])

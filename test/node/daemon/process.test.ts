@@ -4,8 +4,8 @@ import { StreamCloseEvent } from '@libp2p/interface'
 import { startupErrorOf, tolerateStreamRejections } from '../../../node/daemon/process.ts'
 import { Refusal } from '../../../src/errors.ts'
 
-describe('daemon: strays', () => {
-  it('N6 the end of a stream that nobody waits for is told, any other rejection ends the process', () => {
+describe('daemon: unhandled rejections', () => {
+  it('N6 an unhandled end of a stream is logged, and any other unhandled rejection stops the process', () => {
     const rejections = new EventEmitter()
     const told: string[] = []
     tolerateStreamRejections(rejections, (event) => told.push(event))
@@ -15,8 +15,8 @@ describe('daemon: strays', () => {
   })
 })
 
-describe('daemon: why it does not start', () => {
-  it('C1: a file system that is read-only is not mended by other rights', () => {
+describe('daemon: startup errors', () => {
+  it('C1: the advice for a read-only file system is to remount it, not to change permissions', () => {
     const failure = (code: string) => Object.assign(new Error(`${code}: no, open 'd/owner'`), { code })
     const { text } = startupErrorOf(failure('EROFS'), 'host')
     assert.match(text, /^upstart-peer: EROFS: no, open 'd\/owner'; remount the file system read-write\. [^\n]*\n$/)
@@ -24,7 +24,7 @@ describe('daemon: why it does not start', () => {
     assert.match(startupErrorOf(failure('EACCES'), 'host').text, /^upstart-peer: EACCES: no, .*chown -R\)\n$/)
   })
 
-  it('J13: only a wrong configuration ends a start for good', () => {
+  it('J13: only a configuration error makes a failed start permanent', () => {
     const wrong = new Refusal('Usage', 'wrong')
     assert.equal(startupErrorOf(wrong, 'configuration').code, 2)
     assert.equal(startupErrorOf(wrong, 'host').code, 1)

@@ -107,7 +107,7 @@ describe('real traffic in a fleet of all releases (real processes)', function ()
     assert.deepEqual(own().traffic!.Cart!.baseline?.version, 1)
   })
 
-  it('J3: no earlier release has taken a record, an annex or an entry for a forgery', () => {
+  it('J3: no earlier release has mistaken a record, an annex or an entry for a forgery', () => {
     for (const { name, stderr } of earlier)
       assert.deepEqual([name, stderr.filter((line) => /broke a rule|forg|Malformed/i.test(line))], [name, []])
     assert.ok(canary.status().peers.every(({ connected }) => connected))

@@ -25,7 +25,7 @@ async function archiveOf(header: Partial<Header>): Promise<Uint8Array> {
   return new Uint8Array(await buffer(archive))
 }
 
-describe('what is wrong is refused at inject, by name, over the network', function () {
+describe('invalid injections over the network are refused with the right error', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
   let client: Client
@@ -56,18 +56,18 @@ describe('what is wrong is refused at inject, by name, over the network', functi
 
   it('an unsigned entry', async () => await refused('Unsigned', signed({}, [])))
   it('an entry signed by a stranger', async () => await refused('UnknownKey', signed({}, [fleet.keys.outsider])))
-  it('an entry signed by the operator, whose role releases nothing', async () =>
+  it('an entry signed by the operator, whose role may not release upgrades', async () =>
     await refused('WrongSignature', signed({}, [fleet.keys.operator])))
-  it('an entry with one signature of two', async () =>
+  it('an entry with only one of two required signatures', async () =>
     await refused('UnderThreshold', signed({}, fleet.keys.release.slice(0, 1))))
-  it('an entry past its expiry', async () =>
+  it('an expired entry', async () =>
     await refused('Expired', signed({}, undefined, Date.parse('2020-01-01T00:00:00Z'))))
   it('an entry of another fleet', async () =>
     await refused('WrongFleet', signed({ fleet: 'f'.repeat(64), parent: 'f'.repeat(64) })))
   it('an entry on a parent that is not the head', async () =>
     await refused('StaleParent', signed({ version: 2, parent: 'a'.repeat(64) })))
 
-  it('U7: an upgrade of a class that does not exist, before a byte of its bundle is taken', async () => {
+  it('U7: an upgrade of a class that does not exist, before any of its bundle is received', async () => {
     const [one] = manifest.classes
     const nothing = async (): Promise<Uint8Array> => assert.fail('a piece was asked for')
     await refused('UnknownClass', signed({ classes: [{ ...one!, from: 'Nobody' }] }), nothing)
@@ -124,13 +124,13 @@ describe('what is wrong is refused at inject, by name, over the network', functi
     })
   }
 
-  it('a statement signed by a release key, or past its expiry', async () => {
+  it('a statement that is signed by a release key, or has expired', async () => {
     const past = fleet.statement({ what: 'pause', target: null }, Date.parse('2020-01-01T00:00:00Z'))
     await assert.rejects(client.injectStatement(past), { name: 'Expired' })
     await assert.rejects(client.injectStatement(file.envelope.bytes), { name: 'Malformed' })
   })
 
-  it('and the right one is accepted afterwards, twice alike', async () => {
+  it('the valid entry is accepted afterwards, and injecting it again gives the same result', async () => {
     assert.match(await client.injectUpgrade(file), /version 1/)
     assert.match(await client.injectUpgrade(file), /version 1/)
     assert.equal((await client.status()).head.version, 1)

@@ -14,7 +14,7 @@ const [HUB, EARLIER] = ['198.51.100.1', '198.51.100.2']
 describe('two members of a group in an open fleet, behind routers (network namespaces)', function () {
   this.timeout(180_000)
 
-  it('reach each other by way of the third, without a setting', async function () {
+  it('reach each other through the third member, without any configuration', async function () {
     const network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const fleet = await LiveFleet.create()
@@ -95,7 +95,7 @@ describe('two members behind routers, a public one, and one of an earlier releas
     )
   }
 
-  it('upgrade one at a time, are written to and call each other, while the relay is restarted', async () => {
+  it('upgrade one at a time, accept writes and call each other while the relay is restarted', async () => {
     const internet = network!.segment()
     const hub = network!.host('hub').join(internet, `${HUB}/24`)
     const earlier = network!.host('earlier').join(internet, `${EARLIER}/24`)

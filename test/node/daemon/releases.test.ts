@@ -157,7 +157,7 @@ for (const name of releases) {
       return await json(answer)
     }
 
-    it('J3: schedules mean what they meant, and a scenario of the simulator runs @long', async () => {
+    it('J3: schedules keep their meaning, and a simulator scenario runs @long', async () => {
       const { default: defined } = await import(join(release.programs, 'schedules.ts'))
       assert.deepEqual(JSON.parse(JSON.stringify(defined)), release.schedules)
       const said: string[] = []
@@ -171,7 +171,7 @@ for (const name of releases) {
       assertFields(JSON.parse(said.join('')), release.answer('sim'), 'sim')
     })
 
-    it('D7: a data directory opens whole, in the middle of an upgrade', async () => {
+    it('D7: a data directory from the middle of an upgrade opens intact', async () => {
       assert.deepEqual(permits, ['p1 gave 1', 'p2 gave 1', 'p3 holds 1'])
 
       const status = await release.upstart('status', ...fleet.at('p1'))
@@ -189,7 +189,7 @@ for (const name of releases) {
       assert.equal(((await fleet.call('KV2@2', 'get', ['shop', 'open'])) as { value: string }).value, 'yes')
     })
 
-    it('N27: a client of a peer of that release finds the member of a key, in an older roster, too', async () => {
+    it('N27: a client of a peer of that release finds the member for a key, even in an older roster', async () => {
       const root = readFileSync(release.file('root.json'))
       const client = await createClient({ root, peers: fleet.at('p2').slice(1), credentials: release.credentials })
       // Roster 1 has a member that left.
@@ -208,7 +208,7 @@ for (const name of releases) {
       await client.close()
     })
 
-    it('J3: its keys, roots, statements and upgrade files are good; tools of either release talk to peers of the other @long', async () => {
+    it('J3: its keys, roots, statements and upgrade files are valid, and the tools of each release work with peers of the other @long', async () => {
       assert.deepEqual(await release.upstart('root', 'verify', '2.root.json'), release.answer('root', 'verify'))
       const { path, ...shown } = await release.upstart('root', 'show', '-o', 'roots.json', ...fleet.at('p2'))
       assert.deepEqual(shown, release.answer('root', 'show'))
@@ -224,7 +224,7 @@ for (const name of releases) {
         assertFields(await upstart(release.old, command, ...fleet.at('p1')), release.answer(command), command)
     })
 
-    it('J3: programs written for its API run: a client, and a peer inside @long', async () => {
+    it('J3: a client and an embedded peer that were written for its API still run @long', async () => {
       const program = (await import(join(release.programs, 'embedding.ts'))) as typeof Embedding
       const root = release.file('root.json')
       const old = fleet.at('p2').slice(1)
@@ -241,7 +241,7 @@ for (const name of releases) {
       assert.deepEqual(await note('ink is out'), ['ink is out'])
     })
 
-    it('J3: an upgrade is in flight, packed today from sources of then; each peer asks each, at either version @long', async () => {
+    it("J3: during an upgrade packed from that release's sources, all peers call each other at both versions @long", async () => {
       await upstart(release.old, 'hold', fleet.id('p3'), ...SIGN, ...fleet.at('p1'))
       for (const one of NAMES) await fleet.call('Stock@3', 'add', ['ink'], one)
       const signers = ['--sign', 'bob', '--sign', 'carol', '--parent', 'v3.upgrade']
@@ -271,7 +271,7 @@ for (const name of releases) {
       assert.deepEqual(await fleet.call('Places@4', 'guest', ['1B'], 'p2'), { name: 'bob', chairs: 1 })
     })
 
-    it('J3: each release takes over what the other left, and the roll-out comes to its end @long', async () => {
+    it('J3: each release continues from the data of the other, and the rollout completes @long', async () => {
       await fleet.end('p1')
       await fleet.start(release.old, 'p1')
       await fleet.end('p2')
@@ -293,7 +293,7 @@ for (const name of releases) {
       assert.equal(await fleet.call('KV@1', 'get', ['user/1'], 'p1'), 'ann — ünïcode')
     })
 
-    it('J3: no peer has taken another for a forger @long', () => {
+    it('J3: no peer has mistaken another for a forger @long', () => {
       assert.ok(fleet.live.daemons.every(({ stderr }) => stderr.length > 0))
       assert.deepEqual(fleet.blames(), [])
     })
@@ -320,7 +320,7 @@ for (const name of later) {
       return out
     }
 
-    it('U12: the rollback in a bundle brings back the code before it', async () => {
+    it('U12: the rollback in a bundle restores the previous code', async () => {
       const root = readFileSync(release.file('sets.root.json'))
       peer = await startHere({ data: release.file('sets-peer'), sandbox: 'none' }, root)
       const at = `--root sets.root.json --peer ${peer.addresses()[0]}`
@@ -340,7 +340,7 @@ for (const name of later) {
       assert.equal(await run(`call ColorSet getColor 2 --at 2 ${at}`), 'red')
     })
 
-    it('Q33: a history that its check kept is replayed', async () => {
+    it('Q33: a history that its check saved can be replayed', async () => {
       const kept = readdirSync(release.file('sets/flawed/.upstart-check')).filter((one) => one.endsWith('.json'))
       const id = kept[0]!.replace('.json', '')
       const args = ['check', 'sets/flawed', '--parent', 'sets1.upgrade', '--replay', id]
@@ -349,7 +349,7 @@ for (const name of later) {
       assert.match(out, /getColor/)
     })
 
-    it('Q27: classes run in memory as they did', async () => {
+    it('Q27: classes run in memory as before', async () => {
       const hooks = exportSources()
       try {
         const memory = (await import(join(release.programs, 'memory.ts'))) as typeof Memory

@@ -15,7 +15,7 @@ describe('a peer whose program is replaced (real peer)', function () {
 
   const objectOf = async (client: Client) => (await client.status()).objects['IntSet']
 
-  it('J14: begins no upgrade, blames no version, and ends when an object has to start @long', async () => {
+  it('J14: starts no upgrade, blames no version, and exits when an object has to start @long', async () => {
     const installed = join(fleet.directory, 'installed')
     mkdirSync(installed)
     for (const name of ['node', 'src', 'package.json'])

@@ -29,7 +29,7 @@ describe('the return of a peer that has left (SPEC O12, C30)', () => {
 
   const isUsage = { name: 'Usage' }
 
-  it('O12: of one that does not run is written into its store, once', async () => {
+  it('O12: the return of a stopped peer is written to its store, once', async () => {
     left(3, 3)
     store!.close()
     assert.equal(await returnPeer(data), 'stopped')
@@ -39,13 +39,13 @@ describe('the return of a peer that has left (SPEC O12, C30)', () => {
     await assert.rejects(returnPeer(data), { ...isUsage, message: /has not left/ })
   })
 
-  it('O12: one that an earlier release has returned by starting it is not away', async () => {
+  it('O12: a peer that an earlier release returned by starting it is not away', async () => {
     left(4, 3)
     store!.close()
     await assert.rejects(returnPeer(data), isUsage)
   })
 
-  it('C30: a directory without a peer is refused, and not made into one', async () => {
+  it('C30: a directory without a peer is refused, and no peer is created in it', async () => {
     await assert.rejects(returnPeer(join(data, 'none')), { ...isUsage, message: /--data/ })
     await assert.rejects(returnPeer(data), isUsage)
   })

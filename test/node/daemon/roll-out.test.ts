@@ -9,7 +9,7 @@ describe('a live fleet upgrades itself (real peers, real children)', function ()
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('from nothing to v1 and from v1 to v2 while it is called at both versions: no failed call, nothing lost', async () => {
+  it('installs v1 and upgrades to v2 under calls at both versions, with no failed call and no lost data', async () => {
     for (let i = 0; i < 3; i++) await fleet.embed(`p${i}`, 'g0', { hosted: 'in processes' })
     const client = await fleet.client()
     await fleet.rosters(client, 3)
@@ -64,7 +64,7 @@ describe('a live fleet upgrades itself (real peers, real children)', function ()
     for (const peer of fleet.peers) assert.equal(peer.status().objects['KV']!.unavailableMs.length, 1)
   })
 
-  it('a pause stops a roll-out on every peer, and its resume lets it go on', async () => {
+  it('a pause stops a rollout on every peer, and a resume lets it continue', async () => {
     for (let i = 0; i < 3; i++) await fleet.embed(`p${i}`)
     const client = await fleet.client()
     await fleet.rosters(client, 3)
@@ -93,7 +93,7 @@ describe('a live fleet upgrades itself (real peers, real children)', function ()
     assert.equal(late.status().head.version, 1)
   })
 
-  it('a node that hosts none of its classes has nothing to do with an upgrade but passes it on', async () => {
+  it('a peer that hosts none of the classes of an upgrade only forwards it', async () => {
     await fleet.embed('p0', null)
     const relay = await fleet.embed('p1', null, { classes: ['Other'] })
     const client = await fleet.client(relay.addresses())

@@ -24,7 +24,7 @@ describe('rotation of the root, real peers and the real command', () => {
   const keyFile = (n: number, name: string): Promise<void> =>
     writeFile(at(name), privateKeyFromSeed(new Uint8Array(32).fill(n)).export({ format: 'pem', type: 'pkcs8' }))
 
-  it('T13, C19: a root that is handed to one peer reaches all, those that come later too, and outlives a restart @long', async () => {
+  it('T13, C19: a root that is sent to one peer reaches all peers, including later ones, and survives a restart @long', async () => {
     const first = await fleet.embed('a')
     const second = await fleet.embed('b')
     const client = await fleet.client()

@@ -38,7 +38,7 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.deepEqual(ended, [[1, 'ok', 20]])
   })
 
-  it('Y25 the statuses that fail are those of the author', () => {
+  it('Y25 the author decides which statuses are failures', () => {
     isFailure = (status) => status === 429
     for (const status of [429, 500]) {
       const request = watch()
@@ -48,7 +48,7 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.deepEqual(outcomes(), ['ApplicationError', 'ok'])
   })
 
-  it('Y25 a hang fails once, also if its client never leaves or the response arrives after all', () => {
+  it('Y25 a hanging request counts as one failure, even if its client never leaves or the response finally arrives', () => {
     const request = watch()
     request.onWaiting(HANG_MS - 1)
     assert.deepEqual(ended, [])
@@ -59,7 +59,7 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.deepEqual(ended, [[1, 'DeadlineExceeded', HANG_MS]])
   })
 
-  it('Y25 a client that leaves makes a failure only if it has waited, and if status 504 is one', () => {
+  it('Y25 a client that disconnects counts as a failure only if it has waited and status 504 is a failure', () => {
     const leaveAt = (now: number) => {
       const request = watch()
       request.onAbandoned(now)
@@ -90,7 +90,7 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.deepEqual(ended, [[2, 'ok', 1]])
   })
 
-  describe('of methods', () => {
+  describe('method calls', () => {
     const call = { version: 1, method: 'get', args: Encoded.of([]), callId: 'a', held: false, timeoutMs: 1_000 }
     const runningOf = (attempt: number, answer: () => Promise<Encoded>) =>
       ({

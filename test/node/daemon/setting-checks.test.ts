@@ -12,8 +12,8 @@ import { LonePeer } from '../../src/overlay/lone-peer.ts'
 /** Later than the time at which a lone peer begins. */
 const ENDS = Date.UTC(2100, 0)
 
-describe('what is wrong with a setting (SPEC J9)', () => {
-  it('J9: a class is missing only once there is an upgrade; the one that was meant is named', () => {
+describe('problems with settings (SPEC J9)', () => {
+  it('J9: an unknown class is reported only once an upgrade exists, with the closest match', () => {
     const lone = new LonePeer()
     assert.deepEqual(classProblems(lone.peer, '--class', ['Ab1']), [])
     lone.installed()
@@ -25,7 +25,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
   })
 
-  it('J9: a listener is pinned to a class and version that the fleet has, and that is not retired', () => {
+  it('J9: a listener must name a class and version that exist and are not retired', () => {
     const lone = new LonePeer()
     const first = lone.installed()
     const findProblem = (what: string) => listenerProblems(lone.peer, '--gateway', [`${what}=127.0.0.1:1`])[0]
@@ -40,7 +40,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.equal(findProblem('Av2@2'), undefined)
   })
 
-  it('J9: a misspelt group, and one whose roster lacks the peer, get no permits', () => {
+  it('J9: a misspelt group and a roster that lacks the peer are reported', () => {
     const lone = new LonePeer({ group: 'shop' })
     const problem = (group: string | null = 'shop') => groupProblems(lone.peer, '--group', group)[0]
     assert.deepEqual([problem(), problem(null)], [undefined, undefined], 'nobody has a roster yet')
@@ -52,7 +52,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     assert.match(problem('shpo')!.fix, /\bshop\b.*upstart roster --group shpo$/)
   })
 
-  it('J9: a path that is to be allowed exists', () => {
+  it('J9: an allowed path must exist', () => {
     const found = pathProblems('--allow', ['network', import.meta.filename, '/nowhere/at/all'])
     assert.deepEqual(
       found.map(({ value }) => value),
@@ -60,7 +60,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     )
   })
 
-  it('J9: a network without the loopback of the host needs slirp4netns', () => {
+  it("J9: network access without the host's loopback needs slirp4netns", () => {
     const path = process.env['PATH']
     process.env['PATH'] = '/nowhere'
     try {
@@ -72,7 +72,7 @@ describe('what is wrong with a setting (SPEC J9)', () => {
     }
   })
 
-  it('J9: a ticket ends, is revoked, cannot be read, is of another peer, or is refused by others', () => {
+  it('J9: a ticket is reported if it is expired, revoked, unreadable, for another peer, or refused by other peers', () => {
     const lone = new LonePeer({}, { number: 1, expires: ENDS })
     const { text } = lone.peer.admission.own!
     const causeOf = (now: number, told: string | Refusal = text, refusing?: string) =>

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('a future SO that its upgrade wants started (SPEC L21; real peers)', function () {
+describe('a future SO that its upgrade starts on a condition (SPEC L21; real peers)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('is started by itself when the condition says so, and serves beside the object, which waits on', async () => {
+  it('starts when the condition holds, and serves while the object keeps waiting for its upgrade', async () => {
     const peer = await fleet.embed('one', null)
     const client = await fleet.client()
     const call = (version: number, method: string, ...args: (number | string)[]) =>

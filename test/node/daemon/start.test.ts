@@ -19,7 +19,7 @@ const UPSTART = resolve(import.meta.dirname, '../../../node/bin/upstart.js')
 const HOSTED = resolve(import.meta.dirname, '../../../node/bin/hosted.js')
 const COUNTING = pathToFileURL(resolve(import.meta.dirname, '../../fixtures/loaded.ts'))
 
-describe('what a start loads', () => {
+describe('the modules that are loaded at startup', () => {
   const fleet = LiveFleet.ofSuite()
 
   /** Nothing is inherited from the tests' own start. */
@@ -36,7 +36,7 @@ describe('what a start loads', () => {
     return loaded
   }
 
-  it('D33: the daemon and a command that asks it load libraries from a few files', async () => {
+  it('D33: the daemon and a command that queries it load their libraries from a few files', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { environment: counting('daemon') })
     const root = join(fleet.directory, 'root.json')
     const env = { ...process.env, ...counting('status') }
@@ -49,7 +49,7 @@ describe('what a start loads', () => {
     await assertFew('status', 185)
   })
 
-  it('D28: the command line starts for a user without a home, too', async () => {
+  it('D28: the command line starts for a user without a home directory', async () => {
     const homeless = `import os from 'node:os'
       import { syncBuiltinESMExports } from 'node:module'
       os.homedir = () => { throw new Error('no home') }
@@ -60,7 +60,7 @@ describe('what a start loads', () => {
     assert.match(stdout, /^\d/)
   })
 
-  it('D33: a hosted process, of which each upgrade starts three, loads nothing of schemas and schedules', async () => {
+  it('D33: a hosted process (each upgrade starts three) loads no schemas or schedules', async () => {
     const args = ['1000000', '1000000', join(fleet.directory, 'compiled'), fleet.directory]
     const child = spawn(process.execPath, [HOSTED, ...args], {
       env: { ...process.env, ...counting('hosted') },
@@ -82,7 +82,7 @@ describe('a start that is refused', function () {
   this.timeout(30_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('leaves nothing of the peer in a program that goes on', async () => {
+  it('leaves nothing of the peer behind in the embedding program', async () => {
     setFlagsFromString('--expose-gc')
     const collect = runInNewContext('gc') as () => void
     const taken = createServer().listen(0, '127.0.0.1')

@@ -5,7 +5,7 @@ import { generateKeyFiles, readSeed } from '../../../node/keys/operator-keys.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
 import { allAt, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('rot in bundles and log (SPEC D8, D10, D32; real peers)', function () {
+describe('damaged bundles and log entries (SPEC D8, D10, D32; real peers)', function () {
   this.timeout(90_000)
   let fleet: LiveFleet
   beforeEach(async () => {
@@ -29,7 +29,7 @@ describe('rot in bundles and log (SPEC D8, D10, D32; real peers)', function () {
     ['flipped', flip],
     ['torn', tear]
   ] as const)
-    it(`every file of its bundles is ${what} while it is down: it fetches them again from others, and serves what it held`, async () => {
+    it(`every bundle file of a stopped peer is ${what}: the peer fetches the bundles again and serves its data`, async () => {
       await fleet.embed('p0', 'g0')
       const ill = await fleet.embed('p1', 'g1')
       const client = await fleet.client()
@@ -65,7 +65,7 @@ describe('rot in bundles and log (SPEC D8, D10, D32; real peers)', function () {
   }
 
   for (const isPrivate of [false, true])
-    it(`D32: log and statements rot in the store of a peer of ${isPrivate ? 'a private' : 'an open'} fleet: neighbours give them back, and it serves what it held`, async () => {
+    it(`D32: damaged entries and statements in ${isPrivate ? 'a private' : 'an open'} fleet are fetched from neighbours, and the peer serves its data`, async () => {
       if (isPrivate) {
         await fleet.close()
         fleet = await LiveFleet.create(0, true)
@@ -92,7 +92,7 @@ describe('rot in bundles and log (SPEC D8, D10, D32; real peers)', function () {
       assert.equal(await client.call({ ...call, method: 'contains', args: [7] }), true)
     })
 
-  it('D32: where nobody can give it back the peer does not start, names what is damaged, and changes nothing', async () => {
+  it('D32: if no peer can supply the damaged values, the peer lists them, does not start, and changes nothing', async () => {
     const alone = await fleet.embed('p0', 'g0')
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))

@@ -52,7 +52,7 @@ for (const name of releases.slice(2)) {
       assert.partialDeepStrictEqual(await shop.views(client, 'pen'), [2.5, pen])
     }
 
-    it('a state with a form opens whole, is rolled back, and is upgraded by sources of that release', async () => {
+    it('a state with a form opens intact, is rolled back, and is upgraded with sources of that release', async () => {
       await start('shop-2')
       await assertWholeAt(2)
       assert.equal(await shop.executed(client), 'no')
@@ -66,7 +66,7 @@ for (const name of releases.slice(2)) {
       await assertWholeAt(4)
     })
 
-    it('a state that was rolled back opens whole, and takes the corrected version of that release', async () => {
+    it('a state that was rolled back opens intact, and accepts the corrected version of that release', async () => {
       await start('shop-3')
       await assertWholeAt(3)
       await run(`inject shop4.upgrade ${fleet()}`)
@@ -74,7 +74,7 @@ for (const name of releases.slice(2)) {
       await assertWholeAt(4, { cents: 250 })
     })
 
-    it('a replicated class accepts the position in its changes that a caller has kept', async () => {
+    it('a replicated class accepts a change position that a caller saved earlier', async () => {
       await start('shop-3')
       const { after } = JSON.parse(readFileSync(release.file('shop.news.json'), 'utf8')).result
       const queue = client.object<typeof Queue>('Queue', 1, { timeoutMs: 30_000 })

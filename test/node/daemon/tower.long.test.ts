@@ -9,11 +9,11 @@ const at = (peer: RunningPeer) => peer.status().objects[OBJECT]!
 const settled = (peer: RunningPeer, version: number) => () =>
   at(peer)?.version === version && at(peer).serving && !['draining', 'transforming', 'proving'].includes(at(peer).phase)
 
-describe('nodes at five versions call each other (SPEC V14, L8; real peers)', function () {
+describe('peers at five versions call each other (SPEC V14, L8; real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('each asks each at its own version; then all go on to the newest, with what was written at any version', async () => {
+  it('each peer calls the others at its own version, and then all upgrade to the newest without losing a write', async () => {
     const name = (version: number) => `stays-at-${version}`
     const peers = new Map<number, RunningPeer>()
     for (const version of [5, 1, 2, 3, 4]) peers.set(version, await fleet.embed(name(version), null))

@@ -35,7 +35,7 @@ describe('file calls', () => {
     return stdout + stderr
   }
 
-  it('H8: without koffi, attributes and holes arrive by calls of node @long', () => {
+  it("H8: without koffi, Node's own functions preserve attributes and holes @long", () => {
     const [from, to] = [join(place, 'from'), join(place, 'to')]
     mkdirSync(from)
     const tree = new RandomTree(from, new Generator(7))
@@ -61,7 +61,7 @@ describe('file calls', () => {
     assert.ok(blocks * 512 < 1_000_000, `${blocks} blocks`)
   })
 
-  it('H8: the result names what is lost where node has no such calls either', () => {
+  it('H8: if Node lacks those functions too, the result lists what was not preserved', () => {
     const [from, to] = [join(place, 'from'), join(place, 'to')]
     mkdirSync(from)
     const said = copyWithoutKoffi(from, to, '--no-experimental-ffi')

@@ -44,7 +44,7 @@ describe('Z4: mirror', () => {
   })
   afterEach(() => rmSync(place, { recursive: true, force: true }))
 
-  it('H8: a large file that has changed is not compared where a new copy shares its blocks', async function () {
+  it('H8: a changed large file is not compared if it can be reflinked', async function () {
     this.timeout(60_000)
     const disk = quotaDisk(200)
     if (disk === undefined) return this.skip() // lacks: btrfs-progs and the right to mount
@@ -63,7 +63,7 @@ describe('Z4: mirror', () => {
     }
   })
 
-  it('writes only what differs, whatever its size and time say, and removes what is gone', async () => {
+  it('writes only what differs, regardless of size and timestamps, and removes deleted files', async () => {
     const first = await mirror([{ from, to }])
     assert.deepEqual([first.bytes, first.changedBytes], [3_000_001, 3_000_001])
     assert.equal((await mirror([{ from, to }])).changedFiles, 0)
@@ -104,7 +104,7 @@ describe('Z4: mirror', () => {
     assert.equal(readFileSync(target, 'utf8'), 'c', 'the copy had changed')
   })
 
-  it('H8: a file of another file system is always read again', () => {
+  it('H8: a file on another file system is always read again', () => {
     const status = statSync(join(from, 'notes/b'))
     status.ctimeMs -= 60_000
     for (const [device, isUnchanged] of [
@@ -118,14 +118,14 @@ describe('Z4: mirror', () => {
     }
   })
 
-  it('new files belong to the user of their place', async function () {
+  it('new files belong to the owner of the destination', async function () {
     if (process.getuid?.() !== 0) return this.skip() // lacks: root, who alone can give files away
     const pairs = [1234, 1235].map((uid) => ({ from, to: join(place, String(uid)), owner: { uid, gid: uid } }))
     await mirror(pairs, { owner: { uid: 1, gid: 1 } })
     for (const { to: copy, owner } of pairs) assert.equal(statSync(join(copy, 'notes/a')).uid, owner.uid)
   })
 
-  it('a shorter file, and one that takes the place of a directory', async () => {
+  it('a file that has shrunk, and a file that replaces a directory', async () => {
     await mirror([{ from, to }])
     writeFileSync(join(from, 'notes/a'), 'short')
     rmSync(join(from, 'link'))
@@ -139,7 +139,7 @@ describe('Z4: mirror', () => {
     assert.equal(readFileSync(join(to, 'notes'), 'utf8'), 'a file')
   })
 
-  it('a database goes with its log, and without one when that is gone', async () => {
+  it('a database is copied with its log, and a stale log is removed', async () => {
     const [database, copy] = [join(from, 'notes.db'), join(to, 'data/notes.db')]
     for (const end of ['', '-wal', '-shm']) writeFileSync(database + end, `main${end}`)
     const pairs = () => withCompanions({ from: database, to: copy })
@@ -150,7 +150,7 @@ describe('Z4: mirror', () => {
     assert(!existsSync(`${copy}-wal`) && existsSync(`${copy}-shm`))
   })
 
-  it('files that may not be written, and a source that is missing', async () => {
+  it('read-only files, and a missing source', async () => {
     chmodSync(join(from, 'notes/b'), 0o400)
     await mirror([{ from, to }])
     rmSync(join(from, 'notes/b'))
@@ -162,7 +162,7 @@ describe('Z4: mirror', () => {
     assert(existsSync(join(to, 'notes/b')))
   })
 
-  it('H8: a data directory to which a link leads', async () => {
+  it('H8: a data directory that is reached through a symlink', async () => {
     const link = join(place, 'link')
     symlinkSync(from, link)
     const copied = await CopiedFiles.in(link)
@@ -171,26 +171,26 @@ describe('Z4: mirror', () => {
     assert.equal(readFileSync(join(to, 'b'), 'utf8'), 'b')
   })
 
-  it('a link gets its time again, though its text is the same', async () => {
+  it('the timestamp of a symlink is updated even if its target is unchanged', async () => {
     await mirror([{ from, to }])
     lutimesSync(join(from, 'link'), 1000, 1000)
     assert.equal((await mirror([{ from, to }])).changedBytes, 0)
     assert.equal(lstatSync(join(to, 'link')).mtimeMs, 1_000_000)
   })
 
-  describe('by root', () => {
+  describe('as root', () => {
     before(function () {
       if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
     })
     const owners = () => ['', 'link', 'notes', 'notes/a', 'notes/b'].map((name) => lstatSync(join(to, name)).uid)
 
-    it('what lies in new directories belongs to the owner of the one above them', async () => {
+    it('the contents of new directories belong to the owner of the parent directory', async () => {
       chownSync(place, 1234, 1234)
       await mirror([{ from, to }])
       assert.deepEqual(owners(), Array(5).fill(1234))
     })
 
-    it('what an interrupted copy has begun gets its owner from the next one', async () => {
+    it('the next copy sets the owner of files that an interrupted copy created', async () => {
       const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
       await assert.rejects(mirror(pairs, { onCopied: () => assert.fail('interrupted') }), /interrupted/)
       await mirror(pairs)
@@ -209,7 +209,7 @@ describe('Z4: mirror', () => {
       assert.deepEqual(owners(), Array(5).fill(1234))
     })
 
-    it('a directory above the copy gets its owner after an interruption, too', async () => {
+    it('a parent directory of the copy also gets its owner after an interruption', async () => {
       chownSync(place, 1234, 1234)
       mkdirSync(join(place, 'deep'), { mode: 0o700 | UNFINISHED })
       await mirror([{ from, to }])
@@ -217,7 +217,7 @@ describe('Z4: mirror', () => {
       assert.deepEqual([uid, mode & 0o7777, ...owners()], [1234, 0o700, ...Array(5).fill(1234)])
     })
 
-    it('a file of root in the copy stays that of root', async () => {
+    it('a file of root in the copy keeps its owner', async () => {
       const pairs = [{ from, to, owner: { uid: 1234, gid: 1234 } }]
       await mirror(pairs)
       chownSync(join(to, 'notes/b'), 0, 0)
@@ -227,7 +227,7 @@ describe('Z4: mirror', () => {
     })
   })
 
-  it('files that their own user may not read', async function () {
+  it('files that their owner may not read', async function () {
     if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can take the rights of another user
     const lock = join(from, 'notes/lock')
     writeFileSync(lock, 'of 12', { mode: 0 })
@@ -248,7 +248,7 @@ describe('Z4: mirror', () => {
       assert.deepEqual([readFileSync(path, 'utf8'), statSync(path).mode & 0o777], ['of 12', 0])
   })
 
-  it('on the way back a symlink to packages leaves their directory, and any other symlink replaces one', async () => {
+  it('when data is returned, a symlink to packages does not replace their directory, but any other symlink replaces a directory', async () => {
     for (const name of ['packages', 'current', 'mounted']) {
       mkdirSync(join(to, name), { recursive: true })
       writeFileSync(join(to, name, 'file'), 'old')
@@ -262,7 +262,7 @@ describe('Z4: mirror', () => {
     assert.deepEqual(links, [join(from, 'mounted')])
   })
 
-  it('H8: where times have whole seconds, a file of the current second is read again', () => {
+  it('H8: if timestamps have whole seconds, a file from the current second is read again', () => {
     const status = statSync(join(from, 'notes/b'))
     const second = Math.ceil(Date.now() / 1000) * 1000
     const isUnchanged = (source: number, copy: number, now: number): boolean => {

@@ -14,7 +14,7 @@ describe('Z11: the rights of root', () => {
   })
   after(() => rmSync(directory ?? '/nowhere', { recursive: true, force: true }))
 
-  it('it works in a directory with the rights of its owner only', () => {
+  it("root works in a directory with only the rights of the directory's owner", () => {
     const secret = join(directory, 'secret')
     writeFileSync(secret, 'of root', { mode: 0o600 })
     chmodSync(directory, 0o755)

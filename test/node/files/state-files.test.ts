@@ -71,7 +71,7 @@ describe('host: copies of state', () => {
     assert.equal(readFileSync(join(to, 'below/secret'), 'utf8'), 'text')
   })
 
-  it('Y20 the packages of a program are neither copied nor counted; a file of the state with such a name is', async () => {
+  it('Y20 the packages of a program are neither copied nor counted, but a state file with the same name is', async () => {
     const [packages, own] = [packagesIn(from), join(from, 'files/object/object.packed')]
     for (const directory of [packages, own]) {
       mkdirSync(directory, { recursive: true })
@@ -85,7 +85,7 @@ describe('host: copies of state', () => {
     assert.ok((await sizeOf(from, packages)) < 200_000)
   })
 
-  it('H8 a file that is mostly holes is copied with them: it may be larger than the disk', async function () {
+  it('H8 a sparse file stays sparse, even if it is larger than the disk', async function () {
     const file = join(from, 'mapped')
     writeFileSync(file, Buffer.alloc(100_000, 1), { mode: 0o640 })
     truncateSync(file, 50_000_000)
@@ -101,7 +101,7 @@ describe('host: copies of state', () => {
     )
   })
 
-  it('H8 what an object closed to writing is removed all the same', async function () {
+  it('H8 files that an object has made read-only are still removed', async function () {
     writeFileSync(join(from, 'below/file'), '')
     chmodSync(join(from, 'below'), 0o555)
     if (process.getuid?.() !== 0) {
@@ -119,7 +119,7 @@ describe('host: copies of state', () => {
     assert.deepEqual([status, existsSync(from)], [0, false], stderr)
   })
 
-  it('H8 a leftover socket does not stop an upgrade, and is reported once; what it adopts keeps its times', async () => {
+  it('H8 a leftover socket does not stop an upgrade and is reported once; adopted files keep their timestamps', async () => {
     const [host, world] = [new InlineHost(), new World()]
     const object = await host.warm(place.plan(1, links.register), world)
     await object.start()

@@ -7,7 +7,7 @@ import { takeRightsOf } from '../../../node/files/owner-rights.ts'
 import { withTemporaryDirectory } from '../../../node/files/temporary-directories.ts'
 
 describe('C33: a temporary directory', () => {
-  it('goes with the read-only directories of a copied state', async () => {
+  it('is removed even if it contains read-only directories', async () => {
     // Root may write to them.
     using _rights = takeRightsOf({ uid: 1234, gid: 1234 })
     const path = await withTemporaryDirectory(join(tmpdir(), 'upstart-closed-'), async (directory) => {

@@ -25,7 +25,7 @@ import { removeDirectory } from '../../harness/removal.ts'
 
 const GIB = 2 ** 30
 
-describe('whole copies, long', function () {
+describe('complete copies of large and random trees', function () {
   this.timeout(600_000)
   let place: string
   let from: string
@@ -56,7 +56,7 @@ describe('whole copies, long', function () {
     await ended
   }
 
-  it('Z4: random trees that change arrive whole', async () => {
+  it('Z4: random, changing trees are copied completely', async () => {
     for (let seed = 100; seed < 160; seed++) {
       const tree = new RandomTree(from, new Generator(seed))
       tree.grow(50)
@@ -94,7 +94,7 @@ describe('whole copies, long', function () {
     assert.deepEqual(describeTree(to), describeTree(from))
   })
 
-  it('H8: a file of 16 GiB takes the room of its data, and a signal ends its copy', async () => {
+  it('H8: a sparse file of 16 GiB takes only the space of its data, and a signal stops the copy', async () => {
     const file = openSync(join(from, 'mapped'), 'w')
     for (const at of [0, 5 * GIB + 4096, 16 * GIB - 10]) writeSync(file, 'data', at)
     ftruncateSync(file, 16 * GIB)

@@ -56,7 +56,7 @@ async function cutBefore(step: number, work: () => Promise<unknown>): Promise<bo
   return steps > step
 }
 
-describe('whole copies', () => {
+describe('complete copies', () => {
   let place: string
   beforeEach(() => {
     place = mkdtempSync(join(tmpdir(), 'upstart-copies-'))
@@ -72,7 +72,7 @@ describe('whole copies', () => {
   }
 
   for (let seed = 1; seed <= 6; seed++) {
-    it(`Z4: a changing tree is copied whole, and returns (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
+    it(`Z4: a changing tree is copied completely in both directions (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
       const [from, to] = [at('from'), at('to')]
       const tree = makeTree(from, seed)
       const copied = seed % 2 === 0 ? new CopiedFiles() : undefined
@@ -87,7 +87,7 @@ describe('whole copies', () => {
     })
   }
 
-  it('Z4: a copy that was cut before any of its steps is completed by the next one @long', async () => {
+  it('Z4: a copy that was interrupted before any of its steps is completed by the next one @long', async () => {
     const [from, to] = [at('from'), at('to')]
     const tree = new RandomTree(from, new Generator(3))
     mkdirSync(from)
@@ -105,7 +105,7 @@ describe('whole copies', () => {
     assert.ok(cuts > 10)
   })
 
-  it('H8: a file of 16 GiB takes the time and the room of its data', async () => {
+  it('H8: a sparse file of 16 GiB takes only the time and space of its data', async () => {
     mkdirSync(at('from'))
     const file = openSync(at('from/mapped'), 'w')
     for (const place of [0, 5 * GIB + 4096, 16 * GIB - 10]) writeSync(file, 'data', place)
@@ -121,7 +121,7 @@ describe('whole copies', () => {
     assert.equal(read.toString(), 'data')
   })
 
-  it('H8: a file keeps its length where its end has room and no data yet', async function () {
+  it('H8: a file keeps its length if its end is allocated but unwritten', async function () {
     mkdirSync(at('from'))
     // As databases do for their logs.
     if (spawnSync('fallocate', ['-l', '1M', at('from/log')]).status !== 0) this.skip() // lacks: fallocate
@@ -130,7 +130,7 @@ describe('whole copies', () => {
     assert(readFileSync(at('to/log')).equals(readFileSync(at('from/log'))))
   })
 
-  it('H8: paths that are longer than the system takes are copied, checked, measured and removed', async () => {
+  it("H8: paths that exceed the system's length limit are copied, checked, measured and removed", async () => {
     const [from, backup] = [at('from'), at('backup')]
     for (const path of [from, backup]) mkdirSync(path)
     const made =
@@ -150,7 +150,7 @@ describe('whole copies', () => {
     assert.equal(existsSync(backup), false)
   })
 
-  it('H8: a file that is removed and made again between two looks is copied', async () => {
+  it('H8: a file that is removed and recreated between two checks is copied', async () => {
     mkdirSync(at('from'))
     // As SQLite does with each transaction.
     writeFileSync(at('from/db-journal'), 'data')
@@ -169,7 +169,7 @@ describe('whole copies', () => {
     assert.equal(readFileSync(at('to/db-journal'), 'utf8'), 'data')
   })
 
-  it('H8: owners and access lists that a sandbox does not know are added from outside', async function () {
+  it('H8: owners and ACLs that a sandbox cannot see are applied from outside', async function () {
     if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
     const [from, to] = [at('from'), at('to')]
     makeTree(from, 8)

@@ -17,7 +17,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeAtomically, writeWhole } from '../../../node/files/whole-file.ts'
 
-describe('a file that is written whole', () => {
+describe('an atomic file write', () => {
   let directory: string
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'upstart-whole-'))
@@ -25,7 +25,7 @@ describe('a file that is written whole', () => {
   afterEach(() => rmSync(directory, { recursive: true }))
   const text = Buffer.from('new')
 
-  it('keeps the rights of the one it replaces, and links to it', async () => {
+  it('keeps the permissions of the replaced file, and symlinks to it', async () => {
     const [file, link] = [join(directory, 'file'), join(directory, 'link')]
     writeFileSync(file, 'old')
     chmodSync(file, 0o640)
@@ -54,13 +54,13 @@ describe('a file that is written whole', () => {
     assert.deepEqual(calls, ['file', 'rename', 'directory'])
   })
 
-  it('keeps an existing file if it is told to, and leaves no draft', () => {
+  it('keeps an existing file on request, and leaves no temporary file', () => {
     const file = join(directory, 'key')
     for (const contents of ['first', 'second']) writeAtomically(file, contents, { keepsExisting: true })
     assert.deepEqual([readFileSync(file, 'utf8'), readdirSync(directory)], ['first', ['key']])
   })
 
-  it('replaces no pipe and no device', async () => {
+  it('does not replace a pipe or a device', async () => {
     const pipe = join(directory, 'pipe')
     execFileSync('mkfifo', [pipe])
     const [read] = await Promise.all([readFile(pipe, 'utf8'), writeWhole(pipe, text)])
@@ -68,7 +68,7 @@ describe('a file that is written whole', () => {
     assert.ok(lstatSync(pipe).isFIFO())
   })
 
-  it('writes through no link at its temporary name', async () => {
+  it('does not follow a symlink at its temporary name', async () => {
     const [file, other] = [join(directory, 'file'), join(directory, 'other')]
     writeFileSync(other, 'kept')
     symlinkSync(other, `${file}.partial`)

@@ -28,7 +28,7 @@ describe('open files', () => {
   }
   const files = (onlyWriters = false) => openFilesBelow([data()], onlyWriters).map(({ name, file }) => [name, file])
 
-  it('are found with the name of the program, and not those beside the directory', async () => {
+  it('are reported with the name of the program, and only if they are inside the directory', async () => {
     writeFileSync(join(place.directory, 'data2'), '')
     start('sh', '-c', 'exec sleep 600 < "$0"', join(place.directory, 'data2'))
     start('sh', '-c', 'exec sleep 600 < "$0"', join(data(), 'a b ü'))
@@ -51,7 +51,7 @@ describe('open files', () => {
     assert.deepEqual(files(), [])
   })
 
-  it('of a container are found by their paths here', async function () {
+  it('of a container are found by their paths on the host', async function () {
     const { bwrap } = await trySandbox()
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     // The container sees only a part, under another name.

@@ -19,8 +19,8 @@ class Turns {
   }
 }
 
-describe('work that a process repeats', () => {
-  it('is done at the same moments, whenever it was begun', async () => {
+describe('periodic tasks', () => {
+  it('run at the same moments, regardless of when they were started', async () => {
     const turns = new Turns()
     const ends = [repeat(200, () => turns.note('a'))]
     await delay(130)
@@ -42,7 +42,7 @@ describe('work that a process repeats', () => {
     assert.equal(turns.all.length, done, 'it goes on after its end')
   })
 
-  it('is not done any more when other work of the same moment has ended it', async () => {
+  it('do not run if another task of the same moment has cancelled them', async () => {
     const done: string[] = []
     const ends = ['a', 'b'].map((name) =>
       repeat(100, () => {
@@ -55,7 +55,7 @@ describe('work that a process repeats', () => {
     assert.deepEqual(done, ['a'])
   })
 
-  it('is done although other work of the same moment always throws, whose error is not caught', async () => {
+  it('run even if another task of the same moment always throws, and that error is not swallowed', async () => {
     const listeners = process.listeners('uncaughtException')
     process.removeAllListeners('uncaughtException')
     const thrown: Error[] = []

@@ -15,7 +15,7 @@ import { FakeFleet } from '../cli/fake-fleet.ts'
 const silent = { out: () => undefined, error: () => undefined }
 
 describe('upstart on a terminal', () => {
-  it('C28: colours repeat what the words say, and only where there are some', () => {
+  it('C28: colours only reinforce the words, and are used only if the terminal supports them', () => {
     const text = 'OBJECT  VERSION  RUN\nfailed: …a at KV 2: no\n3 peers'
     const painted = coloured(text)
     assert.equal(stripVTControlCharacters(painted), text)
@@ -29,13 +29,13 @@ describe('upstart on a terminal', () => {
     assert(!printable({ ...silent, colours: () => true }, 'x \u001b[2J').includes('\u001b'))
   })
 
-  it('C28: sizes and shares in short', () => {
+  it('C28: sizes and percentages are abbreviated', () => {
     assert.deepEqual([812, 3482, 12 * 2 ** 20].map(sayBytes), ['812 B', '3.4 KiB', '12 MiB'])
     assert.equal(bar(0.5), '█'.repeat(12) + '░'.repeat(12))
     assert.equal(bar(7), '█'.repeat(24))
   })
 
-  it('C8: what goes on being shown fits the screen, and says so when nobody answers any more', () => {
+  it('C8: a live display fits the screen, and shows when the peer has stopped responding', () => {
     const { status } = new FakeFleet()
     const terminal = { ...silent, columns: () => 60, rows: () => 12 }
     const lines = frameOf(status, status, terminal).split('\n')
@@ -97,7 +97,7 @@ describe('upstart completion', function () {
       assert.equal(complete(line).split('\t')[0], wanted)
   })
 
-  it('C25: zsh can read it', function () {
+  it('C25: zsh can parse the script', function () {
     if (spawnSync('zsh', ['--version']).status !== 0) this.skip() // lacks: zsh
     execFileSync('zsh', [
       '-f',

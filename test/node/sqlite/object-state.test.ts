@@ -53,7 +53,7 @@ describe('host: state', () => {
     again.close()
   })
 
-  it('H3 keys with a NUL are kept, also where node cuts at it the texts that it reads', () => {
+  it('H3 keys that contain NUL are kept, even if Node truncates text at a NUL', () => {
     const keys = ['a', 'a\0', 'a\0b', 'a\0c', 'b\0\0', 'c']
     const { all } = StatementSync.prototype
     // As node 24.0, 25.9 and 26.0 do.
@@ -97,7 +97,7 @@ describe('host: state', () => {
     state.close()
   })
 
-  it('H15 changes are not listed, and the file is not kept, for a copy that was given up meanwhile', async () => {
+  it('H15 if a copy is abandoned, change tracking does not start and its file is not kept', async () => {
     const state = new ObjectState(directory)
     state.begin()
     const listed = state.listChanges(true)
@@ -111,7 +111,7 @@ describe('host: state', () => {
     state.close()
   })
 
-  it('H15 changes come without waiting for a running call, and what that has written when it has ended', async () => {
+  it('H15 changes are listed without waiting for a running call, whose writes are listed after it ends', async () => {
     const state = new ObjectState(directory)
     const store = state.space('object')
     const changes = () => state.changes().entries.map(([, key, value]) => [key, value && decode(value)])
@@ -135,7 +135,7 @@ describe('host: state', () => {
     state.drop()
   })
 
-  it('D34 the file stays as it is during a backup, and the log gives its room back afterwards', () => {
+  it('D34 the file does not change during a backup, and the log shrinks afterwards', () => {
     let isBackedUp = true
     const state = new ObjectState(directory, { isBackedUp: () => isBackedUp })
     const sizeOf = (end: string): number => statSync(join(directory, STATE_FILE + end)).size
@@ -159,7 +159,7 @@ describe('host: state', () => {
     assert.throws(() => [...changed.take()], /too many/)
   })
 
-  it('H15 a conversion that has used up a quota lacks space', function () {
+  it('H15 a conversion that exceeds a quota fails for lack of space', function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: Linux
     const output = new ObjectState(directory, { bulk: true })
     // What is written to find out finds no room.
@@ -185,7 +185,7 @@ describe('host: state', () => {
     assert.ok(size < 1.5e6, `${size} bytes`)
   })
 
-  it('a file of a release with smaller pages opens as it is, and the log beside either is as long', () => {
+  it('a file from a release with smaller pages opens unchanged, and its log has the same size limit', () => {
     const earlier = join(directory, 'earlier')
     mkdirSync(earlier)
     const file = new DatabaseSync(join(earlier, STATE_FILE))

@@ -7,7 +7,7 @@ import { ObjectState } from '../../../node/sqlite/object-state.ts'
 import { openStore } from '../../../node/store/store.ts'
 
 describe('databases (SPEC D1, H3)', () => {
-  it('D1: on macOS a commit is on the drive, not in its memory, when it returns: the store’s and an object’s', () => {
+  it('D1: on macOS, commits of the store and of an object are flushed from the drive’s cache before they return', () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-sqlite-'))
     chmodSync(directory, 0o700)
     const { exec } = DatabaseSync.prototype

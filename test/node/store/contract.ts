@@ -139,7 +139,7 @@ export const storeContract = (form: string, fixture: () => StoreFixture): void =
       disk.end()
     })
 
-    it('a closed store takes no commits', () => {
+    it('a closed store accepts no commits', () => {
       const disk = fixture()
       const store = disk.open()
       store.close()

@@ -34,7 +34,7 @@ describe('a disk that fails (SPEC D5; real files)', function () {
     ['pwrite64', 'EIO'],
     ['fsync', 'EIO']
   ] as const)
-    it(`${call} fails: it is said by name and file, nothing acknowledged is lost, and the file goes on when the disk does${call === 'fsync' ? '' : ' @long'}`, () => {
+    it(`${call} fails: the error names the file, no acknowledged commit is lost, and the store works again when the disk does${call === 'fsync' ? '' : ' @long'}`, () => {
       const file = join(directory, 'peer.sqlite')
       let failures = 0
       for (const turn of TURNS) {
@@ -57,7 +57,7 @@ describe('a disk that fails (SPEC D5; real files)', function () {
       assert.ok(failures > 0, 'no call failed: this test looks at nothing')
     })
 
-  it('D5: a quota that is used up is no space, not a failure of the disk; what was kept for that is given up', () => {
+  it('D5: an exceeded quota counts as lack of space, not as a disk failure, and the reserve is freed', () => {
     const files = ['peer.sqlite', 'peer.sqlite-journal', 'room-trial'].flatMap((name) => ['-P', join(directory, name)])
     const inject = ['-e', 'trace=pwrite64,write', ...files, '-e', 'inject=pwrite64,write:error=EDQUOT']
     const args = ['-f', '-qq', '-o', '/dev/null', ...inject, process.execPath, WORK, directory, '1']

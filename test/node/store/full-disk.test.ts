@@ -21,7 +21,7 @@ describe('files on a disk that becomes full', function () {
   })
   afterEach(() => disk?.remove())
 
-  it('D8: a piece and a bundle that find no room leave it to others', async () => {
+  it('D8: a piece or bundle that does not fit frees the space that it took', async () => {
     const pool = new Pool(1)
     try {
       const root = disk.directory
@@ -51,7 +51,7 @@ describe('files on a disk that becomes full', function () {
     }
   })
 
-  it('H13: what an object printed meanwhile is counted in the next line', async () => {
+  it('H13: the next log line counts the output of an object that was lost', async () => {
     const log = new OutputLog(disk.directory)
     const print = async (text: string): Promise<void> => {
       log.write('Cart', { at: new Date(0).toISOString(), by: 'Cart@1', text })
@@ -69,7 +69,7 @@ describe('files on a disk that becomes full', function () {
     )
   })
 
-  it('Z6: a step of an adoption that finds no room leaves the journal as it was', () => {
+  it('Z6: an adoption step that runs out of space leaves the journal unchanged', () => {
     const file = join(disk.directory, 'journal.json')
     writeJson(file, { step: 'copying' })
     disk.fill(1)
@@ -77,7 +77,7 @@ describe('files on a disk that becomes full', function () {
     assert.deepEqual(readJson(file), { step: 'copying' })
   })
 
-  it('D14: a disk without room for one more file is no failure of the commit that came before', () => {
+  it('D14: if no further file can be created, the preceding commit still succeeds', () => {
     const few = smallDisk(64, 1)!
     try {
       writeFileSync(join(few.directory, 'store'), '')

@@ -7,7 +7,7 @@ import { ObjectState } from '../../../node/sqlite/object-state.ts'
 import { openStore, type Store } from '../../../node/store/store.ts'
 import { type QuotaDisk, quotaDisk } from './quota-disk.ts'
 
-describe('a used-up quota on a file system that compresses (SPEC D5, D14; btrfs)', function () {
+describe('an exceeded quota on a compressing file system (SPEC D5, D14; btrfs)', function () {
   this.timeout(60_000)
   let disk: QuotaDisk | undefined
   let data: string
@@ -33,7 +33,7 @@ describe('a used-up quota on a file system that compresses (SPEC D5, D14; btrfs)
   }
   const large = { put: [['entry/x', randomFillSync(new Uint8Array(300_000))]] as [string, unknown][], delete: [] }
 
-  it('the store commits with the room that it kept, then says that there is none, and goes on when there is some', () => {
+  it('the store commits by using its reserve, then reports a lack of space, and continues when space is available', () => {
     const store = openStore(data)
     const error = fill()
     assert.ok(lacksSpace(error), String(error))
@@ -62,7 +62,7 @@ describe('a used-up quota on a file system that compresses (SPEC D5, D14; btrfs)
     again.close()
   })
 
-  it('an object whose state finds no room is told so, when it writes and when it opens', () => {
+  it('an object without space for its state gets that error both when it writes and when it opens the state', () => {
     const directory = join(disk!.directory, 'state')
     const state = new ObjectState(directory)
     fill()

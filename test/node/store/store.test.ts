@@ -88,7 +88,7 @@ describe('the store on disk', () => {
     store.close()
   }
 
-  it('D1: kill -9 in mid-commit loses nothing that was acknowledged and leaves no half of a commit', async function () {
+  it('D1: kill -9 during a commit loses no acknowledged commit and leaves no partial commit', async function () {
     this.timeout(60_000)
     let before = 0
     for (const [round, commits] of [1, 3, 10, 25, 60, 90].entries()) {
@@ -120,7 +120,7 @@ describe('the store on disk', () => {
     }
   })
 
-  it('D3: a second process is refused by directory and pid of the owner', async () => {
+  it('D3: a second process is refused with the directory and the PID of the owner', async () => {
     const { child } = await committer(['2'], (text) => text === 'waiting')
     assert.throws(
       () => openStore(directory),
@@ -134,7 +134,7 @@ describe('the store on disk', () => {
     store.close()
   })
 
-  it('D3: of two processes that make one directory at once, one owns it and the other is refused', async () => {
+  it('D3: if two processes create the same directory at once, one owns it and the other is refused', async () => {
     const second = join(directory, 'fresh')
     const outcome = () =>
       new Promise<string>((resolve, reject) => {
@@ -155,7 +155,7 @@ describe('the store on disk', () => {
     assert.deepEqual((await Promise.all([outcome(), outcome()])).sort(), ['Locked', 'owner'])
   })
 
-  it('D4: any flipped byte is found at open, or is of no consequence', () => {
+  it('D4: any flipped byte is detected on opening, or is harmless', () => {
     sealedWith(Array.from({ length: 40 }, (_, n) => [`record/${n}`, { n, bytes: new Uint8Array(300).fill(n) }]))
     const store = openStore(directory)
     const whole = store.read()
@@ -195,7 +195,7 @@ describe('the store on disk', () => {
     }
   })
 
-  it('D32: a damaged value that somebody can give again is missing until then; any other is refused', () => {
+  it('D32: a damaged value that other peers can supply is treated as missing, and any other damage is refused', () => {
     sealedWith([
       ['entry/1', 'of the log'],
       ['permit', 'of this peer']
@@ -217,7 +217,7 @@ describe('the store on disk', () => {
     assert.throws(() => openStore(directory, isReplaceable), { name: 'DamagedStore', message: /value of permit/ })
   })
 
-  it('D4: a value that went back to an older one is found, although every page is sound', () => {
+  it('D4: a value that reverted to an older one is detected, although every page is intact', () => {
     sealedWith([
       ['a', 1],
       ['b', 1]
@@ -232,7 +232,7 @@ describe('the store on disk', () => {
     assert.throws(() => openStore(directory), { name: 'DamagedStore' })
   })
 
-  it('D5: files of other programs, and a store that is gone, are named and never replaced', () => {
+  it('D5: foreign files and a missing store are reported and never replaced', () => {
     const foreign: [string, () => void][] = [
       ['text', () => writeFileSync(file, 'notes to myself\n'.repeat(100))],
       ['nothing', () => writeFileSync(file, '')],
@@ -255,7 +255,7 @@ describe('the store on disk', () => {
     assert.ok(!existsSync(file))
   })
 
-  it('D6: makes the directory private, and refuses one that is open to others or no directory', () => {
+  it('D6: makes the directory private, and refuses a path that others can access or that is not a directory', () => {
     const fresh = join(directory, 'fresh')
     openStore(fresh).close()
     assert.equal(statSync(fresh).mode & 0o777, 0o700)
@@ -282,7 +282,7 @@ describe('the store on disk', () => {
     assert.deepEqual(found, expected)
   })
 
-  it('D7: a newer format is refused with the mend and left alone', () => {
+  it('D7: a newer format is refused with advice, and the file is left unchanged', () => {
     sealedWith([['a', 1]])
     const database = new DatabaseSync(file)
     database.exec('PRAGMA user_version = 2')

@@ -4,7 +4,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Host } from './host.ts'
 
-describe('adoption of a service that runs (SPEC Z; real peers)', function () {
+describe('adoption of a running service (SPEC Z; real peers)', function () {
   this.timeout(240_000)
   let host: Host
 
@@ -14,12 +14,12 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
     })
     after(async () => await host.end())
 
-    it('Z4, Z7: there and back under a client that writes all the time: nothing is lost', async () => {
+    it('Z4, Z7: adoption and undo lose nothing while a client writes continuously', async () => {
       await host.checkRoundTrip()
     })
   })
 
-  it('root adopts the service of one user for a peer of another: each can read what it gets', async function () {
+  it("root adopts one user's service for another user's peer, and each user can read the data that it receives", async function () {
     if (process.getuid?.() !== 0 || !existsSync('/usr/bin/setpriv')) {
       console.log('      skipped: only root can start a peer as another user, with setpriv')
       this.skip() // lacks: root and setpriv
@@ -38,13 +38,13 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
     }
   })
 
-  describe('what goes wrong leaves the service as it was', () => {
+  describe('a failure leaves the service unchanged', () => {
     before(async () => {
       host = await Host.begin('files')
     })
     after(async () => await host.end())
 
-    it('Z5: a service that does not stop is named with its process, and is enabled again', async () => {
+    it('Z5: if a service does not stop, its process is reported and the service is enabled again', async () => {
       const { flags } = host.service
       await host.checkRefused(
         /--stop failed \(exit code 3.*still in use/,
@@ -52,7 +52,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       )
     })
 
-    it('Z4: data that vanishes with the service is not taken for an empty one', async () => {
+    it('Z4: data that vanishes when the service stops is not mistaken for empty data', async () => {
       const { flags, data } = host.service
       const [stop, start] = [flags.indexOf('--stop') + 1, flags.indexOf('--start') + 1]
       const unmount = `${flags[stop]}; sleep 0.2; mv ${data} ${data}.away; mkdir ${data}`
@@ -60,7 +60,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       await host.checkRefused(/was empty after the service stopped/, ...flags.with(stop, unmount).with(start, mount))
     })
 
-    it('Z8: a service that is one is adopted on one host', async () => {
+    it('Z8: a single-instance service is adopted on only one host', async () => {
       const second = await host.fleet.spawn('p1', 'g0', host.fleet.bootstrap, { flags: ['--adopt', 'Notes'] })
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       const { error } = await host.adoptAt('p1', ...host.service.flags)
@@ -72,7 +72,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       await host.fleet.processes.stop(second)
     })
 
-    it('Z4: an object that does not start leaves the data to the service; the next try succeeds', async () => {
+    it('Z4: if the object does not start, the service keeps its data, and the next attempt succeeds', async () => {
       // The service lists its notes when it starts, and finds a directory among them.
       const { data } = host.service
       const spoil = `mkdir ${join(data, 'notes', 'zzz')}`

@@ -6,7 +6,7 @@ import { until } from '../../../harness/fleet.ts'
 import { notes } from '../../../harness/notes-service.ts'
 import { Host } from './host.ts'
 
-describe('adoption of a service that runs (SPEC Z; real peers)', function () {
+describe('adoption of a running service (SPEC Z; real peers)', function () {
   this.timeout(240_000)
   let host: Host
 
@@ -16,7 +16,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
     })
     after(async () => await host.end())
 
-    it('Z4, Z7: there and back under a client that writes all the time: nothing is lost', async () => {
+    it('Z4, Z7: adoption and undo lose nothing while a client writes continuously', async () => {
       const [target, link] = [join(host.service.data, 'notes'), join(host.service.data, 'latest')]
       symlinkSync(target, link)
       await host.checkRoundTrip(() =>
@@ -25,7 +25,7 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
       assert.equal(readlinkSync(link), target)
     })
 
-    it('Z7: requests that come while the data goes back wait, and the service answers them @long', async () => {
+    it('Z7: requests that arrive while the data is being returned wait, and the service answers them @long', async () => {
       const { flags, port } = host.service
       assert.equal((await host.adopt(...flags))['state'], 'adopted')
       const { failures } = host.writer
@@ -45,13 +45,13 @@ describe('adoption of a service that runs (SPEC Z; real peers)', function () {
     })
   })
 
-  describe('what goes wrong leaves the service as it was @long', () => {
+  describe('a failure leaves the service unchanged @long', () => {
     before(async () => {
       host = await Host.begin('files')
     })
     after(async () => await host.end())
 
-    it('Z1: calls wait for the data, and say which command gives it', async () => {
+    it('Z1: calls wait for the data, and their error names the command that supplies it', async () => {
       const list = {
         class: 'Notes',
         version: 1,

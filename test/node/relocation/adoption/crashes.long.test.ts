@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { until } from '../../../harness/fleet.ts'
 import { Host } from './host.ts'
 
-describe('Z6: killed at any step, an adoption goes on or goes back when the command is run again', function () {
+describe('Z6: after a kill at any step, running the command again completes or undoes the adoption', function () {
   this.timeout(240_000)
   let host: Host
   before(async () => {
@@ -35,7 +35,7 @@ describe('Z6: killed at any step, an adoption goes on or goes back when the comm
   })
 
   for (const flag of ['--enable', '--start'])
-    it(`the command that goes back, after ${flag}`, async () => {
+    it(`the undo command, after ${flag}`, async () => {
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       await host.writer.more()
       const corrected = await host.killedAt(flag, 'after', ['--undo'])
@@ -48,7 +48,7 @@ describe('Z6: killed at any step, an adoption goes on or goes back when the comm
     it(`the peer, when it begins to ${command}`, async () => await isAdopted(await host.killPeerAt(command)))
 
   for (const command of ['drain', 'abandon'])
-    it(`the peer, when it begins to ${command} on the way back`, async () => {
+    it(`the peer, when it begins to ${command} during an undo`, async () => {
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       const returned = await host.killPeerAt(command, ['--undo'])
       assert.equal(returned['state'], 'returned', JSON.stringify(returned))
@@ -67,7 +67,7 @@ describe('Z6: killed at any step, an adoption goes on or goes back when the comm
       await isAdopted(await host.adopt())
     })
 
-  it('the whole host, while the data goes back', async () => {
+  it('the whole host, while the data is being returned', async () => {
     assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
     await host.losePowerAt('returning', ['--undo'])
     await host.checkReturn()

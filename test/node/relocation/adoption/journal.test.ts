@@ -43,13 +43,13 @@ describe('Z6: the journal of an adoption', () => {
   })
   afterEach(() => rmSync(data, { recursive: true, force: true }))
 
-  it('one of an earlier commit is continued', () => {
+  it('a journal written by an earlier commit is continued', () => {
     const journal: Journal = { format: 1, step: 'adopted', since: '2027-01-01T00:00:00.000Z', ...plan }
     writeFileSync(file, JSON.stringify(journal))
     assert.deepEqual(readJournal(data, 'Notes'), { journal, isForeign: false })
   })
 
-  it('tells the peer when a command has ended while the service was not to run', () => {
+  it('tells the peer if a command exited while the service was stopped', () => {
     const steps = ['copying', 'stopping', 'installing', 'adopted', 'restarting'] as const
     const interrupted = () =>
       steps.filter((step) => {
@@ -62,7 +62,7 @@ describe('Z6: the journal of an adoption', () => {
     lock.close()
   })
 
-  it('Z7: places of an earlier commit that overlap are not returned, since one copy is old', async () => {
+  it('Z7: overlapping sources from an earlier commit are not returned, because one copy is stale', async () => {
     const sources = [
       { path: '/srv/notes', name: 'notes' },
       { path: '/srv/notes/db', name: 'db' }
@@ -77,7 +77,7 @@ describe('Z6: the journal of an adoption', () => {
     await refused
   })
 
-  describe('Z11: of root, for a peer of another user', () => {
+  describe("Z11: written by root for another user's peer", () => {
     beforeEach(function () {
       if (process.getuid?.() !== 0) this.skip() // lacks: root
       for (const path of [data, join(data, 'adoptions'), directoryOf(data, 'Notes')]) chownSync(path, USER, USER)
@@ -87,12 +87,12 @@ describe('Z6: the journal of an adoption', () => {
       if (process.getuid?.() === 0) rmSync(findJournalDirectory(data, 'Notes'), { recursive: true, force: true })
     })
 
-    it('what that user can write is not trusted', () => {
+    it('a journal that this user can write is not trusted', () => {
       writeFileSync(file, JSON.stringify({ format: 1, step: 'adopted', since: '', ...plan }))
       assert.equal(readJournal(data, 'Notes')?.isForeign, true)
     })
 
-    it('a user who may not write there is told who may', () => {
+    it('a user without write access is told who has it', () => {
       chmodSync(data, 0o700)
       withRightsOf({ uid: USER + 1, gid: USER + 1 }, () =>
         assert.throws(() => lockAdoption(data, 'Notes'), {
@@ -103,7 +103,7 @@ describe('Z6: the journal of an adoption', () => {
       )
     })
 
-    it('it lies where only root writes; the user is told so', () => {
+    it('the journal is stored where only root can write, and the user is told so', () => {
       enterStep(data, 'Notes', plan, 'stopping')
       assert.equal(findJournalDirectory(data, 'Notes').startsWith(data), false)
       const { journal, isForeign } = readJournal(data, 'Notes')!
@@ -113,7 +113,7 @@ describe('Z6: the journal of an adoption', () => {
       )
     })
 
-    it('it ends with the data directory: another peer at the same path begins anew', () => {
+    it('the journal is tied to the data directory: a new peer at the same path starts afresh', () => {
       enterStep(data, 'Notes', plan, 'adopted')
       rmSync(directoryOf(data, 'Notes'), { recursive: true })
       mkdirSync(directoryOf(data, 'Notes'))
@@ -121,7 +121,7 @@ describe('Z6: the journal of an adoption', () => {
       assert.equal(readJournal(data, 'Notes'), undefined)
     })
 
-    it('only root can go to the data, as in some volumes of containers', async () => {
+    it('only root can reach the data, as in some container volumes', async () => {
       const [above, volume] = [join(data, 'volumes'), join(data, 'volumes', 'data')]
       mkdirSync(directoryOf(volume, 'Notes'), { recursive: true })
       for (const path of [volume, join(volume, 'adoptions'), directoryOf(volume, 'Notes')]) chownSync(path, USER, USER)
@@ -144,7 +144,7 @@ describe('Z6: the journal of an adoption', () => {
       }
     })
 
-    it('a link in its directory does not lead root to other files', () => {
+    it("a symlink in the journal's directory does not lead root to other files", () => {
       const victim = join(data, 'of-root')
       writeFileSync(victim, 'kept')
       symlinkSync(victim, `${file}.partial`)

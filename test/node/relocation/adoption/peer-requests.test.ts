@@ -16,7 +16,7 @@ describe('Z3: requests to a peer', () => {
   afterEach(() => rmSync(data, { recursive: true, force: true }))
   const view = (reason: string): View => ({ reason }) as View
 
-  it('each is answered once; one whose peer died before its answer, by the next process', async () => {
+  it('each request is answered once, by the next process if the peer dies first', async () => {
     const orders: Request['order'][] = []
     const answered = () =>
       answerRequest(data, 'Notes', async ({ order }) => {
@@ -38,7 +38,7 @@ describe('Z3: requests to a peer', () => {
     assert.deepEqual(orders, ['release', 'look'])
   })
 
-  it('a refusal arrives as such; what nobody answers is withdrawn', async () => {
+  it('a refusal arrives as a refusal, and an unanswered request is withdrawn', async () => {
     const asked = askPeer(data, 'Notes', { order: 'install' })
     await answerRequest(data, 'Notes', () => Promise.reject(new Refusal('Usage', 'not now; later')))
     await assert.rejects(asked, { name: 'Usage', message: 'not now; later' })

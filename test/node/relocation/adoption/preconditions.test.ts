@@ -12,7 +12,7 @@ describe('Z10: preconditions of an adoption', () => {
   })
   afterEach(() => rmSync(directory, { recursive: true, force: true }))
 
-  it('data does not return to the place of a disk that is not mounted', function () {
+  it('data is not returned to the mount point of an unmounted disk', function () {
     if (process.platform !== 'linux') this.skip() // lacks: Linux
     const table = join(directory, 'fstab')
     const disk = '/dev/sdz1 /srv/the\\040notes ext4 defaults 0 2'

@@ -24,14 +24,14 @@ for (const name of releases) {
     afterEach(async () => await host.end())
     after(() => release.remove())
 
-    it('the data goes back', async () => {
+    it('the data is returned', async () => {
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       await host.check()
       await host.replaceRelease()
       await host.checkReturn()
     })
 
-    it('one that was killed when the service had stopped is completed', async () => {
+    it('an adoption that was killed after the service stopped is completed', async () => {
       const corrected = await host.killedAt('--stop', 'after', host.service.flags)
       await host.replaceRelease()
       assert.equal((await host.adopt(...corrected))['state'], 'adopted')
@@ -39,7 +39,7 @@ for (const name of releases) {
       await host.checkReturn()
     })
 
-    it('Z11: root does not run what the user of the peer can have written', async function () {
+    it("Z11: root does not run commands that the peer's account could have written", async function () {
       if (process.getuid?.() !== 0 || !existsSync('/usr/bin/setpriv')) this.skip() // lacks: root and setpriv
       // That user runs it, too.
       chmodSync(dirname(dirname(directory)), 0o755)
@@ -61,7 +61,7 @@ for (const name of releases) {
       }
     })
 
-    it('the present command and a peer of that release adopt together', async () => {
+    it('the current command adopts a service for a peer of that release', async () => {
       host.replaceCommand()
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       await host.check()

@@ -12,14 +12,14 @@ describe('Z9: the commands for a systemd unit', () => {
   const service = unit('notes.service', { ActiveState: 'inactive', UnitFileState: 'static' })
   const socket = unit('notes.socket')
 
-  it('service and socket are kept from starting, and stop together', () => {
+  it('the service and its socket are blocked from starting, and stop together', () => {
     const { commands } = buildUnitPlan(service, [socket])
     for (const name of ['notes.service', 'notes.socket'])
       assert.match(commands.disable, new RegExp(`'ConditionPathExists=!/' > '/etc/systemd/system/${name}\\.d/`))
     assert.match(commands.stop, /stop 'notes\.socket' 'notes\.service'$/)
   })
 
-  it('what was active starts again', () => {
+  it('units that were active are started again', () => {
     assert.equal(buildUnitPlan(service, [socket]).commands.start, "systemctl start 'notes.socket'")
     assert.equal(
       buildUnitPlan(unit('notes.service'), [socket]).commands.start,
@@ -32,7 +32,7 @@ describe('Z9: the commands for a systemd unit', () => {
     assert.doesNotMatch(`${disable} ${enable}`, /systemctl (disable|enable|mask)/)
   })
 
-  it('units that end with it are named', () => {
+  it('units that stop with the service are reported', () => {
     assert.match(buildUnitPlan(unit('a.service', { BoundBy: 'b.service' }), []).notes[0]!, /^b\.service .*BindsTo=/)
   })
 })

@@ -99,7 +99,7 @@ describe('backup and restore', () => {
   const bring = (backup: string, data: string, more: Partial<RestoreInit> = {}) =>
     restore({ backup: at(backup), data, replace: false, members: [], say: () => undefined, ...more })
 
-  it('D34, D35: what a peer had is there again, on another host, too, and what is there is kept', async () => {
+  it("D34, D35: a restore brings back a peer's data, even on another host, and does not overwrite existing data", async () => {
     const data = makePeer('p1', 'old')
     writeFileSync(join(data, 'root.json'), 'of its user')
     const { objects, peer, pauseMs } = await save(data, 'backup')
@@ -126,7 +126,7 @@ describe('backup and restore', () => {
     assert.deepEqual(['', '3', '3/files/object'].map(namesIn), [['3'], ['files', 'state.sqlite'], ['.input']])
   })
 
-  it('D34: processes of objects know of it until the pause, and not of one that was killed long ago', async () => {
+  it('D34: object processes are notified of a backup until the pause, but not of one that was killed long ago', async () => {
     const data = makePeer('p1')
     const work = join(data, 'host/work-1')
     mkdirSync(work, { recursive: true })
@@ -141,7 +141,7 @@ describe('backup and restore', () => {
     assert.equal(watchBackups(work)(), false)
   })
 
-  it('D34: refuses what would replace something, and names what is wrong', async () => {
+  it('D34: invalid destinations and sources are refused with the cause', async () => {
     const data = makePeer('p1')
     await save(data, 'backup')
     // The copy would have a copy of itself, and so on.
@@ -159,7 +159,7 @@ describe('backup and restore', () => {
     assert.deepEqual(readdirSync(directory).sort(), ['backup', 'link', 'p1'])
   })
 
-  it('D35: what root restores belongs to the user that runs the peer', async function () {
+  it('D35: files that root restores belong to the account that runs the peer', async function () {
     if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
     await save(makePeer('p1'), 'backup')
     const ownersIn = (data: string) => [
@@ -194,7 +194,7 @@ describe('backup and restore', () => {
     })
   })
 
-  it('D34: state on another disk, to which a link in the data directory leads', async () => {
+  it('D34: state on another disk is reached through a symlink in the data directory', async () => {
     const data = makePeer('p1', 'old')
     for (const [count, path] of ['objects/Cart/3', 'objects/Cart', 'objects'].entries()) {
       const disk = at(`disk ${count}`)
@@ -210,7 +210,7 @@ describe('backup and restore', () => {
     }
   })
 
-  it('D34: such a link of another user does not lead root to what that user may not read', async function () {
+  it("D34: another user's symlink does not lead root to files that this user may not read", async function () {
     if (process.getuid?.() !== 0) this.skip() // lacks: root, who may read everything
     const data = makePeer('p1')
     const state = join(data, 'objects/Cart/3')
@@ -222,7 +222,7 @@ describe('backup and restore', () => {
     await save(data, 'backup')
   })
 
-  it('D34, D35: names of any bytes, links and holes are there again; a tool that left links out is noticed @long', async () => {
+  it('D34, D35: arbitrary file names, links and holes are restored, and missing symlinks are detected @long', async () => {
     const data = makePeer('p1')
     const files = join(data, 'objects/Cart/3/files/object')
     mkdirSync(files, { recursive: true })
@@ -243,7 +243,7 @@ describe('backup and restore', () => {
     await assert.rejects(bring('backup', at('p3')), { name: 'DamagedStore', message: /symbolic links.*cp -a/ })
   })
 
-  it('D35: a backup of an earlier release opens, also with a name that ended a line there', async () => {
+  it('D35: a backup of an earlier release opens, even with a file name that contains a line break', async () => {
     cpSync(join(import.meta.dirname, '../../../fixtures/backups/format-1'), at('backup'), {
       recursive: true,
       verbatimSymlinks: true
@@ -288,7 +288,7 @@ describe('backup and restore', () => {
     )
   })
 
-  it('D35: a restore that is cut at any step leaves the old data, or ends with the next start', async () => {
+  it('D35: a restore that is interrupted at any step leaves the old data, or is completed at the next start', async () => {
     const old = makePeer('old')
     const copied = makePeer('new')
     const names = PEER_FILES.filter((name) => existsSync(join(old, name)))
@@ -320,7 +320,7 @@ describe('backup and restore', () => {
     }
   })
 
-  it('D35: a restore that is killed before its copy is complete leaves the old data, and nothing beside it', async () => {
+  it('D35: a restore that is killed before its copy is complete leaves only the old data', async () => {
     await save(makePeer('new'), 'backup')
     const data = makePeer('old')
     const files = readdirSync(data).sort()
@@ -383,7 +383,7 @@ describe('backup and restore', () => {
     return written
   }
 
-  it('D34: files that an object writes meanwhile are those of one instant, and it goes on', async () => {
+  it('D34: files that an object keeps writing are copied as of one instant, and the object resumes', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
     for (let count = 0; count < 3; count++) {
@@ -399,7 +399,7 @@ describe('backup and restore', () => {
     await assert.rejects(save(data, 'never', { atMostMs: 0 }), { name: 'Usage', message: /--at-most/ })
   })
 
-  it('D34: two backups at once take turns: neither lets the objects go on while the other copies them @long', async () => {
+  it('D34: concurrent backups take turns, so neither resumes the objects while the other copies them @long', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
     const first = await pauseObjects(data)
@@ -417,7 +417,7 @@ describe('backup and restore', () => {
     await until('it goes on', () => written() > before)
   })
 
-  it('D34: objects go on when a slow disk holds the copy up, which is then of no use @long', async () => {
+  it('D34: objects resume if a slow disk delays the copy, and that copy is discarded @long', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
     // Longer than a busy host needs to stop them.
@@ -428,7 +428,7 @@ describe('backup and restore', () => {
     await pause.end()
   })
 
-  it('D35: what a killed peer has left running does not write to the restored state', async () => {
+  it('D35: leftover processes of a killed peer do not write to the restored state', async () => {
     const data = makePeer('p1')
     await save(data, 'backup')
     await startWriter(data)
@@ -438,7 +438,7 @@ describe('backup and restore', () => {
     assert.equal(existsSync(join(data, 'objects/Cart/3/files')), false)
   })
 
-  it('D34: objects go on when the program that has stopped them is killed', async () => {
+  it('D34: objects resume if the program that paused them is killed', async () => {
     if (process.platform !== 'linux') return
     const data = makePeer('p1')
     const written = await startWriter(data)
@@ -457,7 +457,7 @@ describe('backup and restore', () => {
     await until('it goes on', () => written() > before)
   })
 
-  it('D34: the store is that of one commit, however fast its peer writes to it', async () => {
+  it('D34: the copied store shows a single commit, however fast the peer writes', async () => {
     const data = makePeer('p1')
     const opened = join(import.meta.dirname, '../../../../node/store/store.ts')
     const code = `import { openStore } from '${opened}'; const store = openStore('${data}'); console.log('open');

@@ -16,7 +16,7 @@ describe('the contents of a backup', function () {
   }
   const bundlesIn = (backup: string) => new Set(readdirSync(at(backup, 'bundles')).map((name) => name.slice(0, 64)))
 
-  it('D34, D35: it has the configuration, and only the bundles that the peer needs or holds alone', async () => {
+  it('D34, D35: it has the configuration, and omits only the bundles that another peer backs up', async () => {
     writeFileSync(at('peer.yaml'), `allow: [${at('secrets.env')}]\n`)
     writeFileSync(at('secrets.env'), 'PASSWORD=1\n')
     const flags = ['--config', at('peer.yaml')]

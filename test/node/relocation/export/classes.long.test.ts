@@ -101,7 +101,7 @@ describe('upstart leave --export, of classes', function () {
     )
   })
 
-  it('Z15: version 2 of a class with a form is version 1 of another fleet, and deletes no file there unasked', async () => {
+  it('Z15: version 2 of a class with a form can be imported as version 1 of another fleet, and deletes files only on request', async () => {
     const first = sourceOf(fleet, 1, 'BoxOffice', 'box-office/v1/box-office.ts')
     const peer = await peerOf(fleet, 'BoxOffice', first, sourceOf(fleet, 2, 'BoxOffice', 'box-office/v2/box-office.ts'))
     await until('it is upgraded', () => peer.status().objects['BoxOffice']?.version === 2, 60_000)
@@ -156,7 +156,7 @@ describe('upstart leave --export, of classes', function () {
     )
   })
 
-  it('Z14, Z15: a replicated class has its values there, and the class beside it comes into another fleet', async () => {
+  it('Z14, Z15: a replicated class exports its values, and the other class is imported into another fleet', async () => {
     const source = join(ROOT, 'examples/seats/v1')
     const peer = await peerOf(fleet, 'Seats', source)
     await caller(peer, 'Seats', 1)('book', 'A1', 'ann')
@@ -173,7 +173,7 @@ describe('upstart leave --export, of classes', function () {
     assert.equal(await caller(await other.embed('p', null), 'OwnedSeats', 1)('book', 'B1', 'carl'), 'waiting')
   })
 
-  it('Z13: a program that root exports belongs to the user of its peer', async function () {
+  it('Z13: a program that root exports belongs to the account of its peer', async function () {
     if (process.geteuid?.() !== 0) this.skip() // lacks: root
     const peer = await fleet.embed('p', null, { hosted: 'in processes' })
     await (await fleet.client()).injectUpgrade(await fleet.pack('python/v1'))
@@ -189,7 +189,7 @@ describe('upstart leave --export, of classes', function () {
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^ExecStart=\S+python3 \.\/server\.py$/m)
   })
 
-  it('Z14: bytes, dates and large integers are there as JSON can have them', () => {
+  it('Z14: bytes, dates and large integers are exported in a JSON representation', () => {
     const state = new ObjectState(at('state'), { bulk: true })
     const value = { bytes: Buffer.from('hi'), plain: Uint8Array.of(1), at: new Date(0), large: 2n ** 70n }
     state.space(OWN).put('all', value as unknown as Value)

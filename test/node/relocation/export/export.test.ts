@@ -75,7 +75,7 @@ describe('upstart leave --export, of a service', function () {
     }
   }
 
-  it('Z12, Z13: the running version continues at the same port with all that was acknowledged', async () => {
+  it('Z12, Z13: the running version continues on the same port with all acknowledged writes', async () => {
     await shelf.old('POST', 'from release 1')
     written.push('from release 1')
     await shelf.upstart('inject v2.upgrade')
@@ -114,7 +114,7 @@ describe('upstart leave --export, of a service', function () {
     assert.equal(statSync(shelf.at('out/Shelf')).mode & 0o077, 0, 'as closed as the data directory')
   })
 
-  it('Z15: the peer comes back with what the service has written since', async () => {
+  it('Z15: the peer returns with the data that the service has written since the export', async () => {
     await write('later')
     assert.match(await refused('return --data p'), /Shelf .*--from \S+out .*--discard-changes/)
     assert.match(await refused('return --data p --from out'), /process \d+ .*systemctl stop shelf-exported/)
@@ -131,7 +131,7 @@ describe('upstart leave --export, of a service', function () {
     assert.deepEqual((await shelf.old('GET')).body, written)
   })
 
-  it('Z15: an export from before its return does not replace what the peer has stored since', async () => {
+  it('Z15: an outdated export does not overwrite the data that the peer has stored since it returned', async () => {
     await write('in the fleet again')
     await shelf.upstart('leave --export newer --data p --sign me')
     assert.match(await refused('return --data p --from out'), /out was exported at .*--discard-changes/)

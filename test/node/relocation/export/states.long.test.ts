@@ -51,7 +51,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     for (const [number, one] of fleet.daemons.entries()) await call(one, 'put', 'x', number)
   })
 
-  it('serves: what was acknowledged is there, and callers are told about', async () => {
+  it('serving: the export has all acknowledged writes, and the output says where calls go now', async () => {
     const leaver = fleet.daemons[1]!
     const exit = once(leaver.process, 'exit')
     const said = await leave(leaver, '--sign', key)
@@ -62,7 +62,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     assert.match(again.error, /p1\.out already contains an export/)
   })
 
-  it('finds the disk full: it stays in its fleet, or, if it has left, gives all when there is room', async function () {
+  it('with a full disk: the peer stays in its fleet or, if it has already left, exports everything once there is space', async function () {
     const disk = at('small')
     mkdirSync(disk)
     if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=16k', 'tmpfs', disk]).status !== 0) return this.skip() // lacks: the right to mount a small disk
@@ -85,7 +85,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     }
   })
 
-  it('names the disk of the peer if that is the full one', function () {
+  it("with the peer's own disk full: the error names that disk", function () {
     const data = at('full')
     mkdirSync(data)
     if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=4k', 'tmpfs', data]).status !== 0) return this.skip() // lacks: the right to mount a small disk
@@ -98,7 +98,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     }
   })
 
-  it('has left, and was started again: it runs idle, and its data is still given back', async () => {
+  it('restarted after leaving: the peer is idle, and its data can still be exported', async () => {
     rmSync(at('p1.out'), { recursive: true, force: true })
     const idle = await fleet.spawn('p1', 'g1')
     await leave(idle)
@@ -107,7 +107,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     await fleet.processes.stop(idle)
   })
 
-  it('Z15: its state is a beginning for the class in another fleet', async () => {
+  it('Z15: the exported state becomes the initial state of the class in another fleet', async () => {
     const other = await LiveFleet.create(1)
     try {
       const start = () => other.embed('q')
@@ -129,7 +129,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     }
   })
 
-  it('upgrades: it ends that first, or, if it was killed, has the version before; and returns without a loss', async () => {
+  it('upgrading: the peer finishes first or, if killed, exports the previous version; it returns without losing data', async () => {
     const [, , killed, leaver] = fleet.daemons as [Daemon, Daemon, Daemon, Daemon]
     open('open')
     await call(fleet.daemons[0]!, 'gates', at('open'), at('open'))

@@ -46,18 +46,18 @@ describe('the units of an export', () => {
     assert.equal(exportWith('TOKEN=plain\n').variables, undefined)
   })
 
-  it('Z12: a variable that is missing is an obstacle', () => {
+  it('Z12: a missing variable prevents the export', () => {
     assert.deepEqual([exportWith('OTHER=1\n').obstacles.length, exportWith('TOKEN=1\n').obstacles.length], [1, 0])
   })
 
-  it('Z15: a blocked unit does not start, also if an earlier release wrote it', async () => {
+  it('Z15: a blocked unit does not start, even if an earlier release wrote it', async () => {
     const { path, file, text } = exportWith('TOKEN=1\n')
     const earlier = write('earlier-exported.service', text.replace(/^ConditionPathExists=.*\n/m, ''))
     await blockUnits(directory, [file, 'earlier-exported.service'])
     for (const unit of [path, earlier]) await assert.rejects(startUnit(unit), /its condition does not hold/)
   })
 
-  it('Z13: the program of a rollback is that of the version which it brings back', () => {
+  it('Z13: a rollback exports the program of the version that it restores', () => {
     write('v1/Notes.object.js', `export default objectOf({ command: ['./notes'], http: true }, import.meta.dirname)`)
     const rollback = write('Notes.as-1.object.js', `import * as module from './v1/Notes.object.js'`)
     const { program, bundle } = programIn(rollback)!

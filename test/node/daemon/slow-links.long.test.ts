@@ -14,12 +14,12 @@ const LINES = [
   ['1 Gbit/s', 122_070, 16_384]
 ] as const
 
-describe('a bundle over lines of five speeds (SPEC O7; real libp2p)', function () {
+describe('a bundle over links of five speeds (SPEC O7; real libp2p)', function () {
   this.timeout(600_000)
   const fleet = LiveFleet.ofEachTest()
 
   for (const [name, uploadLimitKib, kib] of LINES)
-    it(`${name}: each piece travels to each peer once`, async () => {
+    it(`${name}: each peer receives each piece once`, async () => {
       for (let index = 0; index < PEERS; index++) await fleet.embed(`p${index}`, 'g0', { uploadLimitKib })
       const { peers } = fleet
       await until('all are connected', () => peers.every((peer) => peer.status().peers.length === PEERS))

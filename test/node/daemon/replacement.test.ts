@@ -10,11 +10,11 @@ const callOf =
   (version: number, method: string, ...args: (number | string)[]) =>
     client.call({ class: class2(version), version, method, args, to: { peer: peer.id }, timeoutMs: 20_000 })
 
-describe('the way on: an aborted upgrade, and one that replaces it (SPEC R; real peers)', function () {
+describe('replacing an aborted upgrade (SPEC R; real peers)', function () {
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('R: a fleet left half way ends whole on the replacing version, with what was written on both sides', async () => {
+  it('R: a half-upgraded fleet converges on the replacement, and keeps the writes of both halves', async () => {
     const peers: RunningPeer[] = []
     for (const name of ['a', 'b', 'c']) peers.push(await fleet.embed(name))
     const client = await fleet.client()
@@ -57,7 +57,7 @@ describe('the way on: an aborted upgrade, and one that replaces it (SPEC R; real
     for (const peer of peers) assert.deepEqual(at(peer).failed, [])
   })
 
-  it('R3: an entry that replaces both branches ends a fork; both ends go on, from whatever they ran @long', async () => {
+  it('R3: an entry that replaces both branches resolves a fork, and the peers of both branches upgrade to it @long', async () => {
     const left = await fleet.embed('left', null)
     const atLeft = await fleet.client(left.addresses())
     const first = await fleet.pack('', join(FIXTURES, 'v1'))

@@ -55,7 +55,7 @@ export default defineUpgrade({
   return folder
 }
 
-describe('the way back (SPEC L4, L5; real peers)', function () {
+describe('automatic rollback (SPEC L4, L5; real peers)', function () {
   this.timeout(60_000)
   let fleet: LiveFleet
   let client: Client
@@ -75,7 +75,7 @@ describe('the way back (SPEC L4, L5; real peers)', function () {
   const contains = () => client.call({ class: 'IntSet', version: 1, method: 'contains', args: [42] })
 
   for (const [what, module, source, reason] of FAULTS) {
-    it(`${what}: back on the old version, serving, remembered, and told to others`, async () => {
+    it(`${what}: the old version serves again, and the failure is stored and reported to other peers`, async () => {
       await begin(source.includes('process.exit') ? 'in processes' : 'here')
       // It hosts nothing: it is to hear of it, not to go the same way.
       const other = await fleet.embed('p1', 'g1', { classes: ['Other'] })
@@ -93,7 +93,7 @@ describe('the way back (SPEC L4, L5; real peers)', function () {
     })
   }
 
-  it('the disk fills up during the TF: back on the old version, serving, remembered; the rubbish is gone', async function () {
+  it('the disk fills up during the TF: the old version serves again, the failure is stored, and the partial state is removed', async function () {
     await begin()
     const mount = join(fleet.directory, 'small-disk')
     await mkdir(mount)
@@ -122,7 +122,7 @@ export default ({ new: { directory } }) => { for (;;) appendFileSync(directory +
     }
   })
 
-  it('L5: it is tried again after a retry, and only then', async () => {
+  it('L5: a failed version is tried again only after a retry statement', async () => {
     await begin()
     const flag = join(tmpdir(), `upstart-flag-${peer.id}`)
     const source = `import { existsSync } from 'node:fs'
@@ -148,7 +148,7 @@ export default (context: any) => {
     }
   })
 
-  it('L11: an abort ends a TF that never would', async () => {
+  it('L11: an abort stops a TF that never finishes', async () => {
     await begin('in processes')
     await client.injectUpgrade(
       await fleet.pack('', await upgradeWith(fleet.directory, 'transform', 'export default () => { for (;;); }'))
@@ -160,7 +160,7 @@ export default (context: any) => {
     assert.equal(await contains(), true)
   })
 
-  it('L11: an abort stops it where it is not committed, and tells why', async () => {
+  it('L11: an abort stops the upgrade wherever it is not yet committed, and the reason is reported', async () => {
     await begin()
     await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
     await client.injectUpgrade(await fleet.pack('', join(ROOT, 'test/fixtures/fleet/v2')))

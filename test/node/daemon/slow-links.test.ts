@@ -7,11 +7,11 @@ import { ballast, makeUpgrade } from '../../harness/sized-upgrades.ts'
 
 const PEERS = 3
 
-describe('a bundle over thin lines (SPEC O7; real libp2p)', function () {
+describe('a bundle over slow links (SPEC O7; real libp2p)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('each piece travels to each peer once @long', async () => {
+  it('each peer receives each piece once @long', async () => {
     const peers: RunningPeer[] = []
     for (let index = 0; index < PEERS; index++)
       peers.push(await fleet.embed(`p${index}`, 'g0', { uploadLimitKib: 1024 }))
