@@ -1,4 +1,4 @@
-/** SPEC Z16: the listeners that `upstart adopt` configures, and the requests by which it ends. */
+/** SPEC Z16: the listeners that `upstart adopt` configures, and the requests with which it finally checks them. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
@@ -17,7 +17,7 @@ describe('the listeners of an adopted service', () => {
   })
   afterEach(() => rmSync(data, { recursive: true }))
 
-  /** The listeners after a restart of the peer. */
+  /** Returns the listeners after a restart of the peer. */
   function after(configured: string[], addresses: string[], later = configured): readonly string[] {
     new AdoptedListeners(data, ['Notes']).set('Notes', configured, { version: 2, port: 80, addresses })
     return new AdoptedListeners(data, ['Notes']).applyTo(later)

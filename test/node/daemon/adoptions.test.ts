@@ -1,4 +1,4 @@
-/** SPEC Z3: what a peer answers to `upstart adopt`. */
+/** SPEC Z3: how a peer answers `upstart adopt`. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
@@ -64,7 +64,7 @@ describe('Z10: a trial start while the service is running', () => {
   })
   afterEach(() => rmSync(data, { recursive: true, force: true }))
 
-  /** @param file the program keeps it open */
+  /** @param file a file that the program keeps open */
   async function tryWith(file: string): Promise<string> {
     const live = join(data, 'live')
     const warm = async () => {

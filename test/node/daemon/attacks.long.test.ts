@@ -9,7 +9,7 @@ import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { allAt, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 import { delta, type Outsider, outsider, recordOf } from '../../harness/outsider.ts'
 
-/** Peers that somebody made up: as many as a laptop makes in a second. */
+/** The number of fake peers, which is about as many as a laptop can generate in a second. */
 const SYBILS = 600
 const STREAMS = 600
 
@@ -27,7 +27,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     return one
   }
 
-  /** It is taken for a neighbour, as anybody is. */
+  /** Connects an outsider, which is accepted as a neighbour like any other peer. */
   async function neighbour(): Promise<Outsider> {
     const one = await comes()
     const record = recordOf(fleet.keys.trust, one.key)
@@ -88,7 +88,7 @@ describe('attacks on an open fleet (real libp2p)', function () {
     await until('all was heard', () => victim.status().peers.some(({ labels }) => labels['said'] === 'all'))
     const { peers, rosters } = victim.status()
     assert.ok(peers.length <= DEFAULT_LIMITS.view, `${peers.length} peers in view`)
-    // They say that they are of its group: what counts there is the signed roster.
+    // The fake peers claim to be in the victim's group, but only the signed roster counts.
     assert.deepEqual(
       rosters.map(({ members }) => members.length),
       [2]

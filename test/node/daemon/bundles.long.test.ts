@@ -1,4 +1,4 @@
-/** What of bundles travels between real peers, counted (SPEC U11, D8). */
+/** Counts the bundle data that real peers transfer (SPEC U11, D8). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readdirSync, statSync } from 'node:fs'
@@ -57,7 +57,7 @@ describe('bundles between real peers', function () {
   })
 
   it('D8: after kill -9 during a download, verified pieces are not fetched again', async () => {
-    // So slow that the other end is killed on the way.
+    // The upload is slow enough that the receiver can be killed during the transfer.
     const source = await fleet.embed('source', 'g0', { uploadLimitKib: 2048 })
     const daemon = await fleet.spawn('other')
     const bundle = await inject(source, ballast(6 * MIB))
@@ -71,7 +71,7 @@ describe('bundles between real peers', function () {
     const before = filesOf()
     await fleet.spawn('other')
     await has('other', bundle)
-    // A piece that is stored again is another file.
+    // A piece that was stored again would be a different file.
     assert.deepEqual(filesOf(), before)
   })
 })

@@ -35,7 +35,7 @@ const step = (
   upgrade: { interface: interfaceOf(type), ...sos } as ClassUpgrade,
   entry: { hash: `${version}`.repeat(64), manifest: { bundle: { sha256: `bundle-${version}` } } } as Entry
 })
-/** IntSet 1, ColorSet 2, ColorSet 3 that differs in nothing. */
+/** The versions are IntSet 1, ColorSet 2, and an identical ColorSet 3. */
 const VERSIONS = [
   step(1, 'IntSet', IntSet, { future: null, past: null }),
   step(2, 'ColorSet', SizedColorSet, {
@@ -47,7 +47,7 @@ const VERSIONS = [
 
 type Answer = (call: Call) => Promise<Value> | Value
 
-/** A callee that serves a range of versions, as nodes do, and answers what a test says. */
+/** A fake callee that serves a range of versions and gives the answers that a test specifies. */
 class Played {
   serves: ServedRange
   answer: Answer = () => true
@@ -67,7 +67,7 @@ class Played {
     }
     return Encoded.of(await this.answer(message))
   }
-  /** How it was asked: at which version, simulating which. */
+  /** The version of each call that it received, and the version that the call simulated. */
   get ways(): string[] {
     return this.asked.map(
       ({ method, version, simulates }) => `${method}@${version}${simulates === undefined ? '' : ` for ${simulates}`}`

@@ -9,7 +9,7 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const SETS = join(ROOT, 'test/fixtures/sets')
 const PEERS = 4
 
-/** Version 2, whose TF throws until a file is there, tried on canaries first. */
+/** Writes a version 2 that goes to canaries first. Its transform function throws until the flag file exists. */
 async function write(folder: string, flag: string): Promise<string> {
   await mkdir(folder)
   const transform = `import { existsSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** Operators hold, explain and retire from any one of several real peers (SPEC C8, C14, C15, C18, R7, T7). */
+/** Operators can hold, explain and retire through any of several real peers (SPEC C8, C14, C15, C18, R7, T7). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { createClient, type RunningPeer } from '../../../node/index.ts'
@@ -18,7 +18,7 @@ describe('controlling a running rollout (real peers)', function () {
     await until('all run v1', () => fleet.peers.every((peer) => allAt(peer.status(), 'IntSet', 1, PEERS)))
   })
 
-  /** A command at one peer, as JSON. */
+  /** Runs a command against one peer and returns its JSON output. */
   async function upstart(peer: RunningPeer, ...args: string[]): Promise<{ code: number; answer: any }> {
     const connect = (root: Uint8Array, peers: readonly string[]) => createClient({ root, peers })
     const where = ['--root', join(fleet.directory, 'root.json'), '--peer', peer.addresses()[0]!, '--json']

@@ -1,4 +1,4 @@
-/** kill -9 of each process of a peer in each step of an upgrade (SPEC L3, L20): one peer, one upgrade a case. */
+/** Kills each process of a peer at each step of an upgrade (SPEC L3, L20). All cases use one peer, with one upgrade per case. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -15,26 +15,26 @@ const FIXTURE = fileURLToPath(new URL('../../fixtures/fleet/gated/', import.meta
 const INDEX = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
 const SET = 'GatedSet'
 
-/** `old` and `new`: the object's process of the version before, and of the one that comes. */
+/** `old` and `new` are the object's processes for the previous and the next version. */
 type Victim = 'daemon' | 'old' | 'new' | 'transform' | 'all'
 
 export interface Case {
   phase: PhaseName
-  /** Gate at which the step is held, of the version that comes; none where a pause holds it. */
+  /** The gate in the next version that blocks the step. It is omitted if a pause blocks the step. */
   gate?: 'import-transform' | 'import-object' | 'transform' | 'busy-transform' | 'start' | 'health' | 'hold' | 'return'
   /**
-   * Killed one after another, each when the step is reached again after the death before. A daemon comes first: its next
-   * life would forget what another death had left in its memory.
+   * The processes to kill. Each is killed once the step has been reached again after the previous kill. The daemon comes first,
+   * because restarting it would erase the effects of earlier kills on its memory.
    */
   victims: Victim[]
-  /** The upgrade has no TF: the new object goes on with a copy of the state. */
+  /** Whether the upgrade has no transform function, so that the new object starts with a copy of the state. */
   isPlain?: boolean
 }
 
 export function killInSteps(cases: readonly Case[]): void {
   describe('kill -9 at each step of an upgrade (real processes)', function () {
     this.timeout(180_000)
-    // Each step begins where the one before ended.
+    // Each case starts from the state that the previous case left.
     this.bail(true)
     const fleet = LiveFleet.ofSuite()
     let client: Client
@@ -58,7 +58,7 @@ export function killInSteps(cases: readonly Case[]): void {
       client = await fleet.client(daemon.addresses)
     }
 
-    /** An upgrade to the next version, of the same class: only its gates have names of their own. */
+    /** Packs an upgrade to the next version. The class stays the same, except for the names of its gates. */
     async function packed(isPlain = false) {
       const to = version + 1
       const source = join(fleet.directory, `v${to}`)
@@ -88,7 +88,7 @@ export function killInSteps(cases: readonly Case[]): void {
     const reached = (gate: string) =>
       until(`${gate} is reached`, () => existsSync(join(gates(), `${gate}.reached`)), 60_000)
 
-    /** Begins the next upgrade and holds it in the case's step. */
+    /** Starts the next upgrade and blocks it at the case's step. */
     async function hold({ phase, gate, isPlain }: Case): Promise<void> {
       const to = version + 1
       const file = await packed(isPlain)
@@ -97,7 +97,7 @@ export function killInSteps(cases: readonly Case[]): void {
         await shut(`throw-${to}`)
         await shut(`start-${version}`)
       } else await shut(gate === 'hold' ? gate : `${gate}-${to}`)
-      // A call that is cut, or finds nobody, has changed nothing: it is there to be waited for.
+      // This call exists only to be waited for, so it does not matter if it is interrupted or undeliverable.
       if (gate === 'hold') call('hold').catch((error: Error) => assert.match(error.name, /OutcomeUnknown|Unavailable/))
       if (gate === 'hold') await reached('hold')
       await client.injectUpgrade(file)
@@ -122,7 +122,7 @@ export function killInSteps(cases: readonly Case[]): void {
       await gone
     }
 
-    /** No other process, no other attempt: what serves is all that is left of the upgrade. */
+    /** Waits until the serving process and its attempt are all that remains of the upgrade. */
     async function whole(): Promise<void> {
       await until(
         'one process is left, the one that serves',
@@ -153,14 +153,14 @@ export function killInSteps(cases: readonly Case[]): void {
       await write()
     })
 
-    /** The file by which a process says that it stands at the gate of the case. */
+    /** Returns the file that a process creates when it reaches the case's gate. */
     const standing = ({ gate }: Case) =>
       join(
         gates(),
         `${gate === 'return' ? `start-${version}` : gate === 'hold' ? gate : `${gate}-${version + 1}`}.reached`
       )
 
-    /** After a death the peer is where it was: in the same step, at the same gate, with a process that lives. */
+    /** Waits until the peer is back at the same step and gate after a kill, with a live process. */
     async function heldAgain(one: Case): Promise<void> {
       const isHeld = async () => {
         const found = await object()
@@ -180,7 +180,7 @@ export function killInSteps(cases: readonly Case[]): void {
         for (const victim of one.victims) {
           await kill(victim)
           const survivor = one.gate === 'busy-transform' ? Number(await readFile(standing(one), 'utf8')) : undefined
-          // A busy one does not notice the end of its daemon: the next daemon must end it, and begin anew.
+          // A busy process does not notice that its daemon has died. The next daemon must kill it and start over.
           if (survivor !== undefined) {
             assert.notEqual(await startTimeOf(survivor), null)
             await rm(standing(one))

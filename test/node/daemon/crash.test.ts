@@ -30,7 +30,7 @@ describe('a daemon that dies (real processes)', function () {
     client = await fleet.client(daemon.addresses)
   }
 
-  /** One peer that serves version 1 with twenty elements. */
+  /** Starts one peer that serves version 1 with twenty elements. */
   before(async () => {
     await restart()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))
@@ -87,7 +87,7 @@ describe('a daemon that dies (real processes)', function () {
   })
 
   it('L3: after kill -9 during the TF, the upgrade restarts with a new attempt and keeps the writes made through the future SO @long', async () => {
-    // The test before left version 2 waiting, with 5 red.
+    // The previous test left version 2 waiting, with element 5 coloured red.
     await call(2, 'insertColor', 3, 'red')
     const elements = (await call(1, 'all')) as number[]
     const [pause] = (await client.status()).pauses

@@ -12,7 +12,7 @@ describe('custom schedules (SPEC S60 to S62; real peers)', function () {
   const fleet = LiveFleet.ofEachTest()
 
   it('each peer runs the schedule; if it throws, hangs or returns garbage, the upgrade waits with that reason and the objects keep serving', async () => {
-    // What hangs would hang this process.
+    // The looping schedule needs a separate process, because it would hang this one.
     for (const mood of MOODS)
       await fleet.embed(mood, null, { labels: { mood }, hosted: mood === 'loop' ? 'in processes' : 'here' })
     const client = await fleet.client()
@@ -22,7 +22,7 @@ describe('custom schedules (SPEC S60 to S62; real peers)', function () {
       ['immediately }', 'custom }'],
       ['immediately()', "custom('./schedule.ts')"]
     ])
-    // The types that it imports are not there, and are erased.
+    // The types that the schedule imports do not exist here, but type imports are erased.
     await copyFile(CODE, join(source, 'schedule.ts'))
     await client.injectUpgrade(await fleet.pack('', source))
 
@@ -51,7 +51,7 @@ describe('custom schedules (SPEC S60 to S62; real peers)', function () {
     assert.equal(await client.call({ ...insert, method: 'contains' }), true)
     for (const mood of MOODS.slice(1)) assert.deepEqual([object(mood).version, object(mood).serving], [1, true], mood)
 
-    // An operator's word stands above it.
+    // An operator's statement overrides the schedule.
     const { hash } = fleet.peers[0]!.status().log[1]!
     await client.injectStatement(fleet.statement({ what: 'hasten', target: hash }))
     await until('all run v2', () => fleet.peers.every((peer) => allAt(peer.status(), 'IntSet', 2, MOODS.length)))

@@ -18,8 +18,8 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
   let peer: RunningPeer
 
   /**
-   * A peer that serves v1; its TF and the start of v2 wait for files of these names. Its objects are processes where calls are
-   * cut, many, or large; what waits before them does so in the daemon.
+   * Starts a peer that serves v1. The transform function and the start of v2 wait for files named after them. Tests with
+   * aborted, numerous or large calls host the objects in processes. In both modes, calls queue in the daemon.
    */
   const begin = async (drainMs: number, hosted: 'here' | 'in processes' = 'here') => {
     fleet = await LiveFleet.create()
@@ -31,7 +31,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
   }
   const upgrade = async () => await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'slow2')))
   afterEach(async () => {
-    // Nothing that a failed test holds may outlive it.
+    // Open all gates, so that a failed test leaves nothing blocked.
     for (const name of ['transform', 'start', 'long', 'short']) await open(name)
     await fleet.close()
   })
@@ -50,10 +50,10 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     timeoutMs: 30_000,
     ...more
   })
-  /** How a call ended: its result, or the name of its error. */
+  /** Returns the result of a call, or the name of its error. */
   const outcome = (made: Promise<Value>) => made.catch((error: CallError) => error.name)
 
-  /** Version 2 whose TF waits as the good one does, and then throws. */
+  /** Packs a version 2 whose transform function waits as usual and then throws. */
   const failing = async () => {
     const folder = file('failing')
     await mkdir(folder)
@@ -123,7 +123,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     await begin(1_000)
     await upgrade()
     await inPhase('transforming')
-    // More than the gate and a caller's lane hold: a place that was not given back would be missing at the end.
+    // These calls exceed the capacity of the gate and of a caller's lane, so a leaked slot would be noticed.
     for (let round = 0; round < 8; round++) {
       const controller = new AbortController()
       const given = Array.from({ length: 200 }, (_, at) =>
@@ -151,7 +151,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     await begin(1_000)
     const controller = new AbortController()
     const unknown = { ...request('get', ['x'], { signal: controller.signal }), class: 'Slowest', version: 9 }
-    // As many as run at once for one caller, each of which would wait for five seconds.
+    // This is the limit on concurrent calls for one caller. Each call would wait for five seconds.
     const given = Array.from({ length: 256 }, () => outcome(client.call(unknown)))
     await new Promise(setImmediate)
     controller.abort()

@@ -1,4 +1,4 @@
-/** SPEC H15, L3, L6: real peers that convert a state beside its object. */
+/** SPEC H15, L3, L6: real peers that convert a state while its object serves. */
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ describe('a peer that is killed while it converts the state of a serving object'
       await client.injectUpgrade(await fleet.pack('', join(SOURCES, 'form')))
       const state = join(fleet.directory, 'p0/objects/Heap')
       const attempts = () => readdirSync(state)
-      /** Without those that SQLite keeps beside its own. */
+      /** Lists the files of an attempt, without SQLite's auxiliary files. */
       const filesOf = (attempt: string) =>
         readdirSync(join(state, attempt))
           .filter((name) => !name.startsWith('state.sqlite-'))

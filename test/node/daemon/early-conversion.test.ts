@@ -32,7 +32,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
   let transform: TransformProcess
   let copy: EarlyCopy
   let call: ReturnType<typeof caller>
-  /** What the old version has at last. */
+  /** The final contents of the old version's state. */
   let expected: Map<string, number>
 
   const put = async (key: string, value: number) => {
@@ -49,7 +49,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
     object.serve()
     call = caller(object)
   }
-  /** Runs what is left, and compares the new state with the old one. */
+  /** Finishes the conversion, and compares the new state with the old one. */
   async function complete(): Promise<void> {
     await transform.run(() => undefined, copy.isComplete)
     // The copy is removed later, with the old state.
@@ -168,7 +168,7 @@ describe('conversion while the object serves (SPEC H15, L6)', function () {
 
   it('more changes than the object can list are drained while the store is converted @long', async () => {
     const following = transform.following!
-    // The keys of all rounds have more characters than the object lists.
+    // Together, the keys of all rounds exceed the size limit of the object's change list.
     const [rounds, rows] = [4, 9_000]
     let left = 0
     const watched: typeof following = {

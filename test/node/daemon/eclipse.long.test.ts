@@ -4,7 +4,7 @@ import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { allAt, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 import { delta, type Outsider, outsider, recordOf } from '../../harness/outsider.ts'
 
-/** More than a peer has places for strangers. */
+/** The number of hostile peers, which exceeds a peer's neighbour slots for strangers. */
 const HOSTILE = 2 * DEFAULT_LIMITS.degreeMax
 
 describe('a peer among hostile neighbours (SPEC O2, O7; real libp2p)', function () {
@@ -16,7 +16,7 @@ describe('a peer among hostile neighbours (SPEC O2, O7; real libp2p)', function 
 
   beforeEach(async () => {
     fleet = await LiveFleet.create()
-    // Not of one group: those are neighbours whatever others do.
+    // The peers are in different groups, because members of one group always stay neighbours.
     victim = await fleet.embed('p0', 'g0')
     honest = await fleet.embed('p1', 'g1')
     const client = await fleet.client()
@@ -42,7 +42,7 @@ describe('a peer among hostile neighbours (SPEC O2, O7; real libp2p)', function 
 
   it('eclipse: a peer learns of a new version although silent hostile peers keep taking all neighbour slots', async () => {
     for (let index = 0; index < HOSTILE; index++) await comes()
-    // The honest one is evicted, too, and comes back at once, since it has no other neighbour.
+    // The honest peer is evicted too, but it reconnects at once because it has no other neighbour.
     const isHostile = (peer: string) => outsiders.some(({ key }) => key.peer === peer)
     await until('all neighbours but one are hostile', () => {
       for (const one of outsiders) ask(one)

@@ -13,7 +13,7 @@ import { until } from '../../harness/fleet.ts'
 
 const MESSAGE = { kind: 'want', bundle: '0'.repeat(64), index: 0 } as const
 
-/** A driver whose core answers as told, with a record of what left it. */
+/** Creates an event loop with a scripted core, and records the effects that it carries out. */
 function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
   const left: string[] = []
   const failed = Promise.withResolvers<unknown>()

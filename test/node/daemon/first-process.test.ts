@@ -1,4 +1,4 @@
-/** The daemon as process 1, which gets only the signals that it handles: that of a container. */
+/** Runs the daemon as process 1, as in a container. Process 1 receives only the signals that it handles. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -34,7 +34,7 @@ describe('the daemon as process 1', function () {
       const namespace = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'ignore'] })
       started.push(namespace)
       const exit = once(namespace, 'exit')
-      // The key is among the first things that it makes, the line among the last.
+      // The daemon creates its key early in its start, and prints its first line at the end.
       if (file === null) await once(namespace.stdout, 'data')
       else await until('its key', () => existsSync(join(data, file)))
       const first = readFileSync(`/proc/${namespace.pid}/task/${namespace.pid}/children`, 'utf8')

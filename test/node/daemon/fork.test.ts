@@ -6,7 +6,7 @@ describe('a fork: two upgrades with the same parent, injected at different peers
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
-  /** Version 2 that waits for an hour, so that nobody has begun when the two ends meet. */
+  /** Packs a version 2 that waits for an hour, so that no peer has started it when the two sides meet. */
   async function waiting(name: string) {
     const changes: [string, string][] = [
       ['immediately()', "after({ delay: '1h' })"],
@@ -21,7 +21,7 @@ describe('a fork: two upgrades with the same parent, injected at different peers
     const v1 = await fleet.pack('', join(FIXTURES, 'v1'))
     const atLeft = await fleet.client(left.addresses())
     await atLeft.injectUpgrade(v1)
-    // The right end starts on its own, as in a partition, and learns version 1 from its own operator.
+    // The right side starts alone, as in a partition, and gets version 1 from its own operator.
     const right = await fleet.embed('right', null, { bootstrap: [] })
     const atRight = await fleet.client(right.addresses())
     await atRight.injectUpgrade(v1)
@@ -34,7 +34,7 @@ describe('a fork: two upgrades with the same parent, injected at different peers
     for (const peer of [left, right]) {
       await until('it waits for its version 2', () => peer.status().objects['IntSet']?.phase === 'waiting')
     }
-    // Somebody who knows both ends joins: the partition heals.
+    // A peer that knows both sides joins, which heals the partition.
     const middle = await fleet.embed('middle', null, { bootstrap: [...left.addresses(), ...right.addresses()] })
     for (const peer of [left, middle, right]) {
       await until(

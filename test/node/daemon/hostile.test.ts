@@ -121,7 +121,7 @@ describe('a hostile peer harms only its own session (real libp2p)', function () 
       try {
         message = lie(one)
       } catch (error) {
-        // Our own signer refuses to seal what is not its own: forge it below the signer.
+        // Our signer refuses to sign another peer's record, so the forgery has to bypass it.
         assert.match(String(error), /peer|itself|own/)
         const sealed = authority(fleet.keys.trust, one.key.seed).sealRecord(record(one.key.peer))
         const text = new TextDecoder('latin1').decode(sealed).replace(one.key.peer, victim.id)

@@ -1,4 +1,4 @@
-/** SPEC Y8, J1: what a listener for HTTP answers while its version is not served, and how listeners follow the configuration file. */
+/** SPEC Y8, J1: how an HTTP listener responds while its version is not served, and how listeners follow the configuration file. */
 import assert from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'

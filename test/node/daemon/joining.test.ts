@@ -63,7 +63,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     assert.equal(status, 503)
     assert.match(text, /has not joined its fleet yet .*port 9 refuses connections/)
 
-    // By whatever way it meets its fleet.
+    // The peer also counts as joined if another peer dials it.
     const later = await begin('later', peer.addresses())
     await until('it has joined', async () => (await readiness(peer)).status === 200)
     assert.deepEqual(bootstrapProblems(), [])

@@ -11,7 +11,7 @@ const SETS = join(ROOT, 'test/fixtures/sets')
 const PEERS = ['p0', 'p1', 'p2', 'p3', 'p4']
 const KEEP = { keepMs: 1000 }
 
-/** A version that brings no past SO: once all run it, nobody needs the bundles before it. */
+/** Writes a version without a past simulation object. Once all peers run it, no peer needs the earlier bundles. */
 async function write(folder: string, version: number): Promise<string> {
   await mkdir(folder)
   const upgrade = `import { defineUpgrade, immediately } from '${ROOT}src/index.ts'
@@ -51,7 +51,7 @@ describe('keepers (SPEC B; real peers)', function () {
     )
     const [, second] = fleet.entries.map((entry) => entry.content.bundle.sha256)
     const holders = () => PEERS.filter((name) => existsSync(join(fleet.directory, name, 'bundles', `${second}.pieces`)))
-    // The late one, which the others know, may be the third.
+    // The other peers know the late peer, so it may be the third keeper.
     await until('version 2 is removed where it is not kept', () => holders().length <= 3, 30_000, holders)
     assert.ok(holders().length >= 2, `${holders()}`)
     assert.ok(!existsSync(join(fleet.directory, 'late', 'bundles', `${second}.pieces`)))

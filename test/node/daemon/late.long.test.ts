@@ -5,7 +5,7 @@ import { allAt, assertUnavailable, FIXTURES, LiveFleet, until } from '../../harn
 
 const OBJECT = 'IntSet'
 const at = (peer: RunningPeer) => peer.status().objects[OBJECT]!
-/** One observer of each version, with what it must answer of a set of 1, 2 and 3. */
+/** One observer for each version, with its expected answer for the set {1, 2, 3}. */
 const OBSERVERS = [
   { class: 'IntSet', version: 1, method: 'contains', args: [2], answer: true },
   { class: 'ColorSet', version: 2, method: 'getColor', args: [3], answer: 'red' },
@@ -91,7 +91,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     assert.equal(at(joins).unavailableMs.length, 0, 'without any TF')
     const to = { peer: joins.id }
     await client.call({ class: 'IntSet', version: 1, method: 'insert', args: [5], to })
-    // Its past SO of version 2 throws unless somebody made its state.
+    // The past simulation object of version 2 throws unless its state was initialized.
     assert.equal(await client.call({ class: 'ColorSet', version: 2, method: 'getColor', args: [5], to }), 'blue')
   })
 

@@ -9,7 +9,7 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
 
 const FIXTURES = fileURLToPath(new URL('../../fixtures/fleet/', import.meta.url))
-/** Of the operator of every test fleet. */
+/** The seed of the operator's key in every test fleet. */
 const OPERATOR_SEED = new Uint8Array(32).fill(5)
 
 describe('upstart leave (real processes, SPEC O12, P11, C10)', function () {
@@ -48,7 +48,7 @@ describe('upstart leave (real processes, SPEC O12, P11, C10)', function () {
       const gone = peers.find(({ peer }) => peer === leaver.peer)
       return gone?.left === true && !neighbours.includes(leaver.peer) && rosters[0]?.number === 2
     })
-    // Nobody waits for it, and calls do not go there.
+    // No peer waits for the departed peer, and no calls are routed to it.
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'trivial')))
     await until('the two others upgrade', async () => allAt(await client.status(), 'IntSet', 2, 2))
     await client.call({ class: 'ColorSet', version: 2, method: 'contains', args: [7] })

@@ -31,7 +31,7 @@ describe('resource limits for hosted code (real peer)', function () {
       isSeen = true
     })
     await working
-    // One that is killed leaves a stopped process behind, which does not notice, for its next life to end (H5).
+    // Stop the daemon cleanly. A killed daemon would leave a suspended process behind until its next start (H5).
     daemon.process.kill('SIGTERM')
     await once(daemon.process, 'exit')
   })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as delay } from 'node:timers/promises'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
-/** More than a peer takes as neighbours, so some peers have no connection to the one that stops. */
+/** The fleet is larger than a peer's neighbour limit, so some peers have no connection to the peer that stops. */
 const PEERS = 20
 
 describe('a host that is down in a fleet without groups', () => {

@@ -28,7 +28,7 @@ describe('peers that their neighbours have lost', () => {
     peers[id] = new LostPeers({ core: core as never, stored, now: () => now })
     peers[id].onSettled()
   }
-  /** Lets a minute pass in which these peers run. */
+  /** Simulates one minute in which only the given peers run. */
   const run = (...running: string[]): void => {
     for (let poll = 0; poll < 6; poll++) {
       now += 10_000

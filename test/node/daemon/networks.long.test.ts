@@ -1,6 +1,6 @@
 /**
- * Fleets on networks of several hosts (SPEC N22, N23, N25): in each three members find each other and install version 1 of
- * `examples/kv`. The first also goes to version 2, one member at a time, while it is written to.
+ * Fleets that span several hosts (SPEC N22, N23, N25). In each test, three members find each other and install version 1 of
+ * `examples/kv`. The first test also upgrades to version 2 under writes, one member at a time.
  */
 
 import assert from 'node:assert/strict'
@@ -11,14 +11,14 @@ import { createPeerKey } from '../../../node/keys/peer-key.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../harness/fleet.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../harness/host-network.ts'
 
-/** Between two writes: the members need the processors more. */
+/** The pause between writes, which leaves CPU time for the members. */
 const PAUSE_MS = 50
-/** The others begin where the first one is. */
+/** Starts three members. The later members bootstrap from the first. */
 const three = async (start: (index: number) => Promise<Daemon>): Promise<Daemon[]> => [
   await start(0),
   ...(await Promise.all([1, 2].map(start)))
 ]
-/** Rules of a host that answers nothing, neither yes nor no. */
+/** Firewall rules for a host that silently drops packets. */
 const SILENCE = `table ip silence {
   chain input {
     type filter hook input priority filter; policy drop
@@ -50,7 +50,7 @@ describe('fleets on several hosts (network namespaces)', function () {
       async () => (await client.status()).peers.map(({ addresses, objects }) => [addresses, objects['KV']?.reason])
     )
 
-  /** With a client on this host, which knows the first member. */
+  /** Installs version 1 through a client on the given host that knows the first member. */
   async function install(
     host: Host,
     members: readonly Daemon[],

@@ -16,15 +16,15 @@ const OBJECT = 'Av1'
 const NULL = Encoded.of(null)
 type Told = Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>
 
-/** A process that does what it is told at once, and dies when a test says so. */
+/** A fake process that obeys every command at once, and dies when a test says so. */
 class Process implements ObjectProcess {
   readonly #end = Promise.withResolvers<string>()
   readonly ended = this.#end.promise
   healthy = true
-  /** Error of its health when it is not healthy. */
+  /** The error that its health check throws while it is unhealthy. */
   sickness = new Error('sick')
   probes = 0
-  /** Its calls wait, as for their turn, and are not executed before it stops. */
+  /** Whether its calls stay queued until it stops, without being executed. */
   busy = false
   async start() {
     return { stale: [] }
@@ -45,7 +45,7 @@ class Process implements ObjectProcess {
     throw new CallError('Unavailable', 'it stopped before their turn came')
   }
   async simulate() {}
-  /** Whether it lists changes, and how often it was asked for them. */
+  /** Whether it tracks changes, and how often it was asked for them. */
   lists = false
   asked = 0
   releaseFile() {}
@@ -65,28 +65,28 @@ class Process implements ObjectProcess {
   }
 }
 
-/** Two versions of one class, and a host that starts processes without code. */
+/** Two versions of one class, and a host that starts fake processes. */
 class Stage {
   readonly processes: Process[] = []
   readonly told: Told[] = []
   readonly hosting: ObjectSupervisor
   readonly directory: string
-  /** Another member of the group serves. */
+  /** Whether another member of the group is serving. */
   others = false
   transformStarts: Promise<void> = Promise.resolve()
   /** How often the state was copied while its object served. */
   copies = 0
-  /** How often a copy that follows its object was begun, and brought up to date. Undefined: there is none. */
+  /** How often a change-tracking copy was started and updated, or undefined if there is no such copy. */
   followed: { begun: number; rounds: number } | undefined
-  /** Such a copy loses its object. */
+  /** Whether the object dies during a change-tracking copy. */
   loses = false
-  /** What a copy of files waits for. */
+  /** A file copy finishes only once this promise resolves. */
   filesCopied: Promise<void> = Promise.resolve()
-  /** Changes that are left after each round. */
+  /** The number of changes that remain after each round. */
   backlog = 0
   isCopying = false
   killedTransforms = 0
-  /** Another release has taken the place of this program's files. */
+  /** Set if another release has replaced the files of this program. */
   replaced: string | undefined
   readonly ends: string[] = []
 
@@ -218,7 +218,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await stage.run(warm)
     assert.equal(stage.followed.begun, 1)
     assert.ok(stage.followed.rounds > rounds)
-    // The schedule does not hold any more.
+    // The schedule's condition no longer holds.
     await stage.run(copy)
     assert.equal(await stage.processes[1]!.ended, 'killed')
     await stage.run(warm, drain, transform, prove, serve)
@@ -254,7 +254,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await stage.run({ command: 'abandon', object: OBJECT, attempt: 2 })
     assert.equal(object!.lists, false)
     const { asked } = object!
-    // Its rounds would come at the same moments as this.
+    // The copy's rounds would run at the same moments as this timer.
     const ticked = Promise.withResolvers<void>()
     const end = repeat(1_000, ticked.resolve)
     const alive = setTimeout(() => undefined, 10_000)
@@ -296,7 +296,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     const [, short] = await stage.run(start, warm)
     assert.partialDeepStrictEqual(short, { command: 'warm', ok: true })
     const { now } = performance
-    // Each round seems to take 5 s.
+    // Make each round appear to take 5 s.
     performance.now = () => now.call(performance) + 5_000 * stage.followed!.rounds
     const [long] = await stage.run(warm).finally(() => {
       performance.now = now

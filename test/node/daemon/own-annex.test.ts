@@ -19,7 +19,7 @@ describe("a peer's own annex (SPEC O31)", () => {
   let directory: string
   let annex: OwnAnnex
 
-  /** The disk of the tests may be nearly full, which is no concern of theirs. */
+  /** Disk faults are ignored below, because the disk that the tests run on may be nearly full. */
   const last = (): AnnexFields['health'] => told.at(-1)?.health
   const faults = () => (told.at(-1)?.faults ?? []).filter(({ kind }) => kind !== 'disk')
   const start = (): void => {

@@ -8,7 +8,7 @@ import type { NamespaceClient, NamespacePeer } from '../../harness/host-network.
 import { TwoSides } from '../../harness/two-sides.ts'
 
 const FIXTURES = fileURLToPath(new URL('../../fixtures/fleet/', import.meta.url))
-/** Between a caller's turns: several come while a peer is down for its upgrade, and they leave the processor to that. */
+/** The pause between a caller's rounds. Several rounds fit into a peer's downtime, but they leave CPU time for the upgrade. */
 const PAUSE_MS = 50
 
 describe('a partition of real peers (network namespaces)', function () {
@@ -31,7 +31,7 @@ describe('a partition of real peers (network namespaces)', function () {
     status.peers.length === 6 &&
     status.peers.every(({ objects }) => objects['IntSet']?.version === version && objects['IntSet'].serving)
 
-  /** Calls at version 1 at each of these peers, over and over, until told to stop; what failed. */
+  /** Calls each of the peers at version 1 until told to stop, and collects the failures. */
   function calling(client: NamespaceClient, peers: NamespacePeer[]) {
     const state = { calls: 0, failures: [] as string[], stop: false }
     const lanes = peers.map(async ({ peer }) => {
@@ -59,7 +59,10 @@ describe('a partition of real peers (network namespaces)', function () {
       const listen = [`/ip4/${(client === a ? here : there).address}/tcp/0`]
       return client.start({ data: join(fleet.directory, name), group, bootstrap, listen, mdns: false })
     }
-    /** A group that the wire goes through, with the majority there, and one that is whole here: who cannot be reached counts as down. */
+    /**
+     * The partition splits one group, with its majority on the far side. The other group is entirely on this side. An
+     * unreachable member counts as down.
+     */
     const first = await begin('first', a, 'one', [])
     const bootstrap = first.addresses.slice(0, 1)
     const start = (group: string, client: NamespaceClient, count: number) =>
@@ -103,7 +106,7 @@ describe('a partition of real peers (network namespaces)', function () {
       async () => (await a.status()).peers.map(({ objects }) => objects['IntSet']?.reason)
     )
     const isSafe = async () => {
-      // One of three has no quorum, whether it has noticed the partition or not.
+      // One member out of three has no quorum, whether or not it has noticed the partition.
       const { phase, reason, version } = (await a.status()).objects['IntSet']!
       assert.deepEqual([phase, version], ['waiting', 1])
       assert.match(reason, /1 of the 2 grants|cannot be reached|may not be down/)
@@ -112,7 +115,7 @@ describe('a partition of real peers (network namespaces)', function () {
     await isSafe()
     await goOn('calls go on on both sides')
 
-    // The wire is whole again for one of the two directions: nobody is answered.
+    // Restore the link in one direction only, so that no request gets a response.
     network!.mute(here)
     network!.join()
     await goOn('calls go on while one side only hears')
@@ -136,7 +139,7 @@ describe('a partition of real peers (network namespaces)', function () {
       )
     }
 
-    /** When it did not serve for the upgrade, by its own word. */
+    /** Returns the interval in which the peer was down for the upgrade, according to its own history. */
     async function stopOf(peer: NamespacePeer): Promise<{ from: number; to: number }> {
       const client = side.here.includes(peer) ? a : b
       const { unavailableAt, unavailableMs } = (await client.statusAt(peer.addresses)).objects['IntSet']!

@@ -13,7 +13,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
   const fleet = LiveFleet.ofSuite()
   let caller: RunningPeer
   let callee: RunningPeer
-  /** Files where the callee would store the pieces of a version: it never has the bundle while they are there. */
+  /** Files that block the paths where the callee would store pieces, so that it cannot get the bundle. */
   const obstacles: string[] = []
 
   before(async () => {
@@ -76,7 +76,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
     await until('the caller runs v3', () => caller.status().objects['IntSet']?.version === 3)
     assert.equal(await call(3, 'getFlavor', 1), 'plain')
     assert.equal(await call(3, 'getFlavor', 7), null)
-    // `size` of the SO of version 2 is not stateless, though that of version 3 says that it is.
+    // `size` is not stateless in the simulation object of version 2, although it is declared stateless in that of version 3.
     await assertUnavailable(() => caller.call({ ...request(3, 'size'), timeoutMs: 1_500 }))
     assert.equal(callee.status().objects['IntSet']!.version, 1)
     assert.deepEqual(caller.status().guests.at(-1), {
@@ -94,7 +94,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
     await assertUnavailable(() => client.call({ ...request, timeoutMs: 1_500 }))
   })
 
-  /** The callee may have the bundles from now on. A restart asks for them at once; otherwise that happens ever more rarely. */
+  /** Lets the callee fetch the bundles. It is restarted so that it fetches them at once instead of after its backoff. */
   const enable = async () => {
     if (obstacles.length === 0) return
     await callee.close()
@@ -156,7 +156,7 @@ describe('SOs that run on the peer of a caller with an older version (SPEC G; re
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'asking1')))
     const behind = await fleet.embed('behind', 'g1', { hosted: 'in processes' })
     await until('both serve v1', () => allAt(ahead.status(), 'IntSet', 1, 2) && allAt(behind.status(), 'IntSet', 1, 2))
-    // The other's group has no roster: it waits.
+    // The other peer's group has no roster, so that peer does not upgrade.
     await client.injectStatement(fleet.statement({ what: 'roster', group: 'g0', number: 1, members: [ahead.id] }))
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'asking2')))
     await until('one runs v2', () => ahead.status().objects['IntSet']!.version === 2)
@@ -181,7 +181,7 @@ describe('SOs that run on the peer of a caller with an older version (SPEC G; re
     assert.deepEqual(behind.status().guests, [{ ...simulated, count: 3 }])
     assert.equal(behind.status().objects['IntSet']!.version, 1)
 
-    // G11: from now on they run in the process of the object that calls.
+    // G11: from now on, the simulation objects run in the process of the calling object.
     const processes = () => hostedProcesses(join(fleet.directory, 'behind')).filter(({ role }) => role === 'other')
     let count = 3
     await until('they need no process of their own', async () => {

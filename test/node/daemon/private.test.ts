@@ -10,7 +10,7 @@ import { type Outsider, outsider } from '../../harness/outsider.ts'
 import { FAR } from '../../src/upgrade/fleet.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
 
-/** Who may call what: objects of the class change it, one who operates asks them to, everybody looks. */
+/** The access rules: objects of the class may call `insert`, operators may call `ask`, and everyone may read. */
 const ACCESS = "access: { insert: { classes: ['IntSet'] }, ask: { operators: true } }, object:"
 
 describe('a private fleet (real libp2p)', function () {

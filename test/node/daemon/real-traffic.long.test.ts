@@ -1,4 +1,4 @@
-/** SPEC S23, S45, S52, J3: a canary of this release is judged by HTTP traffic, in a fleet with a peer of each earlier release. */
+/** SPEC S23, S45, S52, J3: HTTP traffic decides the result of a canary of this release, in a fleet with a peer of each earlier release. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { get } from 'node:http'

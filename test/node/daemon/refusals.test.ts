@@ -9,7 +9,7 @@ import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { FAR } from '../../src/upgrade/fleet.ts'
 
-/** What an operator's machine may send, right or wrong: the protocol's side of an injection, with bytes of one's own. */
+/** Injects arbitrary bytes, valid or not, directly through the operator protocol. */
 const inject = (
   client: Client,
   bytes: Uint8Array,
@@ -17,7 +17,7 @@ const inject = (
   piece: (index: number) => Promise<Uint8Array>
 ): Promise<string> => client.injectUpgrade({ envelope: { bytes, content: manifest } as UpgradeFile['envelope'], piece })
 
-/** An archive of one entry, as nobody's packer makes it. */
+/** Builds an archive with one entry that the packer would never produce. */
 async function archiveOf(header: Partial<Header>): Promise<Uint8Array> {
   const archive = tarPack()
   archive.entry(header as Header, header.type === 'symlink' ? '' : 'export default class {}')

@@ -1,4 +1,4 @@
-/** Members that cannot reach each other directly, and one that relays between them (SPEC N24, O30). */
+/** Members that cannot reach each other directly, and a member that relays between them (SPEC N24, O30). */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -70,14 +70,14 @@ describe('two members behind routers, a public one, and one of an earlier releas
     await network?.close()
   })
 
-  /** A home: its router forwards no port, and its addresses are those of every other home. */
+  /** Creates a home network. Its router forwards no ports, and every home uses the same private addresses. */
   function home(name: string, outer: string, internet: ReturnType<HostNetwork['segment']>): Host {
     const inside = network!.segment()
     network!.router(`${name}-router`, { inside: [inside, '192.168.0.1/24'], outside: [internet, outer] })
     return network!.host(name).join(inside, '192.168.0.2/24').route('192.168.0.1')
   }
 
-  /** A program beside one member has it write and read at each. */
+  /** Runs a program on one member's host that writes to and reads from each member. */
   function asks(from: Host, peers: readonly string[]): void {
     const code = `const results = []
       for (const peer of ${JSON.stringify(peers)})

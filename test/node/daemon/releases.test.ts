@@ -1,6 +1,6 @@
 /**
- * SPEC J3, D7: what was released stays. A fleet that an earlier release began goes on under that release and the present one
- * side by side: their peers, their tools, their files, and programs that were written for the earlier one.
+ * SPEC J3, D7: released behaviour stays compatible. A fleet that an earlier release created keeps working with a mix of that
+ * release and the current one. This covers peers, tools, files, and programs that were written for the earlier release.
  */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -26,10 +26,10 @@ const SIGN = ['--sign', 'operator']
 const NAMES = ['p1', 'p2', 'p3'] as const
 type Name = (typeof NAMES)[number]
 
-/** The three peers of the stored fleet that are left, each run by the one or the other release. */
+/** The three remaining peers of the stored fleet. Each can run either release. */
 class StoredPeers {
   readonly release: FrozenRelease
-  /** Those that run. */
+  /** The running peers. */
   readonly peers = new Map<Name, Daemon>()
   readonly live: LiveFleet
   #client: Client | undefined
@@ -57,7 +57,7 @@ class StoredPeers {
     return this.peers.get(name)!.peer
   }
 
-  /** Flags of `upstart` that name the peer to talk to. */
+  /** Returns the flags that point `upstart` at a peer. */
   at(name: Name): string[] {
     return ['--peer', this.peers.get(name)!.addresses[0]!]
   }
@@ -77,12 +77,12 @@ class StoredPeers {
     await until(`${object} is at ${wanted}`, isSo, 60_000, () => [found, this.blames()])
   }
 
-  /** Where a peer took another for a forger, which costs that one its connection. */
+  /** Returns the log lines in which a peer accused another peer of breaking a rule and disconnected it. */
   blames(): string[] {
     return this.live.daemons.flatMap(({ stderr }) => stderr.filter((line) => line.includes('broke a rule')))
   }
 
-  /** @param name the peer that is called; any of them if it is left out */
+  /** @param name the peer to call. By default, any peer is called. */
   async call(called: string, method: string, args: Value[], name?: Name): Promise<Value> {
     const [className, version] = called.split('@') as [string, string]
     const to = name === undefined ? {} : { to: { peer: this.id(name) } }
@@ -97,7 +97,7 @@ class StoredPeers {
   }
 }
 
-/** Those that have upgrades with a rollback, kept histories, and classes in memory. */
+/** The releases that support rollbacks, saved histories and in-memory classes. */
 const later = releases.filter((name) => name !== '0.1.0-779d497')
 
 it('every frozen release is tested', () => {
@@ -116,7 +116,7 @@ for (const name of releases) {
       UPSTART_IDENTITY: 'me',
       UPSTART_PASSPHRASE: 'correct horse'
     }
-    /** Of what the first release does not have. */
+    /** Defines a test for a feature that the first release lacks. */
     const itLater = (title: string, test: () => Promise<void>): void => {
       if (later.includes(name)) it(title, test)
     }
@@ -124,7 +124,7 @@ for (const name of releases) {
     let fleet: StoredPeers
     let hooks: ReturnType<typeof exportSources>
     let notes: RunningPeer | undefined
-    /** What the stores said before their peers started. */
+    /** The permits that the stores contained before their peers started. */
     let permits: string[]
 
     before(async () => {
@@ -150,7 +150,7 @@ for (const name of releases) {
       release.remove()
     })
 
-    /** What a client of version 3 does. @returns all notes */
+    /** Adds a note as a client of version 3. @returns all notes */
     async function note(added: string): Promise<unknown> {
       const sent = request({ socketPath: release.file('door'), path: '/notes', method: 'POST' }).end(added)
       const [answer] = (await once(sent, 'response')) as [IncomingMessage]
@@ -212,7 +212,7 @@ for (const name of releases) {
       assert.deepEqual(await release.upstart('root', 'verify', '2.root.json'), release.answer('root', 'verify'))
       const { path, ...shown } = await release.upstart('root', 'show', '-o', 'roots.json', ...fleet.at('p2'))
       assert.deepEqual(shown, release.answer('root', 'show'))
-      // With the sealed key, by which it is signed already.
+      // Sign with the encrypted key, which has already signed this upgrade.
       assert.equal((await release.upstart('sign', 'v3.upgrade', '--key', 'bob', '--root', path)).present, 2)
       await release.upstart('inject', 'pause.statement', ...fleet.at('p2'))
       await release.upstart('inject', 'v3.upgrade', ...fleet.at('p2'))

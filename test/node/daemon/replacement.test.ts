@@ -28,7 +28,7 @@ describe('replacing an aborted upgrade (SPEC R; real peers)', function () {
     const second = await fleet.variant('second', 'v2', [['when: immediately(), constraints: []', rolling]])
     await client.injectUpgrade(await fleet.pack('', second))
     const target = fleet.entries[1]!.hash
-    // Callers of version 2 write at every node, whatever it runs by now: through future SOs where it is version 1.
+    // Callers of version 2 write to every peer. Peers that still run version 1 use their future simulation objects.
     for (const [index, call] of calls.entries()) await call(2, 'insertColor', 20 + index, 'red')
     await until('somebody is at version 2', () => peers.some((peer) => at(peer).version === 2))
     await client.injectStatement(fleet.statement({ what: 'abort', target }))
@@ -66,7 +66,7 @@ describe('replacing an aborted upgrade (SPEC R; real peers)', function () {
     const atRight = await fleet.client(right.addresses())
     await atRight.injectUpgrade(first)
     for (const peer of [left, right]) await until('version 1 serves', () => allAt(peer.status(), 'IntSet', 1, 1))
-    // The left end runs its branch when the other one is heard of; the right end waits for an approval of its own.
+    // The left side already runs its branch when it learns of the other. The right side waits for approval of its own branch.
     const one = await fleet.packBeside(join(FIXTURES, 'trivial'), fleet.entries)
     const changes: [string, string][] = [['immediately()', "{ kind: 'manual' }"]]
     const another = await fleet.packBeside(await fleet.variant('another', 'trivial', changes), fleet.entries)
@@ -81,7 +81,7 @@ describe('replacing an aborted upgrade (SPEC R; real peers)', function () {
     }
     assert.deepEqual([at(left).version, at(right).version], [2, 1])
 
-    // It stands on the branch that the left end does not run: every way is taken by somebody.
+    // The replacement builds on the branch that the left side does not run, so every migration is used by some peer.
     const both = `replaces: ['${one.envelope.hash.slice(0, 12)}', '${another.envelope.hash.slice(0, 12)}']`
     const ways = `ways: { 1: './from-int-set.ts', '${one.envelope.hash.slice(0, 16)}': './from-color-set.ts' }`
     const end = await fleet.variant('end', 'replacing', [

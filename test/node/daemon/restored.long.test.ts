@@ -16,7 +16,7 @@ describe('a data directory restored from an older copy (real processes, SPEC P12
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
-  /** Waits until all three run a version. Returns how many were seen down for it at once. */
+  /** Waits until all three peers run a version. Returns the largest number of peers that were seen down at once. */
   const upgraded = async (client: Client, version: number): Promise<number> => {
     let most = 0
     await until(
@@ -53,7 +53,7 @@ describe('a data directory restored from an older copy (real processes, SPEC P12
     await cp(copy, data, { recursive: true })
     const again = await fleet.spawn('p2')
     assert.equal(again.peer, restored.peer)
-    // It knows best what it runs.
+    // Ask the peer itself, because other peers may have outdated information about it.
     const own = await fleet.client(again.addresses)
     assert.ok((await upgraded(own, 2)) <= 1, 'it catches up')
 

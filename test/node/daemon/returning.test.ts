@@ -17,7 +17,7 @@ describe('the return of a peer that has left (SPEC O12, C30)', () => {
     await rm(data, { recursive: true })
   })
 
-  /** A directory whose peer left in incarnation `away`, and now has this one. */
+  /** Creates the store of a peer that left in incarnation `away` and is now in `incarnation`. */
   function left(incarnation: number, away: number): void {
     store = openStore(data)
     const put: [string, unknown][] = [

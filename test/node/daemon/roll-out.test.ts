@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 
-/** Between two rounds of a lane: some hundred calls a second leave the processor to the upgrade. */
+/** The pause between the rounds of a lane. A few hundred calls per second leave CPU time for the upgrade. */
 const PAUSE_MS = 10
 
 describe('a live fleet upgrades itself (real peers, real children)', function () {

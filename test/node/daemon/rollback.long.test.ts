@@ -11,7 +11,7 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const SETS = join(ROOT, 'test/fixtures/sets')
 const V1 = join(ROOT, 'test/fixtures/fleet/v1')
 
-/** Ways in which version 2 can go wrong before it serves: what the module says instead. */
+/** The ways in which version 2 can fail before it serves, each with the replacement source of a module. */
 const FAULTS: [what: string, module: 'object' | 'transform', source: string, reason: RegExp][] = [
   ['its TF throws', 'transform', 'export default () => { throw new Error("no such luck") }', /no such luck/],
   ['its TF ends its process', 'transform', 'export default () => process.exit(7)', /exited with code 7/],
@@ -77,7 +77,7 @@ describe('automatic rollback (SPEC L4, L5; real peers)', function () {
   for (const [what, module, source, reason] of FAULTS) {
     it(`${what}: the old version serves again, and the failure is stored and reported to other peers`, async () => {
       await begin(source.includes('process.exit') ? 'in processes' : 'here')
-      // It hosts nothing: it is to hear of it, not to go the same way.
+      // This peer hosts nothing, so it learns of the failure without failing itself.
       const other = await fleet.embed('p1', 'g1', { classes: ['Other'] })
       await until('they know each other', () => [peer, other].every((one) => one.status().peers.length === 2))
       await client.injectUpgrade(await fleet.pack('', await upgradeWith(fleet.directory, module, source)))
@@ -105,7 +105,7 @@ describe('automatic rollback (SPEC L4, L5; real peers)', function () {
       const fill = `import { appendFileSync } from 'node:fs'
 export default ({ new: { directory } }) => { for (;;) appendFileSync(directory + '/rubbish', Buffer.alloc(1e6)) }`
       const fatal = await upgradeWith(fleet.directory, 'transform', fill)
-      // The other node has room for more than anybody should write.
+      // Stop the other peer, because the transform function would write far too much to its large disk.
       await peer.close()
       const there = await fleet.client(small.addresses())
       await there.injectUpgrade(await fleet.pack('', fatal))
@@ -170,7 +170,7 @@ export default (context: any) => {
     await client.injectStatement(fleet.statement({ what: 'resume', lifts: peer.status().pauses[0]!.hash }))
     await until('it is idle', () => object().phase === 'idle' && /^version 2 is aborted/.test(object().reason))
     assert.equal(object().version, 1)
-    // Abort stops upgrading, not serving.
+    // An abort stops upgrades, but peers that have upgraded keep serving.
     assert.equal(await client.call({ class: 'ColorSet', version: 2, method: 'getColor', args: [7] }), 'red')
   })
 })

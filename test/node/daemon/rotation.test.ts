@@ -14,7 +14,7 @@ describe('rotation of the root, real peers and the real command', () => {
   const fleet = LiveFleet.ofSuite()
 
   const at = (name: string): string => join(fleet.directory, name)
-  /** Runs the real command line; its answer. */
+  /** Runs the real command line and returns its JSON output. */
   async function upstart(...args: string[]): Promise<any> {
     const child = spawn(process.execPath, [UPSTART, ...args, '--json'], { stdio: ['ignore', 'pipe', 'pipe'] })
     const [out, error] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')])
@@ -43,14 +43,14 @@ describe('rotation of the root, real peers and the real command', () => {
     assert.deepEqual(second.status().root.lapsed, [])
     await assert.rejects(client.injectStatement(fleet.statement({ what: 'pause', target: null })), { name: 'Lapsed' })
     await upstart('roster', ...online, '--group', 'g2', '--members', first.id, '--sign', at('new.key'))
-    // It is given the first root only.
+    // The late peer is configured with only the first root.
     const late = await fleet.embed('c')
     await until('the late one has all', () => late.status().root.version === 2 && late.status().rosters.length === 2)
     await second.close()
     fleet.peers.splice(fleet.peers.indexOf(second), 1)
     const again = await fleet.embed('b')
     assert.equal(again.status().root.version, 2, 'before it has heard of anybody')
-    // D32: roots, too, are given back.
+    // D32: damaged roots are also fetched from other peers.
     await again.close()
     fleet.peers.splice(fleet.peers.indexOf(again), 1)
     assert.ok((await fleet.rot('b', 'x-upstart-rotation')) > 0)

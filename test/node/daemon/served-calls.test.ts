@@ -13,7 +13,7 @@ const OK = { status: 200, hasLength: true, isEndless: false }
 
 describe('counts of served calls (SPEC Y25)', () => {
   let served: ServedCalls
-  /** What the guards receive: the attempt, the name of the error, and the duration. */
+  /** The data that the guards receive: the attempt, the name of the error, and the duration. */
   let ended: [number, string, number | undefined][]
   let isFailure: (status: number) => boolean
   beforeEach(() => {

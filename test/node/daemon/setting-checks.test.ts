@@ -9,7 +9,7 @@ import {
 import { Refusal } from '../../../src/errors.ts'
 import { LonePeer } from '../../src/overlay/lone-peer.ts'
 
-/** Later than the time at which a lone peer begins. */
+/** An expiry time that is later than the start time of a `LonePeer`. */
 const ENDS = Date.UTC(2100, 0)
 
 describe('problems with settings (SPEC J9)', () => {

@@ -1,11 +1,11 @@
-/** What a bundle costs real peers at five speeds of their uplinks, counted to the byte (SPEC O7, B7). */
+/** Counts the bytes that real peers transfer for a bundle at five upload speeds (SPEC O7, B7). */
 import assert from 'node:assert/strict'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { ballast, makeUpgrade } from '../../harness/sized-upgrades.ts'
 
 const PEERS = 5
-/** KiB a second, and the bundle, KiB: each takes seconds to a minute. */
+/** The speed in KiB per second and the bundle size in KiB. Each transfer takes between a few seconds and a minute. */
 const LINES = [
   ['256 kbit/s', 31, 1024],
   ['1 Mbit/s', 122, 2048],

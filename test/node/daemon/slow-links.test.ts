@@ -1,4 +1,4 @@
-/** What a bundle costs real peers whose uploads are limited, counted to the byte (SPEC O7, B7). */
+/** Counts the bytes that real peers with an upload limit transfer for a bundle (SPEC O7, B7). */
 import assert from 'node:assert/strict'
 import type { RunningPeer } from '../../../node/index.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'

@@ -22,12 +22,12 @@ const COUNTING = pathToFileURL(resolve(import.meta.dirname, '../../fixtures/load
 describe('the modules that are loaded at startup', () => {
   const fleet = LiveFleet.ofSuite()
 
-  /** Nothing is inherited from the tests' own start. */
+  /** Returns an environment that counts loaded modules and inherits no loader settings from the test process. */
   const counting = (name: string) => ({
     LOADED: join(fleet.directory, name),
     NODE_OPTIONS: `--import=${COUNTING}`
   })
-  /** SPEC D33: a library that is loaded by itself brings dozens of modules, and its start takes as much longer. */
+  /** SPEC D33: an unbundled library would load dozens of modules and slow the start accordingly. */
   async function assertFew(name: string, most: number): Promise<string[]> {
     const loaded = JSON.parse(await readFile(join(fleet.directory, name), 'utf8')) as string[]
     const alone = loaded.filter((url) => /\/node_modules\/(?!\.libraries\/)/.test(url))
@@ -67,7 +67,7 @@ describe('the modules that are loaded at startup', () => {
       stdio: ['ignore', 'inherit', 'inherit', 'pipe']
     })
     const exit = once(child, 'exit')
-    // It ends when its pipe does, which it reads when all is loaded.
+    // The process reads its pipe once everything is loaded, and exits when the pipe closes.
     ;(child.stdio[3] as Duplex).end()
     await exit
     const loaded = await assertFew('hosted', 53)

@@ -1,4 +1,4 @@
-/** SPEC J3, D7: a peer of this release continues with what an earlier release stored for forms, rollbacks and replicated classes. */
+/** SPEC J3, D7: this release can use the data that earlier releases stored for forms, rollbacks and replicated classes. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -70,7 +70,7 @@ for (const name of releases.slice(2)) {
       await start('shop-3')
       await assertWholeAt(3)
       await run(`inject shop4.upgrade ${fleet()}`)
-      // That release has packed the migration, which gives the zone its default again.
+      // The migration, which the earlier release packed, resets the zone to its default.
       await assertWholeAt(4, { cents: 250 })
     })
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { LiveFleet } from '../../harness/fleet.ts'
 
-/** What systemd does with its socket, for as many notices as are asked for. */
+/** A script that imitates the notification socket of systemd, for a given number of notifications. */
 const SYSTEMD = `
 import socket, sys
 with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
@@ -31,7 +31,7 @@ describe('a peer under systemd', () => {
       const environment = { NOTIFY_SOCKET: socket, WATCHDOG_USEC: '1000000' }
       const { peer } = await fleet.spawn('p0', 'g0', [], { environment })
       await ended
-      // Each notice is followed by one that asks whether it was taken.
+      // Each notification is followed by a barrier message, which checks that it was received.
       const notices = heard.filter((line) => !line.startsWith('BARRIER'))
       assert.equal(notices[0], `READY=1 STATUS=peer ${peer}`)
       assert.ok(notices.length > 1)

@@ -27,7 +27,7 @@ describe('peers at five versions call each other (SPEC V14, L8; real peers)', fu
         const to = { peer: peer.id }
         await client.call({ class: OBJECT, version, method: 'put', args: [`x${version}`, `v${version}`], to })
       }
-      // It is away while the next version comes.
+      // The peer is stopped so that it misses the next version.
       if (version < 5) await peers.get(version)!.close()
     }
     await client.injectStatement(fleet.statement({ what: 'pause', target: null }, Date.now() + 600_000))
@@ -42,7 +42,7 @@ describe('peers at five versions call each other (SPEC V14, L8; real peers)', fu
         if (caller === callee) continue
         const asked = { class: OBJECT, version: mine, method: 'relay', to: { peer: caller.id }, timeoutMs: 30_000 }
         const answer = await client.call({ ...asked, args: [callee.id, 'x1'] })
-        // Of version 1 every node knows the element; the value is that of the caller's version, or its default.
+        // Every peer has the element from version 1. The value is the one for the caller's version, or that version's default.
         assert.equal(answer, mine === 1 ? 'v1' : `d${mine}`, `version ${mine} asks a node at ${theirs}`)
         assert.equal(await client.call({ ...asked, args: [callee.id, 'nothing'] }), null)
       }

@@ -1,4 +1,4 @@
-/** SPEC H8: a copy keeps the same where the optional package is missing. */
+/** SPEC H8: a copy preserves the same metadata when the optional package koffi is missing. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { closeSync, ftruncateSync, mkdirSync, mkdtempSync, openSync, statSync, writeSync } from 'node:fs'
@@ -17,7 +17,7 @@ describe('file calls', () => {
   })
   afterEach(() => removeDirectory(place))
 
-  /** A program that cannot load koffi. @returns what it wrote */
+  /** Copies in a process that cannot load koffi. @returns the output of the process */
   function copyWithoutKoffi(from: string, to: string, ...flags: string[]): string {
     const module = join(import.meta.dirname, '../../../node/files/mirror.ts')
     const code = `import { registerHooks } from 'node:module'
@@ -51,7 +51,7 @@ describe('file calls', () => {
     const [from, to] = [join(place, 'long'), join(place, 'copy')]
     const file = openSync(from, 'w')
     writeSync(file, 'begin')
-    // Reading so much would take hours.
+    // Reading a file of this size would take hours.
     ftruncateSync(file, 8_000 * GIB)
     writeSync(file, 'end', 4_000 * GIB)
     closeSync(file)

@@ -1,4 +1,4 @@
-/** SPEC Z4: a copy becomes equal to its source by content. */
+/** SPEC Z4: mirroring makes the contents of a copy equal to its source. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -88,7 +88,7 @@ describe('Z4: mirror', () => {
     })()
     const copy = () => new Pass({ copied }).copy(from, to)
     const [source, target] = [join(from, 'notes/b'), join(to, 'notes/b')]
-    // What was written a moment ago may be written again at the same time of its file system.
+    // Wait, because a file that was just written could change again without getting a new timestamp.
     while (Date.now() - statSync(source).ctimeMs < 100);
     await copy()
     assert.equal(read.length, 2)

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '../../..')
 
-/** The functions of node that copy, replace or remove files. A module that is imported as a whole has all of them. */
+/** The functions of Node that copy, replace or remove files. A default import includes all of them. */
 const RESERVED = /^(cp|copyFile|rename|rm|rmdir|unlink|link|truncate)(Sync)?$|^default$/
 
 /** Files that use such functions on something other than state, each with the reason. */
@@ -23,7 +23,7 @@ const EXCEPTIONS: Record<string, string> = {
   'node/cli/previous-sources.ts': "It copies an author's sources."
 }
 
-/** The names that a text imports from node's modules for files. Templates of generated code count too, since peers run that code. */
+/** Returns the names that a source text imports from `node:fs`. Templates of generated code count too, because peers run that code. */
 function importedNames(text: string): string[] {
   const imports = text.matchAll(/\bimport (?!type )([^'`]*?) from 'node:fs(?:\/promises)?'/g)
   return [...imports].flatMap(([, clause]) => {

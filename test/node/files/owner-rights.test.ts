@@ -1,4 +1,4 @@
-/** SPEC Z11: root in directories of other users. */
+/** SPEC Z11: how root works in the directories of other users. */
 import assert from 'node:assert/strict'
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

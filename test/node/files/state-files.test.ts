@@ -1,4 +1,4 @@
-/** The private copy of an object's state (SPEC H8): what a program may have left in it. */
+/** SPEC H8: how the copy of an object's state handles the files that a program may have left in it. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import {
@@ -23,7 +23,7 @@ import { packagesIn, sizeOf } from '../../../node/files/state-files.ts'
 import { InlineHost } from '../../harness/inline-host.ts'
 import { caller, links, Place, World } from '../host/fixture.ts'
 
-/** Seconds: long ago, each of its own. */
+/** Three distinct timestamps in the distant past, in seconds. */
 const [OLD, OLDER, OLDEST] = [1_500_000_000.25, 1_400_000_000.5, 1_300_000_000.75]
 const timeOf = (path: string): number => lstatSync(path).mtimeMs / 1000
 const modeOf = (path: string): number => statSync(path).mode & 0o7777
@@ -40,11 +40,11 @@ describe('host: copies of state', () => {
   })
   afterEach(() => place.remove())
 
-  /** What a program leaves that was killed: a socket that nobody serves, and a FIFO. */
+  /** Creates the leftovers of a killed program: a socket without a server, and a FIFO. */
   async function leaveBehind(directory: string): Promise<void> {
     const server = createServer()
     await new Promise<void>((resolve) => server.listen(join(directory, 'served'), resolve))
-    // Node removes the socket that it closes.
+    // Keep a hard link, because Node removes the socket file when it closes the server.
     spawnSync('ln', [join(directory, 'served'), join(directory, 'socket')])
     await new Promise((resolve) => server.close(resolve))
     assert.equal(spawnSync('mkfifo', [join(directory, 'fifo')]).status, 0)
@@ -108,7 +108,7 @@ describe('host: copies of state', () => {
       await removeTree(from)
       return assert.equal(existsSync(from), false)
     }
-    // Root may write anywhere: another user has to try.
+    // Root may write anywhere, so the test has to run as another user.
     for (const path of [place.directory, from, join(from, 'below'), join(from, 'below/file')])
       spawnSync('chown', ['65534', path])
     const module = JSON.stringify(join(import.meta.dirname, '../../../node/files/removed-trees.ts'))

@@ -8,7 +8,7 @@ import { withTemporaryDirectory } from '../../../node/files/temporary-directorie
 
 describe('C33: a temporary directory', () => {
   it('is removed even if it contains read-only directories', async () => {
-    // Root may write to them.
+    // Use another user, because root may write to read-only directories.
     using _rights = takeRightsOf({ uid: 1234, gid: 1234 })
     const path = await withTemporaryDirectory(join(tmpdir(), 'upstart-closed-'), async (directory) => {
       const closed = join(directory, 'closed')

@@ -1,4 +1,4 @@
-/** SPEC H8, D34, D35, Z4: many random trees, large ones, and copies that are killed. */
+/** SPEC H8, D34, D35, Z4: many random trees, large trees, and copies that are killed. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -39,7 +39,7 @@ describe('complete copies of large and random trees', function () {
 
   const copy = (copied?: CopiedFiles) => mirror([{ from, to }], { copied, moves: [{ from, to }], owner: 'original' })
 
-  /** A program that copies, and its end by a signal when `wait` is over. */
+  /** Starts a copying process, and sends it the signal once `wait` resolves. */
   async function killed(signal: NodeJS.Signals, wait: () => Promise<unknown>): Promise<void> {
     const module = join(import.meta.dirname, '../../../node/files/mirror.ts')
     const init = JSON.stringify({ moves: [{ from, to }], owner: 'original' })
@@ -102,7 +102,7 @@ describe('complete copies of large and random trees', function () {
     const { size, blocks } = statSync(join(to, 'mapped'))
     assert.equal(size, 16 * GIB)
     assert.ok(blocks * 512 < 1_000_000)
-    // Now with data that takes seconds to copy.
+    // Repeat the test with data that takes seconds to copy.
     removeDirectory(to)
     const bytes = Buffer.alloc(64 * 1024 * 1024, 1)
     for (let at = 0; at < 2 * GIB; at += bytes.length) writeSync(file, bytes, 0, bytes.length, at)

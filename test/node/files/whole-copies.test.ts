@@ -1,4 +1,4 @@
-/** SPEC H8, Z4: what a copy keeps, by random trees. */
+/** SPEC H8, Z4: checks what a copy preserves, using random trees. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import fs, {
@@ -36,7 +36,7 @@ const CHANGES = [
   ...['fchmodSync', 'futimesSync', 'lutimesSync', 'copyFileSync']
 ] as const
 
-/** From a step on nothing reaches the disk any more. @returns whether there were so many steps */
+/** Runs `work`, but makes all disk writes fail from the given step on. @returns whether `work` reached that step */
 async function cutBefore(step: number, work: () => Promise<unknown>): Promise<boolean> {
   const changed = fs as unknown as Record<string, (...args: unknown[]) => unknown>
   const whole = new Map(CHANGES.map((name) => [name, changed[name]!]))
@@ -123,7 +123,7 @@ describe('complete copies', () => {
 
   it('H8: a file keeps its length if its end is allocated but unwritten', async function () {
     mkdirSync(at('from'))
-    // As databases do for their logs.
+    // Databases preallocate their logs like this.
     if (spawnSync('fallocate', ['-l', '1M', at('from/log')]).status !== 0) this.skip() // lacks: fallocate
     writeFileSync(at('from/log'), 'data', { flag: 'r+' })
     await mirror([{ from: at('from'), to: at('to') }])
@@ -152,7 +152,7 @@ describe('complete copies', () => {
 
   it('H8: a file that is removed and recreated between two checks is copied', async () => {
     mkdirSync(at('from'))
-    // As SQLite does with each transaction.
+    // SQLite removes and recreates its journal for each transaction.
     writeFileSync(at('from/db-journal'), 'data')
     const { lstatSync } = fs
     let looks = 0

@@ -69,7 +69,7 @@ describe('log output', () => {
     assert.equal(output.obstacle, 'the disk is full')
     closeSync(full)
     const file = join(directory, 'log')
-    // Room again: the same descriptor, since the lowest free number is taken.
+    // Simulate freed space. The file gets the same descriptor, because the lowest free number is reused.
     const descriptor = openSync(file, 'w')
     assert.equal(descriptor, full)
     for (const line of ['four\n', 'five\n']) {
@@ -112,7 +112,7 @@ describe('log output', () => {
 
   it('J13: a stuck reader does not prevent a process from exiting', async () => {
     const body = `output.write('x'.repeat(900_000) + '\\n'); process.exitCode = 3; await output.flush(50); process.exit(3)`
-    // Its output is never read.
+    // The child's output is never read.
     const child = spawn(process.execPath, script(body), { stdio: ['ignore', 'ignore', 'pipe'] })
     assert.deepEqual(await once(child, 'exit'), [3, null])
   })
@@ -124,7 +124,7 @@ describe('log output', () => {
     const reader = listen()
     const descriptor = openSync(pipe, constants.O_WRONLY | constants.O_NONBLOCK)
     const output = new LogOutput(descriptor)
-    // More than a pipe holds.
+    // This line is larger than a pipe's buffer.
     output.write(`${'x'.repeat(100_000)}\n`)
     await output.flush(100)
     closeSync(reader)

@@ -1,4 +1,4 @@
-/** SPEC Z5, H5: who has files of a directory open. */
+/** SPEC Z5, H5: finding the processes that have files open in a directory. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -54,7 +54,7 @@ describe('open files', () => {
   it('of a container are found by their paths on the host', async function () {
     const { bwrap } = await trySandbox()
     if (bwrap === null) return this.skip() // lacks: bubblewrap
-    // The container sees only a part, under another name.
+    // The container sees only a subdirectory, under a different path.
     mkdirSync(join(data(), 'part'))
     const view = ['--ro-bind', '/', '/', '--tmpfs', '/tmp', '--bind', join(data(), 'part'), '/tmp/own files']
     start(bwrap, ...view, '--die-with-parent', 'sh', '-c', 'exec sleep 600 >> "/tmp/own files/log"')

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as delay } from 'node:timers/promises'
 import { repeat } from '../../../node/os/repeating.ts'
 
-/** Runs of works in the order in which they ran; a turn of the event loop begins with a new list. */
+/** Records the order in which tasks ran, with one list for each turn of the event loop. */
 class Turns {
   readonly all: string[][] = []
   #isOpen = false

@@ -1,4 +1,4 @@
-/** What a terminal shows beside the words (SPEC C13, C23, C25, C28), and that pipes get none of it. */
+/** SPEC C13, C23, C25, C28: terminals get colours and live displays, and pipes get plain text. */
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -25,7 +25,7 @@ describe('upstart on a terminal', () => {
     )
     assert.equal(printable({ ...silent, colours: () => false }, text), text)
     assert.equal(printable(silent, text), text)
-    // What others say of themselves is made harmless first.
+    // Text from other peers is sanitized first.
     assert(!printable({ ...silent, colours: () => true }, 'x \u001b[2J').includes('\u001b'))
   })
 

@@ -1,4 +1,4 @@
-/** The key-value store of an object, where the disk fails (SPEC H3, V8). */
+/** The key-value store of an object, including its behaviour when the disk fails (SPEC H3, V8). */
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,7 +9,7 @@ import { lacksSpace } from '../../../node/os/system-errors.ts'
 import { ChangedKeys } from '../../../node/sqlite/changed-keys.ts'
 import { ObjectState, STATE_FILE } from '../../../node/sqlite/object-state.ts'
 
-/** A state whose disk is as good as full. */
+/** Opens a state that behaves as if its disk were nearly full. */
 function onFullDisk(directory: string): ObjectState {
   const { exec } = DatabaseSync.prototype
   let database: DatabaseSync | undefined
@@ -56,7 +56,7 @@ describe('host: state', () => {
   it('H3 keys that contain NUL are kept, even if Node truncates text at a NUL', () => {
     const keys = ['a', 'a\0', 'a\0b', 'a\0c', 'b\0\0', 'c']
     const { all } = StatementSync.prototype
-    // As node 24.0, 25.9 and 26.0 do.
+    // Imitate Node 24.0, 25.9 and 26.0, which truncate text at a NUL.
     const cut = (value: unknown) => (typeof value === 'string' ? value.split('\0')[0] : value)
     const cutting = function (this: StatementSync, ...given: never[]) {
       const cutRow = (row: object) => Object.fromEntries(Object.entries(row).map(([name, value]) => [name, cut(value)]))
@@ -101,7 +101,7 @@ describe('host: state', () => {
     const state = new ObjectState(directory)
     state.begin()
     const listed = state.listChanges(true)
-    // Until it waits for the end of the transaction.
+    // Wait until `listChanges` is waiting for the end of the transaction.
     await import('../../../node/sqlite/changed-keys.ts')
     await new Promise(setImmediate)
     await state.listChanges(false)
@@ -162,7 +162,7 @@ describe('host: state', () => {
   it('H15 a conversion that exceeds a quota fails for lack of space', function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: Linux
     const output = new ObjectState(directory, { bulk: true })
-    // What is written to find out finds no room.
+    // Make the probe for free space fail.
     symlinkSync('/dev/full', join(directory, 'room-trial'))
     const { run } = StatementSync.prototype
     StatementSync.prototype.run = () => {

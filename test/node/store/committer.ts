@@ -1,6 +1,6 @@
 /**
- * A process that commits without end and says each number once its commit returned; the test kills it in mid-commit.
- * Arguments: the directory, and how many commits come before it only waits.
+ * A process that commits in a loop and prints the number of each completed commit. The test kills it during a commit. Its
+ * arguments are the directory and the number of commits after which it idles.
  */
 import { writeSync } from 'node:fs'
 import { openStore } from '../../../node/store/store.ts'
@@ -17,7 +17,7 @@ for (let n = first; n < first + Number(limit); n++) {
     ],
     delete: [`slot/${(n + 1) % 5}`]
   })
-  // Synchronous: what was said before the kill has reached the pipe.
+  // The write is synchronous, so everything printed before the kill has reached the pipe.
   writeSync(1, `${n}\n`)
 }
 writeSync(1, 'waiting\n')

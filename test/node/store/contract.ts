@@ -1,4 +1,4 @@
-/** The contract of the store (SPEC D1 to D3): commits, crashes and reopenings in random order against a model. */
+/** The contract of the store (SPEC D1 to D3). Random sequences of commits, crashes and reopenings are checked against a model. */
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import type { Store } from '../../../node/store/store.ts'
@@ -7,7 +7,7 @@ import type { Persist } from '../../../src/overlay/protocol/events.ts'
 /** One data directory. */
 export interface StoreFixture {
   open(): Store
-  /** The machine stops here: what follows sees only what was durable. Leaves no store open. */
+  /** Simulates a power failure, after which only durable data is visible. No store remains open. */
   crash(): void
   end(): void
 }
@@ -33,7 +33,7 @@ const apply = (model: Map<string, unknown>, { put, delete: keys }: Persist) => {
   for (const [name, one] of put) model.set(name, one)
 }
 
-/** Through CBOR, -0 and views of bytes may come back as 0 and as arrays of their own; contents count. */
+/** Normalizes values for comparison, because CBOR may turn -0 into 0 and byte views into copies. */
 const shown = (map: Map<string, unknown>) =>
   Object.fromEntries(
     [...map]

@@ -1,4 +1,4 @@
-/** SPEC D35: a restored copy takes the place of a peer's data. */
+/** SPEC D35: a restored copy replaces a peer's data. */
 import assert from 'node:assert/strict'
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -14,7 +14,7 @@ describe('D35: a restored copy', () => {
   afterEach(() => rmSync(data, { recursive: true, force: true }))
 
   it('replaces directories that an object has made read-only', () => {
-    // Root may write to them.
+    // Use another user, because root may write to read-only directories.
     const user =
       process.getuid?.() === 0 ? { uid: 1234, gid: 1234 } : { uid: process.getuid!(), gid: process.getgid!() }
     chownSync(data, user.uid, user.gid)

@@ -7,7 +7,7 @@ import { openStore } from '../../../node/store/store.ts'
 import { cannotRecord } from '../../../scripts/src/power-loss/store.ts'
 
 const WORK = join(import.meta.dirname, '../../fixtures/store-work.ts')
-/** Which call of its kind on the store's file fails, and all after it. */
+/** The position of the first failing system call on the store's file. All later calls of that kind fail too. */
 const TURNS = [1, 2, 3, 4, 6, 8, 11]
 
 describe('a disk that fails (SPEC D5; real files)', function () {

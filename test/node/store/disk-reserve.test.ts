@@ -14,7 +14,7 @@ import { join } from 'node:path'
 import { deflateSync } from 'node:zlib'
 import { DiskReserve } from '../../../node/store/disk-reserve.ts'
 
-/** Whether neither compression nor sharing of equal blocks makes it smaller. */
+/** Whether neither compression nor deduplication could shrink the file. */
 function isDense(file: string): boolean {
   const bytes = readFileSync(file)
   const [first, last] = [bytes.subarray(0, 65_536), bytes.subarray(-65_536)]
@@ -62,7 +62,7 @@ describe('the space reserved for a full disk (SPEC D14)', () => {
   it('D14: if the disk fills up while the reserve is allocated, the preceding commit still succeeds', function () {
     if (!existsSync('/dev/full')) this.skip() // lacks: a device that is always full
     const ballast = new DiskReserve(directory)
-    // Every write to this device finds it full.
+    // Every write to this device fails with ENOSPC.
     symlinkSync('/dev/full', join(directory, 'ballast'))
     ballast.restore()
     assert.equal(existsSync(join(directory, 'ballast')), false)

@@ -1,4 +1,4 @@
-/** What becomes of files that were being written when their disk became full. */
+/** What happens to files that are being written when their disk fills up. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { readdirSync, writeFileSync } from 'node:fs'
@@ -39,7 +39,7 @@ describe('files on a disk that becomes full', function () {
       await assert.rejects(pool.run({ kind: 'store', file, bytes, sha256 }), { name: 'NoSpace' })
       assert.deepEqual(readdirSync(join(root, 'stored')), [])
       disk.free()
-      // All of its files fit, and what is written after them does not.
+      // The bundle's files fit, but the data that is written after them does not.
       const pagesOf = ({ length }: Uint8Array): number => Math.ceil(length / PAGE_BYTES)
       disk.fill([...files.values()].reduce((sum, one) => sum + pagesOf(one), 0))
       const unpacking = pool.run({ kind: 'unpack', root, table, pieces, withLayout: true })

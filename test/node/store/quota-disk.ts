@@ -1,4 +1,4 @@
-/** A small disk of a test's own that compresses what it is given, and a directory on it with a quota (btrfs on a loop device). */
+/** A small, compressing disk for one test, with a directory that has a quota (btrfs on a loop device). */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,7 +12,7 @@ export interface QuotaDisk {
   remove(): void
 }
 
-/** Undefined where the machine cannot make one: btrfs-progs, a loop device and the right to mount are needed. */
+/** Returns undefined if the machine lacks btrfs-progs, a loop device or permission to mount. */
 export function quotaDisk(quotaMib: number): QuotaDisk | undefined {
   const base = mkdtempSync(join(tmpdir(), 'upstart-quota-'))
   const [image, mount] = [join(base, 'image'), join(base, 'mount')]

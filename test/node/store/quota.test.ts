@@ -23,7 +23,7 @@ describe('an exceeded quota on a compressing file system (SPEC D5, D14; btrfs)',
 
   const fill = (): unknown => {
     const chunk = randomFillSync(new Uint8Array(64 * 1024))
-    // Bounded by the quota.
+    // The quota ends this loop.
     for (;;)
       try {
         appendFileSync(rubbish, chunk, { flush: true })

@@ -1,25 +1,25 @@
-/** A file system in memory of a test's own, which can be filled to the page. */
+/** An in-memory file system for one test, which can be filled up to an exact number of pages. */
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdtempSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** What a file takes is a multiple of it, bytes. */
+/** The allocation unit of the file system, in bytes. */
 export const PAGE_BYTES = 4096
 
 export interface SmallDisk {
   directory: string
-  /** Leaves room for so many pages. */
+  /** Fills the disk until only the given number of pages is free. */
   fill(pages: number): void
   /** Frees what `fill` took. */
   free(): void
   remove(): void
 }
 
-/** Undefined where mounting is not allowed. @param files that it has room for. @default as many as fit */
+/** Returns undefined if mounting is not allowed. @param files the maximum number of files. By default, only space limits them. */
 export function smallDisk(mib: number, files?: number): SmallDisk | undefined {
   const directory = mkdtempSync(join(tmpdir(), 'upstart-small-'))
-  // One is the directory itself.
+  // The root directory uses one inode.
   const options = [`size=${mib}m`, 'mode=0700', ...(files === undefined ? [] : [`nr_inodes=${files + 1}`])]
   try {
     execFileSync('mount', ['-t', 'tmpfs', '-o', options.join(), 'tmpfs', directory], { stdio: 'pipe' })

@@ -22,7 +22,7 @@ import { type StoreFixture, storeContract } from './contract.ts'
 
 const scratch = () => mkdtempSync(join(tmpdir(), 'upstart-store-'))
 
-/** A crash is a copy of the files as they are while the store is open: what a kill would leave to the next process. */
+/** Simulates a crash by copying the files while the store is open, which is what a kill would leave behind. */
 const realFixture = (): StoreFixture => {
   const base = scratch()
   let generation = 0
@@ -68,7 +68,7 @@ describe('the store on disk', () => {
     rmSync(directory, { recursive: true, force: true })
   })
 
-  /** Starts a committing process and resolves once it said `line`; kill and exit are the caller's. */
+  /** Starts a committing process, and resolves once it prints a matching line. The caller must kill the process. */
   const committer = async (args: string[], line: (text: string) => boolean) => {
     const child = spawn(process.execPath, [join(import.meta.dirname, 'committer.ts'), directory, ...args], {
       stdio: ['ignore', 'pipe', 'inherit']
@@ -111,7 +111,7 @@ describe('the store on disk', () => {
       const n = found.get('n') as number
       assert.ok(n >= acknowledged && n <= acknowledged + 1, `round ${round}: acknowledged ${acknowledged}, found ${n}`)
       for (let slot = 0; slot < 5; slot++) {
-        // The last write to a slot, unless the commit before the slot's turn deleted it.
+        // Expect the last write to the slot, unless the commit before the slot's next turn has deleted it.
         const last = n - ((((n - slot) % 5) + 5) % 5)
         const expected = last === n - 4 || last < 1 ? undefined : last
         assert.equal((found.get(`slot/${slot}`) as { n: number } | undefined)?.n, expected, `slot ${slot} at ${n}`)
@@ -179,7 +179,7 @@ describe('the store on disk', () => {
       }
       assert.deepEqual(readFileSync(file).length, bytes.length, 'a damaged file is left as it is')
     }
-    // The one that makes SQLite take the file for one that may only be read.
+    // Flipping this bit makes SQLite treat the file as read-only.
     const readOnly: [number, number] = [18, 1]
     fc.assert(fc.property(fc.nat(sound.length - 1), fc.nat(7), check), { numRuns: 200, examples: [readOnly] })
     assert.ok(found > 50, `only ${found} of 200 flips were found`)

@@ -1,4 +1,4 @@
-/** SPEC Z: a service that runs, with its data and a client that writes all the time, is adopted by a real peer, and goes back. */
+/** SPEC Z: a real peer adopts a running service and its data, and then returns the data, while a client writes continuously. */
 import assert from 'node:assert/strict'
 import { existsSync, readlinkSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -60,7 +60,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
         to: { peer: host.peer.peer },
         timeoutMs: 2_000
       }
-      // On a busy machine the last attempt is not answered in time; what the one before heard is told all the same.
+      // On a busy machine the last attempt may time out, but the error still includes the answer to the previous attempt.
       await assert.rejects(host.client.call(list), { message: /upstart adopt Notes/ })
       const problem = (await host.client.status()).problems?.[0]
       assert.equal(problem?.source, '--adopt')
@@ -83,7 +83,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     })
 
     it('Z10: a class that does not start on a copy of the data is refused while the service runs', async () => {
-      // When the service starts it would take this for its database, which has no notes.
+      // At startup, the service would mistake this empty file for its database.
       const spoiled = join(host.service.data, 'notes.sqlite')
       const { pid } = host.service
       writeFileSync(spoiled, '')

@@ -1,4 +1,7 @@
-/** Run by `client-hold.long.test.ts` in a network namespace of its own, since it changes the firewall. Prints what it has seen, as JSON. */
+/**
+ * `client-hold.long.test.ts` runs this script in its own network namespace, because it changes the firewall. It prints its
+ * observations as JSON.
+ */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { connect } from 'node:net'

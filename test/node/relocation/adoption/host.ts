@@ -1,4 +1,4 @@
-/** A host of the tests of `upstart adopt`: a service with its data and a client, and a peer that waits for the data. */
+/** The test host for `upstart adopt`: a service with its data and a client, and a peer that waits for the data. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,10 +15,10 @@ import { removeDirectory } from '../../../harness/removal.ts'
 
 const PRESENT = fileURLToPath(new URL('../../../..', import.meta.url))
 const PROGRAM = 'node/bin/upstart-peer.js'
-/** A command of the operator that kills `upstart adopt`, whose child it is. */
+/** A hook command that kills its parent process, `upstart adopt`. */
 const KILL = 'kill -9 $PPID'
 
-/** How a peer is started as another user, which only root can do. */
+/** Returns the options that start a peer as another user. Only root can use them. */
 function ownedBy(user: number, directory: string) {
   chmodSync(directory, 0o755)
   mkdirSync(join(directory, 'p0'), { mode: 0o700 })
@@ -36,7 +36,7 @@ export class Host {
   readonly writer: NotesWriter
   readonly client: Client
   peer: Daemon
-  /** Directory of the release whose `upstart` is run. */
+  /** The directory of the release whose `upstart` is run. */
   #release = PRESENT
   /** How the peer is started. */
   readonly #init: Omit<DaemonInit, 'name' | 'group'>
@@ -57,8 +57,8 @@ export class Host {
   }
 
   /**
-   * @param user of the peer, and of the service. @default that of the test
-   * @param release directory of the release that runs until `replaceRelease`. @default the present one
+   * @param user the accounts of the peer and of the service. They default to the account of the test.
+   * @param release the directory of the release that runs until `replaceRelease`. It defaults to the current release.
    */
   static async begin(
     kind: 'files' | 'sqlite',
@@ -106,29 +106,29 @@ export class Host {
     return { child, ended }
   }
 
-  /** The command is of the present release from now on, and the peer is not. */
+  /** Switches the command, but not the peer, to the current release. */
   replaceCommand(): void {
     this.#release = PRESENT
   }
 
-  /** Both are of the present release from now on. */
+  /** Switches both the command and the peer to the current release. */
   async replaceRelease(): Promise<void> {
     this.replaceCommand()
     await this.fleet.processes.stop(this.peer, 'SIGTERM')
     this.peer = await this.fleet.spawn('p0', 'g0', [], this.#init)
   }
 
-  /** The answer of `upstart adopt`; empty if it was killed. */
+  /** Returns the output of `upstart adopt`, or an empty object if it was killed. */
   adopt(...args: string[]): Promise<Record<string, any>> {
     return this.start(...args).ended
   }
 
-  /** The same for another peer of the fleet. */
+  /** Like `adopt`, but for another peer of the fleet. */
   adoptAt(peer: string, ...args: string[]): Promise<Record<string, any>> {
     return this.#startAt(join(this.fleet.directory, peer), args).ended
   }
 
-  /** Runs the command, with a hook that kills it beside this command of the operator. @returns the command as it was */
+  /** Runs `upstart adopt` and kills it before or after the hook command of `flag`. @returns the original arguments */
   async killedAt(flag: string, where: 'before' | 'after', args: string[]): Promise<string[]> {
     const command = this.service.flags[this.service.flags.indexOf(flag) + 1]!
     const killing = where === 'before' ? `${KILL}; ${command}` : `${command}; ${KILL}`
@@ -136,7 +136,7 @@ export class Host {
     return [flag, command]
   }
 
-  /** Kills the peer when it begins a command of its object, while the service is adopted, or gets its data back. */
+  /** Kills the peer when it starts the given object command during an adoption or its undo. */
   async killPeerAt(command: string, args = this.service.flags): Promise<Record<string, any>> {
     const seen = this.peer.stderr.length
     const { ended } = this.start(...args)
@@ -147,7 +147,7 @@ export class Host {
     return await ended
   }
 
-  /** Everything of the host is killed at a step of the command, and what starts by itself starts again. */
+  /** Kills every process of the host at the given step, and then restarts those that would start at boot. */
   async losePowerAt(step: Journal['step'], args: string[]): Promise<void> {
     const { child, ended } = this.start(...args)
     await until(`the command is ${step}`, () => this.step === step, 60_000)
@@ -156,7 +156,7 @@ export class Host {
     await Promise.all([this.service.boot(), this.fleet.processes.restart(this.peer)])
   }
 
-  /** Ends with the service in its place, and every acknowledged note in its data. */
+  /** Undoes the adoption, and checks that the service runs again with every acknowledged note. */
   async checkReturn(): Promise<void> {
     const returned = await this.adopt('--undo')
     assert.equal(returned['state'], 'returned', JSON.stringify(returned))
@@ -183,13 +183,13 @@ export class Host {
     await this.service.end()
   }
 
-  /** Where the object has the data of the service. */
+  /** The directory in which the object keeps the service's data. */
   get adopted(): string {
     const [attempt] = readdirSync(join(this.data, 'objects', 'Notes'))
     return join(this.data, 'objects', 'Notes', attempt!, 'files', 'object')
   }
 
-  /** There and back under a client that writes all the time: nothing is lost. */
+  /** Checks that an adoption and its undo lose nothing while a client writes continuously. */
   async checkRoundTrip(whenAdopted: () => void = () => undefined): Promise<void> {
     await this.writer.more()
     const adopted = await this.adopt(...this.service.flags)
@@ -207,7 +207,7 @@ export class Host {
     )
   }
 
-  /** The service still runs, with all that its client wrote. */
+  /** Checks that the command is refused, and that the service still runs with everything that its client wrote. */
   async checkRefused(pattern: RegExp, ...args: string[]): Promise<void> {
     const { error } = await this.adopt(...args)
     assert.match(error?.message ?? 'no error', pattern)

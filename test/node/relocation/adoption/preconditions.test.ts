@@ -1,4 +1,4 @@
-/** SPEC Z10: what `upstart adopt` finds before it stops anything. */
+/** SPEC Z10: the checks that `upstart adopt` makes before it stops anything. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** SPEC J3, Z6: what an earlier release has begun to adopt. */
+/** SPEC J3, Z6: adoptions that an earlier release started. */
 import assert from 'node:assert/strict'
 import { chmodSync, existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -8,7 +8,7 @@ import { Host } from './host.ts'
 for (const name of releases) {
   const release = new FrozenRelease(name, {})
   const { release: directory } = release.old
-  // The first release adopted nothing.
+  // The first release did not support adoption.
   if (!existsSync(join(directory, 'dist/node/cli/adopt.js'))) {
     release.remove()
     continue
@@ -41,14 +41,14 @@ for (const name of releases) {
 
     it("Z11: root does not run commands that the peer's account could have written", async function () {
       if (process.getuid?.() !== 0 || !existsSync('/usr/bin/setpriv')) this.skip() // lacks: root and setpriv
-      // That user runs it, too.
+      // That user must be able to run the release too.
       chmodSync(dirname(dirname(directory)), 0o755)
       const other = await Host.begin('files', [1234], directory)
       try {
         const { flags } = other.service
         assert.equal((await other.adopt(...flags))['state'], 'adopted')
         await other.replaceRelease()
-        // Later releases keep root's journal where the user of the peer cannot write, so they need no flags again.
+        // Later releases keep root's journal where the peer's account cannot write, so the flags need not be repeated.
         const isExposed = name === '0.1.0-a584021c'
         if (isExposed) {
           const { error } = await other.adopt('--undo')

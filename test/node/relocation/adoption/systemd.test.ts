@@ -1,4 +1,4 @@
-/** SPEC Z9: what `--unit` stands for. `scripts/hosts --on services` runs it on a host with systemd. */
+/** SPEC Z9: the commands that `--unit` expands to. `scripts/hosts --on services` runs them on a host with systemd. */
 import assert from 'node:assert/strict'
 import { buildUnitPlan, type Unit } from '../../../../node/relocation/adoption/systemd.ts'
 

@@ -1,4 +1,4 @@
-/** SPEC D34, D35: a backup is of one instant, and a restore is whole or has not happened. */
+/** SPEC D34, D35: a backup captures a single instant, and a restore is atomic. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -61,7 +61,7 @@ describe('backup and restore', () => {
     removeDirectory(directory)
   })
 
-  /** The data of a stopped peer with one object. */
+  /** Creates the data directory of a stopped peer with one object. */
   function makePeer(name: string, text = name): string {
     const data = at(name)
     const store = openStore(data)
@@ -144,7 +144,7 @@ describe('backup and restore', () => {
   it('D34: invalid destinations and sources are refused with the cause', async () => {
     const data = makePeer('p1')
     await save(data, 'backup')
-    // The copy would have a copy of itself, and so on.
+    // A backup inside the data directory would copy itself endlessly.
     symlinkSync(join(data, 'objects'), at('link'))
     const refused: [Promise<unknown>, RegExp][] = [
       [save(data, 'backup'), /already exists/],
@@ -169,7 +169,7 @@ describe('backup and restore', () => {
     chownSync(at('of another user'), 1234, 1234)
     const seen: number[] = []
     for (const mode of [0o700, 0o755]) {
-      // Without the right to reach its data the user cannot do anything itself, as above volumes of containers.
+      // If the user cannot traverse the parent directory, as with container volumes, it cannot reach its own data.
       chmodSync(directory, mode)
       const say = () => {
         const draft = statSync(at('of another user/restored.partial'), { throwIfNoEntry: false })
@@ -292,7 +292,7 @@ describe('backup and restore', () => {
     const old = makePeer('old')
     const copied = makePeer('new')
     const names = PEER_FILES.filter((name) => existsSync(join(old, name)))
-    /** The data directory after this many of the steps that a restore takes. */
+    /** Returns a data directory in the state that a restore leaves after the given number of steps. */
     const cut = (steps: number): string => {
       const data = at(`cut-${steps}`)
       cpSync(old, data, { recursive: true })
@@ -370,7 +370,7 @@ describe('backup and restore', () => {
     }
   })
 
-  /** A process of an object that writes to two files in turn, as fast as it can. */
+  /** Starts an object process that writes to two files in turn, as fast as it can. */
   async function startWriter(data: string): Promise<() => number> {
     const files = join(data, 'objects/Cart/3/files')
     mkdirSync(files, { recursive: true })
@@ -391,7 +391,7 @@ describe('backup and restore', () => {
       const [a, b] = ['a', 'b'].map((name) =>
         Number(readFileSync(at(`backup-${count}`, 'objects/Cart/3/files', name), 'utf8') || Number.NaN)
       )
-      // One of them may have been cut to write it anew.
+      // One of the files may just have been truncated for its next write.
       if (!Number.isNaN(a! + b!)) assert.ok(a === b || a === b! + 1, `${a} and ${b}`)
       const before = written()
       await until('it goes on', () => written() > before)
@@ -404,7 +404,7 @@ describe('backup and restore', () => {
     const written = await startWriter(data)
     const first = await pauseObjects(data)
     const second = pauseObjects(data)
-    // Others that begin later have ended by now, so it waits.
+    // A backup that starts later finishes first, which shows that the second backup is waiting.
     const other = makePeer('other')
     await startWriter(other)
     for (let count = 0; count < 2; count++) await (await pauseObjects(other)).end()
@@ -420,7 +420,7 @@ describe('backup and restore', () => {
   it('D34: objects resume if a slow disk delays the copy, and that copy is discarded @long', async () => {
     const data = makePeer('p1')
     const written = await startWriter(data)
-    // Longer than a busy host needs to stop them.
+    // The limit is longer than a busy host needs to pause the objects.
     const pause = await pauseObjects(data, 3_000)
     const before = written()
     await until('it goes on', () => written() > before)

@@ -1,4 +1,7 @@
-/** SPEC Z14, Z15: the export of classes between two versions, with a form, and of replicated ones; and their way into another fleet. */
+/**
+ * SPEC Z14, Z15: exporting classes that are between two versions, have a form, or are replicated, and importing them into
+ * another fleet.
+ */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -33,13 +36,13 @@ describe('upstart leave --export, of classes', function () {
   let other: LiveFleet
   const at = (...path: string[]) => join(fleet.directory, ...path)
   beforeEach(async () => {
-    // Where other users get to.
+    // Use /tmp, which other users can access.
     fleet = await LiveFleet.create(0, false, '/tmp')
     other = await LiveFleet.create(1)
   })
   afterEach(() => Promise.all([fleet.close(), other.close()]))
 
-  /** A fleet without groups, whose one peer gets these upgrades. */
+  /** Starts the only peer of a fleet without groups, and injects the given upgrades. */
   async function peerOf(where: LiveFleet, className: string, ...sources: string[]): Promise<RunningPeer> {
     const peer = await where.embed('p', null)
     const client = await where.client()
@@ -48,7 +51,7 @@ describe('upstart leave --export, of classes', function () {
     return peer
   }
 
-  /** An upgrade of one class of an example, which begins when `when` says. */
+  /** Writes an upgrade for one class of an example, with `when` as its schedule. */
   function sourceOf(
     where: LiveFleet,
     version: number,

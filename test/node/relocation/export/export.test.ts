@@ -1,4 +1,4 @@
-/** SPEC Z12 to Z15: what a peer has runs on without it, and comes back with what was written meanwhile. */
+/** SPEC Z12 to Z15: an exported service runs without its peer, and the peer later takes back the data that the service wrote. */
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -61,7 +61,7 @@ describe('upstart leave --export, of a service', function () {
     return error
   }
 
-  /** The copier follows no link in the data directory. */
+  /** Makes a return fail halfway, by using the fact that the copier follows no symlinks in the data directory. */
   async function interruptedReturn(): Promise<void> {
     const places = globSync(shelf.at('p/objects/Shelf/*/files'))
     for (const place of places) {
@@ -85,7 +85,7 @@ describe('upstart leave --export, of a service', function () {
     const writer = (async () => {
       for (let number = 0; !isOver; number++) await write(`book ${number}`).catch(() => delay(10))
     })()
-    // The peer's note of the export cannot be written, which is the last step but one.
+    // Block the second-to-last step, which writes the peer's export marker.
     mkdirSync(shelf.at('p/exported.json.partial'))
     const failure = await shelf.upstart('leave --export out --data p --sign me').then(String, String)
     isOver = true

@@ -1,4 +1,4 @@
-/** SPEC Z12: `upstart leave --export` gives back what an object has acknowledged, whatever its peer does at that moment. */
+/** SPEC Z12: `upstart leave --export` exports every acknowledged write, whatever the peer is doing at that moment. */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -12,7 +12,7 @@ import { allAt, type Daemon, FIXTURES, LiveFleet, until } from '../../../harness
 import { runUpstart } from '../../cli/run-upstart.ts'
 
 const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
-/** Of the operator of every test fleet. */
+/** The seed of the operator's key in every test fleet. */
 const OPERATOR_SEED = new Uint8Array(32).fill(5)
 
 describe('upstart leave --export, in every state of a peer', function () {
@@ -75,7 +75,7 @@ describe('upstart leave --export, in every state of a peer', function () {
       await call(serving, 'put', 'x', 0)
       rmSync(at('p1.out'), { recursive: true })
       assert.match((await exportOf('p1')).error, /^upstart: NoSpace: /m)
-      // The peer has left, so the draft is kept for the same command to continue.
+      // The peer has left, so the partial export is kept for the next run of the command.
       assert.deepEqual(readdirSync(disk), ['out.partial'])
       assert.equal(spawnSync('mount', ['-o', 'remount,size=128m', disk]).status, 0)
       assert.equal((await exportOf('p1')).code, 0)

@@ -1,4 +1,4 @@
-/** SPEC Z13, Z15: the units of an export give a program the variables that its peer gave it, and are blocked by the return. */
+/** SPEC Z13, Z15: an exported unit gives a program the same variables as its peer did, and the return blocks the unit. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
