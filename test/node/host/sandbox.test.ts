@@ -93,7 +93,7 @@ describe('host, sandbox', () => {
     assert.match(run('cat /etc/shadow /etc/gshadow /etc/ssl/private/*'), /^(cat: .*No such file or directory\n?){3}$/)
   })
 
-  /** Runs a shell script instead of Node.js in the sandbox for hosted code. */
+  /** Runs a shell script instead of Node in the sandbox for hosted code. */
   const confined = (script: string, network = false): string => {
     const reach = { readable: [], writable: [], network, workDirectory: tmpdir() }
     const { command, args } = commandLine(bwrap!, reach, [])

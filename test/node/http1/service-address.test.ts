@@ -9,7 +9,7 @@ describe('a connection to a service', () => {
     const server = createServer((socket) => socket.end())
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const socket = connectTo({ port: (server.address() as AddressInfo).port })
-    // By default, Node.js gives up on an address after half a second, and one event loop turn can take that long on a busy
+    // By default, Node gives up on an address after half a second, and one event loop turn can take that long on a busy
     // host.
     const begun = performance.now()
     while (performance.now() - begun < 900);
