@@ -2,16 +2,10 @@ import assert from 'node:assert/strict'
 import { check } from '../../../src/spec/check.ts'
 import { MemoryStage } from '../../../src/spec/memory-stage.ts'
 import type { CheckedCode, CheckedSimulation } from '../../../src/spec/stage.ts'
-import {
-  checkWhole,
-  findUnreachable,
-  runTower,
-  type Tower,
-  type TowerStep
-} from '../../../src/spec/successive-upgrades.ts'
 import { interceptsOf, interfaceOf } from '../../fixtures/sets/links.ts'
 import { specOf } from '../../fixtures/tower/models.ts'
 import { futureOf, objectOf, pastOf, transformTo } from '../../fixtures/tower/parts.ts'
+import { checkWhole, findUnreachable, runTower, type Tower, type TowerStep } from './tower.ts'
 
 const VERSIONS = 5
 const object = (version: number) => {

@@ -6,12 +6,21 @@
  * further, the check finds mutators of the adjacent version that have the same effect, and applies their shadows.
  */
 import fc from 'fast-check'
-import type { Value } from '../versions/author-api.ts'
-import { isAccepted } from './accepted-answers.ts'
-import { answerKeyOf, argumentText, keyOf } from './deep-equality.ts'
-import { type Call, effectOf, type Outcome, outcomeKey, type Pair, perform, shadowed, THROWN } from './model.ts'
-import type { Domain, MethodModel, Specification, TypeModel } from './specification.ts'
-import type { CheckedCode, Stage, Subject } from './stage.ts'
+import { isAccepted } from '../../../src/spec/accepted-answers.ts'
+import { answerKeyOf, argumentText, keyOf } from '../../../src/spec/deep-equality.ts'
+import {
+  type Call,
+  effectOf,
+  type Outcome,
+  outcomeKey,
+  type Pair,
+  perform,
+  shadowed,
+  THROWN
+} from '../../../src/spec/model.ts'
+import type { Domain, MethodModel, Specification, TypeModel } from '../../../src/spec/specification.ts'
+import type { CheckedCode, Stage, Subject } from '../../../src/spec/stage.ts'
+import type { Value } from '../../../src/versions/author-api.ts'
 
 /** A call. `level` is the index of its version, starting at 0 for the oldest. */
 export type TowerCall = Omit<Call, 'side'> & { readonly level: number }
