@@ -7,21 +7,20 @@
 import { awaitCohorts, type Cohort, sayUnsettled } from './cohort-wait.ts'
 import { formatTime } from './duration.ts'
 import { MAX_JUDGED, type Panel, type PeerSample, SETTLE_MS } from './peer-sample.ts'
-import { type Condition, filtersOf, MILLION } from './schedule.ts'
+import { type ConditionOf, filtersOf, MILLION } from './schedule.ts'
 import { type Evaluation, type Verdict, wait } from './verdict.ts'
 
-type Of<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
-type Waves = Of<'canary' | 'waves'>
-type FirstWave = Of<'canary'>['share']
+type Waves = ConditionOf<'canary' | 'waves'>
+type Share = ConditionOf<'canary'>['share']
 
 /** Returns the number of calls that a peer has served at the version, according to its last publication. */
 export type ServedCalls = (peer: string) => number
 
-const minimumOf = ({ minimumCalls }: Waves | Of<'domains'>, served: ServedCalls) =>
+const minimumOf = ({ minimumCalls }: Waves | ConditionOf<'domains'>, served: ServedCalls) =>
   minimumCalls === undefined ? undefined : { calls: minimumCalls, served }
 
 /** Treats canaries as the first of two waves. Each later wave is a range of places, in millionths. */
-function wavesOf(condition: Waves): { first: FirstWave; later: { from: number; to: number }[]; soakMs: number } {
+function wavesOf(condition: Waves): { first: Share; later: { from: number; to: number }[]; soakMs: number } {
   if (condition.kind === 'canary') {
     const { share, soakMs } = condition
     return { first: share, later: [{ from: 'count' in share ? 0 : share.perMillion, to: MILLION }], soakMs }
@@ -74,7 +73,7 @@ export function evaluateWaves(
  * Returns the members of the first wave. They are either a fixed number of peers with the lowest places, or all peers with a
  * place below a fraction. The wave always has at least one peer.
  */
-export function firstWave(first: FirstWave, panel: Pick<Panel, 'judged'>): Panel['judged'] {
+export function firstWave(first: Share, panel: Pick<Panel, 'judged'>): Panel['judged'] {
   const lowest = panel.judged.slice(0, MAX_JUDGED)
   if ('count' in first) return lowest.slice(0, first.count)
   const below = lowest.filter((one) => one.place * MILLION < first.perMillion)
@@ -98,7 +97,7 @@ const waveName = (condition: Waves, at: number): string =>
   condition.kind === 'canary' ? 'canaries' : `wave ${at + 1} of ${condition.ends.length}`
 
 export function evaluateDomains(
-  condition: Of<'domains'>,
+  condition: ConditionOf<'domains'>,
   evaluation: Evaluation,
   labels: Readonly<Record<string, string>>,
   sample: () => PeerSample,
@@ -148,7 +147,11 @@ function isMostlyDone(peers: PeerSample): boolean {
   return 2 * run > known
 }
 
-export function evaluateAfterClass(condition: Of<'afterClass'>, evaluation: Evaluation, peers: PeerSample): Verdict {
+export function evaluateAfterClass(
+  condition: ConditionOf<'afterClass'>,
+  evaluation: Evaluation,
+  peers: PeerSample
+): Verdict {
   const { kind, version, success } = condition
   const { judged, settledMs } = peers.panel(filtersOf(condition)[0]!)
   const name = `class ${condition.class}`
@@ -161,7 +164,7 @@ export function evaluateAfterClass(condition: Of<'afterClass'>, evaluation: Eval
   return settledMs >= SETTLE_MS ? waits : { ...waits, inMs: SETTLE_MS - settledMs, unsure: true }
 }
 
-const SCOPES: Readonly<Record<Of<'signalled'>['of'], string>> = {
+const SCOPES: Readonly<Record<ConditionOf<'signalled'>['of'], string>> = {
   neighbours: 'its neighbours and itself',
   group: 'its group',
   sample: 'the peers that it knows'
@@ -169,7 +172,7 @@ const SCOPES: Readonly<Record<Of<'signalled'>['of'], string>> = {
 
 /** Once this condition is met it stays met, because a peer that has upgraded need not remain ready. */
 export function evaluateSignalled(
-  { kind, of, share }: Of<'signalled'>,
+  { kind, of, share }: ConditionOf<'signalled'>,
   { path, progress }: Evaluation,
   peers: PeerSample
 ): Verdict {

@@ -15,12 +15,13 @@ import { type CustomAnswer, evaluateCustom } from './custom-condition.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import type { PeerSample } from './peer-sample.ts'
-import { branchOf, type Condition, hasDeadline } from './schedule.ts'
+import { branchOf, type Condition, type ConditionOf, hasDeadline } from './schedule.ts'
 import {
   countTime,
   type Evaluation,
   earlier,
   type Progress,
+  proceed,
   type Reason,
   type Verdict,
   type Wait,
@@ -75,7 +76,7 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
     case 'where':
       return evaluateWhere(condition.labels, progress, facts.labels)
     case 'after':
-      return evaluateAfter(condition.delayMs, evaluation)
+      return evaluateDelay('after', condition.delayMs, evaluation, `${formatDuration(condition.delayMs)} in all`)
     case 'gradual':
       return evaluateGradual(condition, evaluation, facts)
     case 'random':
@@ -123,50 +124,39 @@ function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, lab
   return wait('where', progress, `is for peers with ${label}=${values.join('|')}; this peer ${own}`)
 }
 
-function evaluateAfter(delayMs: number, { path, progress, passedMs, now }: Evaluation): Verdict {
+/** Holds once the delay has passed. @param detail the end of the reason, which explains the delay */
+function evaluateDelay(kind: Reason['kind'], delayMs: number, evaluation: Evaluation, detail: string): Verdict {
+  const { path, progress, passedMs, now } = evaluation
   // The time is capped, so that the progress stops changing and causes no further writes.
   const elapsedMs = path in progress ? Math.min(delayMs, progress[path]! + passedMs) : 0
   const next = { ...progress, [path]: elapsedMs }
   const leftMs = delayMs - elapsedMs
   if (leftMs <= 0) return { go: true, progress: next }
-  return wait('after', next, `waits until ${formatTime(now + leftMs)}, ${formatDuration(delayMs)} in all`, leftMs)
+  return wait(kind, next, `waits until ${formatTime(now + leftMs)}, ${detail}`, leftMs)
 }
 
 /** The rate of upgrades at the end of a `growing` rollout, as a multiple of the rate at its start. */
 const GROWTH = 64
 
-function evaluateGradual(
-  { overMs, shape }: Extract<Condition, { kind: 'gradual' }>,
-  evaluation: Evaluation,
-  facts: Facts
-): Verdict {
+function evaluateGradual({ overMs, shape }: ConditionOf<'gradual'>, evaluation: Evaluation, facts: Facts): Verdict {
   const place = facts.place(`gradual${evaluation.path}`)
   const share = shape === 'even' ? place : Math.log(1 + place * (GROWTH - 1)) / Math.log(GROWTH)
-  const verdict = evaluateAfter(Math.floor(overMs * share), evaluation)
-  if (verdict.go) return verdict
-  const moment = formatTime(facts.now + (verdict.inMs ?? 0))
-  const sentence = `waits until ${moment}, its own moment within ${formatDuration(overMs)}`
-  return { ...verdict, reason: { kind: 'gradual', sentence } }
+  const detail = `its own moment within ${formatDuration(overMs)}`
+  return evaluateDelay('gradual', Math.floor(overMs * share), evaluation, detail)
 }
 
 /** The delay is drawn once, and is stored with the elapsed time. */
-function evaluateRandom(
-  { withinMs }: Extract<Condition, { kind: 'random' }>,
-  evaluation: Evaluation,
-  facts: Facts
-): Verdict {
+function evaluateRandom({ withinMs }: ConditionOf<'random'>, evaluation: Evaluation, facts: Facts): Verdict {
   const key = `${evaluation.path}/drawn`
   const drawnMs = evaluation.progress[key] ?? Math.floor(facts.random() * withinMs)
-  const verdict = evaluateAfter(drawnMs, { ...evaluation, progress: { ...evaluation.progress, [key]: drawnMs } })
-  if (verdict.go) return verdict
-  const moment = formatTime(facts.now + (verdict.inMs ?? 0))
-  const sentence = `waits until ${moment}, a moment drawn at random within ${formatDuration(withinMs)}`
-  return { ...verdict, reason: { kind: 'random', sentence } }
+  const progress = { ...evaluation.progress, [key]: drawnMs }
+  const detail = `a moment drawn at random within ${formatDuration(withinMs)}`
+  return evaluateDelay('random', drawnMs, { ...evaluation, progress }, detail)
 }
 
 /** While the clock may be wrong, it is unknown whether the time has come. */
 function evaluateByClock(
-  condition: Extract<Condition, { kind: 'at' | 'window' }>,
+  condition: ConditionOf<'at' | 'window'>,
   progress: Progress,
   { now, clockError }: Facts
 ): Verdict {
@@ -187,7 +177,7 @@ function evaluateByClock(
 
 /** Time accumulates between two consecutive evaluations if the node was quiet at both, so little time is lost when the peer restarts. */
 function evaluateQuiet(
-  { loadBelow, forMs }: Extract<Condition, { kind: 'quiet' }>,
+  { loadBelow, forMs }: ConditionOf<'quiet'>,
   evaluation: Evaluation,
   { isQuiet, now }: Facts
 ): Verdict {
@@ -210,11 +200,7 @@ function evaluateQuiet(
 }
 
 /** The timeout covers all locks together, so a program cannot block an upgrade forever by taking a lock repeatedly. */
-function evaluateLock(
-  { timeoutMs }: Extract<Condition, { kind: 'lock' }>,
-  evaluation: Evaluation,
-  { locks, now }: Facts
-): Verdict {
+function evaluateLock({ timeoutMs }: ConditionOf<'lock'>, evaluation: Evaluation, { locks, now }: Facts): Verdict {
   const { path, progress } = evaluation
   const mark = `${path}/held`
   const [first] = locks
@@ -230,7 +216,7 @@ function evaluateLock(
 function evaluateNot(child: Condition, evaluation: Evaluation, facts: Facts): Verdict {
   const one = evaluateOne(child, { ...evaluation, path: `${evaluation.path}/0` }, facts)
   if (!one.go && one.unsure === true) return one
-  if (!one.go) return { go: true, progress: one.progress, ...(one.inMs === undefined ? {} : { forMs: one.inMs }) }
+  if (!one.go) return proceed(one.progress, one.inMs)
   return wait('not', one.progress, `waits until this condition no longer holds: ${child.kind}`, one.forMs)
 }
 
@@ -280,11 +266,7 @@ function evaluateAll(children: readonly Condition[], evaluation: Evaluation, fac
  */
 function both(first: Verdict, second: Verdict): Verdict {
   const { progress } = second
-  if (first.go) {
-    if (!second.go) return second
-    const forMs = earlier(first.forMs, second.forMs)
-    return forMs === undefined ? { go: true, progress } : { go: true, progress, forMs }
-  }
+  if (first.go) return second.go ? proceed(progress, earlier(first.forMs, second.forMs)) : second
   const { unsure, ...rest } = first
   const waits = { ...rest, progress, inMs: earlier(first.inMs, second.go ? undefined : second.inMs) }
   // If either condition is known to be false, the conjunction is known to be false.

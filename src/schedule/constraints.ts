@@ -9,7 +9,7 @@ import { formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { type Evidence, findHalt } from './guard.ts'
 import type { Condition, Constraint } from './schedule.ts'
-import { type Evaluation, earlier, type Progress, type Verdict, wait } from './verdict.ts'
+import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
   /** Returns the evidence on the upgrade's health on other peers. Any one piece of evidence is enough to halt the upgrade. */
@@ -35,7 +35,7 @@ export function evaluateConstraints(
     next = verdict.progress
     forMs = earlier(forMs, verdict.forMs)
   }
-  return { go: true, progress: next, ...(forMs === undefined ? {} : { forMs }) }
+  return proceed(next, forMs)
 }
 
 function evaluateConstraint(
@@ -83,8 +83,7 @@ function evaluateNotWhile(condition: Condition, { path, progress, passedMs }: Ev
     const end = one.forMs === undefined ? '' : `, until ${formatTime(facts.now + one.forMs)}`
     return wait('notWhile', one.progress, `waits while this condition holds: ${condition.kind}${end}`, one.forMs)
   }
-  if (one.unsure !== true)
-    return { go: true, progress: one.progress, ...(one.inMs === undefined ? {} : { forMs: one.inMs }) }
+  if (one.unsure !== true) return proceed(one.progress, one.inMs)
   const sentence = `waits while it is unknown whether this condition holds: ${condition.kind} (${one.reason.sentence})`
   const unknown = wait('notWhile', one.progress, sentence, one.inMs)
   return { ...unknown, reason: { ...unknown.reason, peers: one.reason.peers ?? [] } }

@@ -6,7 +6,7 @@ import { z } from 'zod'
 import type { ScheduleAnswer } from './custom-api.ts'
 import { formatDuration } from './duration.ts'
 import { type Condition, MAX_DELAY_MS } from './schedule.ts'
-import { type Progress, type Verdict, wait } from './verdict.ts'
+import { type Progress, proceed, type Verdict, wait } from './verdict.ts'
 
 /** The minimum time between two runs of the code. */
 export const MIN_INTERVAL_MS = 5_000
@@ -52,7 +52,7 @@ export function evaluateCustom(
     case 'answer': {
       const { answer, inMs } = last
       if ('wait' in answer) return wait('custom', progress, `${module} says: ${answer.wait}`, inMs)
-      return { go: true, progress, ...(inMs === undefined ? {} : { forMs: inMs }) }
+      return proceed(progress, inMs)
     }
   }
 }

@@ -59,6 +59,12 @@ function millionths(share: number, what: string): number {
   return perMillion
 }
 
+/** @param what the name of the option, for the error message */
+function checkInteger(value: number, what: string, least: number, most: number): void {
+  if (!Number.isInteger(value) || value < least || value > most)
+    throw new Refusal('Malformed', `${what} must be a whole number from ${least} to ${most}, not ${value}`)
+}
+
 /** Refuses unknown options. Types are not checked when an upgrade is packed, so a typo would otherwise go unnoticed. */
 function checkOptions<T extends object>(options: T, what: string, ...names: string[]): T {
   if (typeof options !== 'object' || options === null)
@@ -110,8 +116,7 @@ export function canary(
   if ('where' in few) return labelledFirst(few.where, few.soak, few.success, minimum)
   const success = few.success === undefined ? {} : { success: millionths(few.success, 'canary: success') }
   if ('count' in few) {
-    if (!Number.isInteger(few.count) || few.count < 1 || few.count > MAX_JUDGED)
-      throw new Refusal('Malformed', `canary: count must be a whole number from 1 to ${MAX_JUDGED}, not ${few.count}`)
+    checkInteger(few.count, 'canary: count', 1, MAX_JUDGED)
     return { kind: 'canary', share: { count: few.count }, soakMs, ...success, ...minimum }
   }
   if (typeof few.fraction !== 'number')
@@ -129,11 +134,7 @@ type Minimum = { minimumCalls?: number }
 
 function minimumOf({ minimumCalls }: Minimum, what: string): Minimum {
   if (minimumCalls === undefined) return {}
-  if (!Number.isInteger(minimumCalls) || minimumCalls < 1 || minimumCalls > MAX_MINIMUM_CALLS)
-    throw new Refusal(
-      'Malformed',
-      `${what}: minimumCalls must be a whole number from 1 to ${MAX_MINIMUM_CALLS}, not ${minimumCalls}`
-    )
+  checkInteger(minimumCalls, `${what}: minimumCalls`, 1, MAX_MINIMUM_CALLS)
   return { minimumCalls }
 }
 
@@ -268,11 +269,7 @@ export function window(times: { cron: string; duration: Duration; timezone?: str
 /** Holds once this node has served fewer than `loadBelow` calls per second for some time, as in quiet({ loadBelow: 5, for: '10m' }). */
 export function quiet(load: { loadBelow: number; for: Duration }): Condition {
   const { loadBelow, for: duration } = checkOptions(load, 'quiet', 'loadBelow', 'for')
-  if (!Number.isInteger(loadBelow) || loadBelow < 1 || loadBelow > 1_000_000)
-    throw new Refusal(
-      'Malformed',
-      `quiet: loadBelow must be a whole number of calls per second from 1 to 1000000, not ${loadBelow}`
-    )
+  checkInteger(loadBelow, 'quiet: loadBelow (calls per second)', 1, 1_000_000)
   return { kind: 'quiet', loadBelow, forMs: durationMs(duration, 'quiet: for') }
 }
 
@@ -414,8 +411,7 @@ function comparisonOf(
   const { factor = defaults.factorPercent / 100, calls = defaults.calls } = given
   if (!(factor >= 1 && factor <= 10_000))
     throw new Refusal('Malformed', `guard: ${name}.factor must be from 1 to 10000 (like 2), not ${factor}`)
-  if (!(Number.isInteger(calls) && calls >= 32 && calls <= mostCalls))
-    throw new Refusal('Malformed', `guard: ${name}.calls must be a whole number from 32 to ${mostCalls}, not ${calls}`)
+  checkInteger(calls, `guard: ${name}.calls`, 32, mostCalls)
   return { factorPercent: Math.round(factor * 100), calls }
 }
 

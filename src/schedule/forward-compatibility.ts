@@ -8,6 +8,7 @@ import {
   type Condition,
   type Constraint,
   constraintSchema,
+  MAX_CONSTRAINTS,
   type Schedule,
   type Unknown,
   whenSchema
@@ -33,7 +34,7 @@ export const readConditionSchema: z.ZodType<Condition> = tolerant(whenSchema)
 
 export const readScheduleSchema: z.ZodType<Schedule> = z.strictObject({
   when: readConditionSchema,
-  constraints: z.array(tolerant<Constraint>(constraintSchema)).max(8)
+  constraints: z.array(tolerant<Constraint>(constraintSchema)).max(MAX_CONSTRAINTS)
 })
 
 /** Describes the innermost kind that contains the first validation error. `because` is empty if the kind itself is unknown. */

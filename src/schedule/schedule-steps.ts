@@ -1,5 +1,5 @@
 /** Describes a schedule as a list of steps for display (SPEC W13). Peers do not use these steps; they evaluate the conditions directly. */
-import { formatPercent } from '../format.ts'
+import { formatCount, formatPercent } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'
 import { type Candidate, MAX_JUDGED } from './peer-sample.ts'
@@ -74,7 +74,7 @@ function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep
       const { share, soakMs, success = MILLION } = condition
       const text =
         'count' in share
-          ? `canaries: ${share.count} peer${share.count === 1 ? '' : 's'}`
+          ? `canaries: ${formatCount(share.count, 'peer')}`
           : `canaries: ${formatPercent(share.perMillion / 1e6)} of the fleet`
       return cohorts([text], soakMs, success).map((step) => withLeaders(step, share))
     }

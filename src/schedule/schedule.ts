@@ -7,8 +7,8 @@ import { nameSchema, pathSchema, versionSchema } from '../names.ts'
 import { windowError } from './window.ts'
 
 /** The depth and the width of conditions are limited, so that a schedule is cheap to parse and to evaluate. */
-export const MAX_CONDITION_DEPTH = 8
-export const MAX_CONDITIONS = 64
+const MAX_CONDITION_DEPTH = 8
+const MAX_CONDITIONS = 64
 export const MAX_CONSTRAINTS = 8
 /** The maximum number of sets of other peers that one schedule may depend on. Each set takes up room in every peer's view. */
 export const MAX_PANELS = 16
@@ -52,6 +52,8 @@ export type Condition =
   /** The module's path is relative to upgrade.ts when the author writes it, and relative to the bundle once it is packed. */
   | { kind: 'custom'; module: string }
   | Unknown
+
+export type ConditionOf<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
 
 /** A condition or a constraint from a later release. `strategy` is its kind. If that kind is known, `because` names the unknown part. */
 export type Unknown = { kind: 'unknown'; strategy: string; because: string }
@@ -235,28 +237,23 @@ const unknownKind = (what: string) => ({
 
 const conditionAt = (depth: number): z.ZodType<Condition> => {
   if (depth === 0) return z.discriminatedUnion('kind', [...leaf], unknownKind('condition'))
-  const children = z
-    .array(z.lazy(() => conditionAt(depth - 1)))
-    .min(1)
-    .max(MAX_CONDITIONS)
+  const child = z.lazy(() => conditionAt(depth - 1))
+  const children = z.array(child).min(1).max(MAX_CONDITIONS)
   return z.discriminatedUnion(
     'kind',
     [
       ...leaf,
-      z.strictObject({ kind: z.literal('not'), of: z.lazy(() => conditionAt(depth - 1)) }),
+      z.strictObject({ kind: z.literal('not'), of: child }),
       z.strictObject({ kind: z.literal('any'), of: children }),
       z.strictObject({ kind: z.literal('all'), of: children }),
       z.strictObject({ kind: z.literal('sequence'), of: children }),
       z.strictObject({
         kind: z.literal('byClass'),
         classes: z
-          .record(
-            nameSchema,
-            z.lazy(() => conditionAt(depth - 1))
-          )
+          .record(nameSchema, child)
           .refine((classes) => Object.keys(classes).length > 0, 'at least one class')
           .refine((classes) => Object.keys(classes).length <= MAX_CONDITIONS, `at most ${MAX_CONDITIONS} classes`),
-        otherwise: z.lazy(() => conditionAt(depth - 1))
+        otherwise: child
       })
     ],
     unknownKind('condition')

@@ -66,6 +66,9 @@ export interface Evaluation {
 /** The words that follow an awaited peer in a reason. A change in the rest of that reason does not cause a new record. */
 export const NOT_UPGRADED = 'does not run it yet'
 
+export const proceed = (progress: Progress, forMs?: number): Verdict =>
+  forMs === undefined ? { go: true, progress } : { go: true, progress, forMs }
+
 export const wait = (kind: Reason['kind'], progress: Progress, sentence: string, inMs?: number): Wait => ({
   go: false,
   progress,

@@ -2,12 +2,9 @@
  * Adds a guard to schedules with waves (SPEC S50). A wave observes at most 64 peers of each earlier wave, so in a large fleet
  * most failures would be missed. A guard counts all failures.
  */
-import { branchOf, type Condition, type Constraint, MILLION, type Schedule } from './schedule.ts'
+import { branchOf, type Condition, type Constraint, MAX_CONSTRAINTS, MILLION, type Schedule } from './schedule.ts'
 
 type Waves = Extract<Condition, { kind: 'waves' }>
-
-/** The maximum number of constraints in a schedule. */
-const MAX_CONSTRAINTS = 8
 
 /** Separates the waves that every peer must follow from the other waves, which can be bypassed by an `any` or are inverted by a `not`. */
 function wavesIn(condition: Condition, classes: readonly string[]): { followed: Waves[]; other: Waves[] } {

@@ -15,13 +15,12 @@ import {
   isDisallowed,
   methodOf,
   type Phase,
-  type Side,
+  simulatedSide,
   stateKey
 } from './model.ts'
-import type { Specification } from './specification.ts'
-import { mutatorsOf } from './specification.ts'
+import { mutatorsOf, type Specification } from './specification.ts'
 import { type CheckedCode, type CheckedSimulation, NeedsDirectory, type Stage, type Subject } from './stage.ts'
-import { type CheckSetup, formatCall, type Line, type Violation, versionOf } from './steps.ts'
+import { formatCall, type Line, type Violation, versionOf } from './steps.ts'
 
 type StageOf = (codes: readonly CheckedCode[]) => Stage
 
@@ -46,7 +45,7 @@ export async function checkEffects(
   coverage: Coverage
 ): Promise<Violation | undefined> {
   const recorded: Call[] = []
-  const side: Side = phase === 'before' ? 'new' : 'old'
+  const side = simulatedSide(phase)
   const stage = stageOf(withProbe(code, phase, spec, (method, args) => recorded.push({ side, method, args })))
   for (let length = 1; length <= LENGTH; length++) {
     for (const calls of mutatorSequences(spec, length)) {
@@ -67,7 +66,6 @@ async function checkHistory(
   calls: readonly Call[],
   recorded: Call[]
 ): Promise<Violation | undefined> {
-  const setup = { from: code.from, to: code.to }
   const subject = await stage.open()
   const lines: Line[] = []
   try {
@@ -76,16 +74,20 @@ async function checkHistory(
     for (const call of calls) {
       if (isDisallowed(spec, pair, phase, call)) return undefined
       recorded.length = 0
-      await subject.call(versionOf(setup, call.side), call.method, call.args)
+      await subject.call(versionOf(code, call.side), call.method, call.args)
       lines.push({ step: { do: 'call', ...call }, got: '' })
       const { pair: next } = expect(spec, pair, phase, call)
-      const above: Side = phase === 'before' ? 'new' : 'old'
+      const above = simulatedSide(phase)
       if (call.side !== above) {
         const state = above === 'new' ? pair.next : pair.old
         const wanted = above === 'new' ? after(spec, pair, call).next : after(spec, pair, call).old
         const got = recorded.reduce((left, one) => effectOf(methodOf(spec, one), left, one.args), state)
         const [made, must] = [stateKey(got), stateKey(wanted)]
-        if (made !== must) return violationOf(setup, lines, call, recorded, made, must)
+        if (made !== must) {
+          const effects = recorded.map((one) => formatCall(code, one)).join(', ') || 'nothing'
+          const text = `"effects" translates ${formatCall(code, call)} into ${effects}, which leads to ${made}; the shadow leads to ${must}`
+          return { rule: 'effects', lines, expected: must, text }
+        }
       }
       pair = next
     }
@@ -110,19 +112,6 @@ async function begin(subject: Subject, phase: Phase): Promise<void> {
   await subject.upgrade()
 }
 
-function violationOf(
-  setup: Pick<CheckSetup, 'from' | 'to'>,
-  lines: Line[],
-  call: Call,
-  recorded: readonly Call[],
-  got: string,
-  wanted: string
-): Violation {
-  const said = recorded.length === 0 ? 'nothing' : recorded.map((one) => formatCall(setup, one)).join(', ')
-  const text = `"effects" translates ${formatCall(setup, call)} into ${said}, which leads to ${got}; the shadow leads to ${wanted}`
-  return { rule: 'effects', lines, expected: wanted, text }
-}
-
 /** Adds a probe version next to the simulation object's version. The probe does nothing but intercept all mutators of that version. */
 function withProbe(
   code: CheckedCode,
@@ -130,7 +119,7 @@ function withProbe(
   spec: Specification,
   record: (method: string, args: any[]) => void
 ): CheckedCode[] {
-  const intercepts = mutatorsOf(spec[phase === 'before' ? 'new' : 'old'])
+  const intercepts = mutatorsOf(spec[simulatedSide(phase)])
   const nothing = { methods: {}, calls: {} }
   const probe: CheckedSimulation = {
     interface: nothing,

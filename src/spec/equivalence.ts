@@ -4,6 +4,7 @@
  */
 import { isAlike } from './accepted-answers.ts'
 import {
+  allSmallCalls,
   type Call,
   methodOf,
   type Outcome,
@@ -11,7 +12,6 @@ import {
   perform,
   resolveArgs,
   type Side,
-  smallCalls,
   stateKey
 } from './model.ts'
 import { makesUp, type Specification } from './specification.ts'
@@ -61,16 +61,13 @@ function differ<State>(
   return false
 }
 
-const callsOf = (spec: Specification, sides: readonly Side[]): Call[] =>
-  sides.flatMap((side) => [...smallCalls(spec, side, 'observer'), ...smallCalls(spec, side, 'mutator')])
-
 /** Whether calls of either type can distinguish two pairs of states. */
 export function differInCalls(spec: Specification, one: NumberedPair, other: NumberedPair, work: Work): boolean {
   // Only a whole history can show whether two generated values are equal, so assume that callers can tell any two distinct
   // pairs apart.
   if (makesUp(spec)) return one.number !== other.number
   const pairs = pairsOf(spec)
-  const calls = callsOf(spec, ['old', 'new'])
+  const calls = [...allSmallCalls(spec, 'old'), ...allSmallCalls(spec, 'new')]
   const look = (place: NumberedPair) =>
     calls.map((call) => {
       const { outcome, answer, to } = pairs.move(place, call, work)
@@ -80,8 +77,8 @@ export function differInCalls(spec: Specification, one: NumberedPair, other: Num
 }
 
 /** Tries every small call of one type in a state, and returns each call's result and next state. */
-export function lookAt(spec: Specification, side: Side, state: unknown): Seen<unknown>[] {
-  return callsOf(spec, [side]).map((call) => {
+function lookAt(spec: Specification, side: Side, state: unknown): Seen<unknown>[] {
+  return allSmallCalls(spec, side).map((call) => {
     const { args } = resolveArgs(spec, { old: state, next: state }, call)
     const done = perform(call.method, methodOf(spec, call), state, args)
     return { call, outcome: outcomeKey(done), answer: done, next: 'throws' in done ? state : done.state }

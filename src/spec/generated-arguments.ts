@@ -1,4 +1,6 @@
 /** Generates arguments for methods that have no specification (SPEC Q40). */
+
+import { getOrInsert } from '../get-or-insert.ts'
 import type { Generator } from '../prng.ts'
 import type { Value } from '../versions/author-api.ts'
 import { type Field, isRecord, misfitOf, type ValueType } from './value-types.ts'
@@ -174,11 +176,8 @@ export class GeneratedArguments {
     if (NUMERIC_NAME.test(name)) return number
     if (STRING_NAME.test(name)) return string
     const records = this.#known.examples.filter(isRecord)
-    const guessed =
-      this.#guessed.get(name) ??
-      this.#draws.pick<ValueType>([string, number, { kind: 'union', of: [string, number] }, ...records.map(typeOf)])
-    this.#guessed.set(name, guessed)
-    return guessed
+    const candidates: ValueType[] = [string, number, { kind: 'union', of: [string, number] }, ...records.map(typeOf)]
+    return getOrInsert(this.#guessed, name, () => this.#draws.pick(candidates))
   }
 }
 

@@ -7,17 +7,6 @@ import { inOrder, shortened } from './shorten.ts'
 import type { Domain, Specification } from './specification.ts'
 import { type CallStep, type CheckSetup, callStep, isPossible, placesOf, type Step, type Violation } from './steps.ts'
 
-export { tryRandom } from './random-histories.ts'
-export { shortened }
-
-export interface Bounds {
-  /** The maximum number of mutators in a history. */
-  mutators: number
-  /** How many values to use from each domain of interchangeable values. @default all */
-  alike?: number | undefined
-  seed?: number
-}
-
 /** Generates histories by inserting events, such as the upgrade or a crash, into a sequence of calls in every possible way. */
 export type Weave = (calls: readonly CallStep[], setup: CheckSetup, alike?: number) => Weaving
 /**
@@ -141,21 +130,6 @@ function* atEachPoint(steps: (heldAt: number) => Step[]): Weaving {
   for (let heldAt = 0; heldAt < MAX_POINTS; heldAt++) if (!(yield steps(heldAt))) return
 }
 
-/** Runs every history within the bounds, shortest first. @returns the first violation, after shrinking it */
-export async function tryAll(
-  setup: CheckSetup,
-  bounds: Bounds,
-  weave: Weave,
-  coverage: Coverage
-): Promise<Violation | undefined> {
-  const trial = new Trial(setup, bounds, weave, coverage)
-  for (let length = 0; length <= bounds.mutators; length++) {
-    const violation = await trial.all(length)
-    if (violation !== undefined) return violation
-  }
-  return undefined
-}
-
 export interface Tried {
   /** The number of mutators in the longest histories that were tried. */
   mutators: number
@@ -170,6 +144,7 @@ export interface Budget {
   /** Histories with up to this many mutators are always tried, at least in part. */
   least: number
   most: number
+  /** How many values to use from each domain of interchangeable values. @default all */
   alike?: number | undefined
   seed: number
   /** The factor by which the number of histories grows with each additional mutator. */
@@ -189,7 +164,7 @@ export async function tryWithin(
   weave: Weave,
   coverage: Coverage
 ): Promise<Tried> {
-  const trial = new Trial(setup, { mutators: most, alike, seed }, weave, coverage)
+  const trial = new Trial(setup, { alike, seed }, weave, coverage)
   const end = coverage.calls + calls
   let [last, share] = [1, 1]
   for (let length = 0; length <= most; length++) {
@@ -226,7 +201,7 @@ class Trial {
   readonly #calls: readonly CallStep[]
   readonly #observers: Observers
 
-  constructor(setup: CheckSetup, { alike, seed = 0 }: Bounds, weave: Weave, coverage: Coverage) {
+  constructor(setup: CheckSetup, { alike, seed }: Pick<Budget, 'alike' | 'seed'>, weave: Weave, coverage: Coverage) {
     this.#setup = setup
     this.#alike = alike
     this.#weave = weave
@@ -237,7 +212,7 @@ class Trial {
   }
 
   /** Runs all histories of one length. @param most the number of calls after which to stop */
-  async all(length: number, most = Number.POSITIVE_INFINITY): Promise<Violation | undefined> {
+  async all(length: number, most: number): Promise<Violation | undefined> {
     const end = this.#coverage.calls + most
     this.wasCut = false
     for (const sequence of sequences(this.#setup.spec, this.#calls, length)) {

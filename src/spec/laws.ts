@@ -5,6 +5,7 @@
  * - No call returns a result that depends on an undetermined part of a state.
  */
 
+import { getOrInsert } from '../get-or-insert.ts'
 import { keyOf } from './deep-equality.ts'
 import { isSameState } from './default-shadows.ts'
 import { differInCalls, differInType } from './equivalence.ts'
@@ -14,6 +15,7 @@ import {
   after,
   begun,
   type Call,
+  currentSide,
   elapsed,
   inForce,
   initialPair,
@@ -63,7 +65,7 @@ export interface Simulated {
 const BOTH: Simulated = { before: true, after: true }
 
 const isServed = (sight: Simulated, phase: Phase, side: Side): boolean =>
-  side === (phase === 'before' ? 'old' : 'new') || sight[phase] !== null
+  side === currentSide(phase) || sight[phase] !== null
 
 /**
  * Finds the state pairs that small calls can reach in either phase, each with the shortest sequence of calls. `whole` is true
@@ -166,12 +168,8 @@ interface Examiner {
 
 /** Memoizes a function by its second argument, a pair or an edge of the graph. Use it only for results that do not depend on refusals. */
 function memoize<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
-  const known = new WeakMap<Key, { found: Found }>()
-  return (of: Of, key: Key): Found => {
-    const one = known.get(key) ?? { found: work(of, key) }
-    known.set(key, one)
-    return one.found
-  }
+  const known = new WeakMap<Key, Found>()
+  return (of: Of, key: Key): Found => getOrInsert(known, key, () => work(of, key))
 }
 
 const holds = memoize((spec: Specification, { pair }: NumberedPair) =>

@@ -1,4 +1,6 @@
 /** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type (SPEC Q3). */
+
+import { getOrInsert } from '../get-or-insert.ts'
 import { differInType } from './equivalence.ts'
 import { type Call, effectOf, MAX_COMBINATIONS, methodOf, modelled, type Side, smallCalls, stateKey } from './model.ts'
 import { type Domain, mutatorsOf, type Specification, type TypeModel } from './specification.ts'
@@ -21,11 +23,9 @@ const MAX_STATES = 400
 export type Found = 'some' | 'none' | 'unknown'
 
 export function callsBetween(spec: Specification, side: Side, from: unknown, to: unknown, work: Work): Found {
-  const known = within.get(spec[side]) ?? new Map<string, Surroundings>()
-  within.set(spec[side], known)
+  const known = getOrInsert(within, spec[side], () => new Map())
   const key = stateKey(from)
-  const around = known.get(key) ?? { seen: new Map([[key, from]]), edge: [from] }
-  known.set(key, around)
+  const around = getOrInsert(known, key, () => ({ seen: new Map([[key, from]]), edge: [from] }))
   const wanted = stateKey(to)
   while (!around.seen.has(wanted) && around.seen.size < MAX_STATES && around.edge.length > 0)
     widen(spec, side, around, work)

@@ -9,7 +9,14 @@ import type { KeyValueStore, LinkState, SimulationContext, TransformContext, Val
 import { Chain } from '../versions/chain.ts'
 import type { ChainCall, ChainComponents } from '../versions/chain-interface.ts'
 import type { LinkInit } from '../versions/link.ts'
-import { CHAIN_SPACE, type LinkRole, QuarantineMarks, simulationSpace, spaceOf } from '../versions/state-store.ts'
+import {
+  CHAIN_SPACE,
+  type LinkRole,
+  QuarantineMarks,
+  simulationSpace,
+  spaceOf,
+  withWriteCheck
+} from '../versions/state-store.ts'
 import { withHooks } from './crash-points.ts'
 import { MemoryStore } from './memory-store.ts'
 import { answerOfOther } from './other-classes.ts'
@@ -187,24 +194,24 @@ export class MemoryNode implements Subject {
    * Stops the object gracefully, applies this many upgrades, and starts it again. All but the last of those versions are
    * skipped (SPEC R5).
    */
-  async advance(upgrades: number): Promise<void> {
-    await this.#chain.drain()
-    await this.#chain.stop()
-    if (upgrades > 0) this.#store = await this.#transformed(undefined, upgrades)
-    this.#upgrades += upgrades
-    this.#futures = Math.max(0, this.#futures - upgrades)
-    await this.#start()
+  advance(upgrades: number): Promise<void> {
+    return this.#replaceStore(upgrades, async () => (upgrades > 0 ? await this.#transformed(upgrades) : this.#store))
   }
 
-  async upgrade(interruptedAfter?: number): Promise<void> {
+  upgrade(interruptedAfter?: number): Promise<void> {
     this.#tick()
+    return this.#replaceStore(1, () =>
+      interruptedAfter === undefined ? this.#transformed() : this.#transformedTwice(interruptedAfter)
+    )
+  }
+
+  /** Stops the object gracefully, and starts it again on the store that `transform` returns. */
+  async #replaceStore(upgrades: number, transform: () => Promise<MemoryStore>): Promise<void> {
     await this.#chain.drain()
     await this.#chain.stop()
-    const fresh = await (interruptedAfter === undefined ? this.#transformed() : this.#repeatably())
-    if (interruptedAfter !== undefined) await this.#rerun(fresh, interruptedAfter)
-    this.#store = fresh
-    this.#upgrades += 1
-    this.#futures = Math.max(0, this.#futures - 1)
+    this.#store = await transform()
+    this.#upgrades += upgrades
+    this.#futures = Math.max(0, this.#futures - upgrades)
     await this.#start()
   }
 
@@ -214,17 +221,19 @@ export class MemoryNode implements Subject {
   }
 
   /** Interrupts the transform function and runs it again, as happens after a crash. It must produce the same state from the same input. */
-  async #rerun(made: MemoryStore, writes: number): Promise<void> {
+  async #transformedTwice(writes: number): Promise<MemoryStore> {
+    const made = await this.#repeatably()
     let left = writes
     const interrupt = () => {
       if (left-- === 0) throw new Interruption('the check interrupted the migration')
     }
-    await this.#transformed(interrupt).catch((error: unknown) => {
+    await this.#transformed(1, interrupt).catch((error: unknown) => {
       if (!(error instanceof Interruption)) throw error
     })
     const again = await this.#repeatably()
     if (!isSameButFor(this.#around.rerun?.opaque, again.contents(), made.contents()))
       throw new RerunDiffers('the migration produced a different state when it was run again after an interruption')
+    return made
   }
 
   async restart(): Promise<void> {
@@ -249,7 +258,7 @@ export class MemoryNode implements Subject {
   }
 
   /** Runs the transform function on a copy of the state, so that it can be run again, and returns the new store. */
-  async #transformed(wrote?: () => void, upgrades = 1): Promise<MemoryStore> {
+  async #transformed(upgrades = 1, beforeWrite = (): void => undefined): Promise<MemoryStore> {
     const [before, after, from] = [this.#upgrades, this.#upgrades + upgrades, this.current]
     const { to, ways, transform: direct } = this.#codes[after - 1]!
     const transform = upgrades === 1 ? direct : ways!.get(from)!
@@ -276,7 +285,7 @@ export class MemoryNode implements Subject {
       files?.carry(after, 'object', before)
     } else {
       const read = (space: string) => linkState(before, space, old.space(space))
-      const written = (space: string) => linkState(after, space, watched(fresh.space(space), wrote))
+      const written = (space: string) => linkState(after, space, withWriteCheck(fresh.space(space), beforeWrite))
       const futureOf = (version: number) => (kept.isStarted(version) ? read(simulationSpace(version)) : null)
       const context: TransformContext = {
         from,
@@ -391,19 +400,3 @@ const needsDirectory = () => new NeedsDirectory('the code uses files, but an in-
 
 const withoutDirectory = (state: KeyValueStore, get: () => never): LinkState =>
   Object.defineProperty({ state } as LinkState & { directory: string }, 'directory', { get })
-
-function watched(state: KeyValueStore, wrote: (() => void) | undefined): KeyValueStore {
-  if (wrote === undefined) return state
-  return {
-    get: (key) => state.get(key),
-    entries: (options) => state.entries(options),
-    put: (key, value) => {
-      wrote()
-      state.put(key, value)
-    },
-    delete: (key) => {
-      wrote()
-      state.delete(key)
-    }
-  }
-}

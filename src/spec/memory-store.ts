@@ -1,5 +1,6 @@
 /** An in-memory store for chains. Like the real store, it supports nested savepoints, and a crash discards uncommitted writes. */
 
+import { getOrInsert } from '../get-or-insert.ts'
 import type { KeyValueStore, Value } from '../versions/author-api.ts'
 import { compareKeys, startOfListing } from '../versions/key-order.ts'
 import type { ChainStore } from '../versions/state-store.ts'
@@ -123,12 +124,7 @@ export class MemoryStore implements ChainStore {
   }
 
   #space(name: string): Space {
-    let space = this.#spaces.get(name)
-    if (space === undefined) {
-      space = new Space()
-      this.#spaces.set(name, space)
-    }
-    return space
+    return getOrInsert(this.#spaces, name, () => new Space())
   }
 
   #note(space: Space, key: string): void {

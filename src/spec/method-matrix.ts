@@ -4,7 +4,7 @@
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { reach } from './laws.ts'
-import { isDisallowed, type Phase, type Side, smallCalls } from './model.ts'
+import { isDisallowed, type Phase, simulatedSide, smallCalls } from './model.ts'
 import type { Specification } from './specification.ts'
 import type { CheckedCode, CheckedSimulation } from './stage.ts'
 import { Work } from './work.ts'
@@ -48,34 +48,18 @@ type Served = Pick<CheckedCode, 'from' | 'to'> & {
 
 export function matrixOf(code: Served, spec: Specification | null): MatrixRow[] {
   const { future, past } = code
-  const kindOf = (declared: Interface, method: string) => declared.methods[method]!.kind
-  const rows: MatrixRow[] = []
-  for (const method of Object.keys(code.old.interface.methods)) {
+  const oldRows = Object.entries(code.old.interface.methods).map(([method, { kind }]): MatrixRow => {
     const before = future?.intercepts.includes(method) === true ? 'intercepted' : 'direct'
     const served = past === 'subtype' ? code.new.interface : (past?.interface ?? null)
     const after = refusals(spec, 'after', method, cellOf(served, method))
-    rows.push({
-      version: code.from,
-      className: code.old.className,
-      method,
-      kind: kindOf(code.old.interface, method),
-      before,
-      after
-    })
-  }
-  for (const method of Object.keys(code.new.interface.methods)) {
-    const isOffered = past !== null && past !== 'subtype' && past.intercepts.includes(method)
+    return { version: code.from, className: code.old.className, method, kind, before, after }
+  })
+  const newRows = Object.entries(code.new.interface.methods).map(([method, { kind }]): MatrixRow => {
     const before = refusals(spec, 'before', method, cellOf(future?.interface ?? null, method))
-    rows.push({
-      version: code.to,
-      className: code.new.className,
-      method,
-      kind: kindOf(code.new.interface, method),
-      before,
-      after: isOffered ? 'intercepted' : 'direct'
-    })
-  }
-  return rows
+    const after = past !== 'subtype' && past?.intercepts.includes(method) === true ? 'intercepted' : 'direct'
+    return { version: code.to, className: code.new.className, method, kind, before, after }
+  })
+  return [...oldRows, ...newRows]
 }
 
 const cellOf = (served: Interface | null, method: string): Cell =>
@@ -87,7 +71,7 @@ const MATRIX_WORK = 20_000
 /** Refines a cell according to whether the simulation object refuses the method in all reachable states, in some, or in none. */
 function refusals(spec: Specification | null, phase: Phase, method: string, cell: Cell): Cell {
   if (spec === null || cell !== 'delegated' || spec.disallows[phase][method] === undefined) return cell
-  const side: Side = phase === 'before' ? 'new' : 'old'
+  const side = simulatedSide(phase)
   const kind = spec[side].methods[method]!.kind
   const calls = smallCalls(spec, side, kind).filter((call) => call.method === method)
   const refused = reach(spec, new Work(MATRIX_WORK))

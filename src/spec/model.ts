@@ -3,6 +3,7 @@
  * new type. Each mutator changes both states. The pair determines a call's result and whether the call is refused.
  */
 import { Refusal } from '../errors.ts'
+import { getOrInsert } from '../get-or-insert.ts'
 import type { Value } from '../versions/author-api.ts'
 import { answerKeyOf, argumentText, keyOf } from './deep-equality.ts'
 import { frozen, thawed } from './frozen.ts'
@@ -20,6 +21,11 @@ import {
 export type Side = 'old' | 'new'
 /** Whether the node has upgraded yet. */
 export type Phase = 'before' | 'after'
+
+/** Returns the version that the current object has in a phase. */
+export const currentSide = (phase: Phase): Side => (phase === 'before' ? 'old' : 'new')
+/** Returns the version that a simulation object serves in a phase. */
+export const simulatedSide = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 
 export interface Pair {
   readonly old: any
@@ -129,8 +135,7 @@ export const methodOf = (spec: Specification, { side, method }: Pick<Call, 'side
  * current object.
  */
 export function isDisallowed(spec: Specification, pair: Pair, phase: Phase, call: Call): boolean {
-  const refusing: Side = phase === 'before' ? 'new' : 'old'
-  if (call.side !== refusing) return false
+  if (call.side !== simulatedSide(phase)) return false
   const predicate = spec.disallows[phase][call.method]
   if (predicate === undefined) return false
   const all = [pair.old, pair.next, ...resolveArgs(spec, pair, call).args]
@@ -192,11 +197,9 @@ export function expectations(spec: Specification, pair: Pair, phase: Phase, call
  * version, whichever version was called.
  */
 export function inForce(spec: Specification, phase: Phase, call: Call): Call {
-  const side: Side = phase === 'before' ? 'old' : 'new'
+  const side = currentSide(phase)
   if (call.side === side || spec.corrects?.includes(call.method) !== true) return call
-  const found = counterparts.get(call) ?? { ...call, side }
-  counterparts.set(call, found)
-  return found
+  return getOrInsert(counterparts, call, () => ({ ...call, side }))
 }
 
 const counterparts = new WeakMap<Call, Call>()
@@ -233,12 +236,8 @@ export function stateAfter(type: TypeModel<any>, side: Side, state: unknown, ms:
   const { elapse } = type
   if (elapse === undefined) return state
   const what = `"elapse" of the ${side} type`
-  return checkedState(
-    what,
-    modelled(what, (before) => elapse(before, ms), [state]),
-    state,
-    []
-  )
+  const later = modelled(what, (before) => elapse(before, ms), [state])
+  return checkedState(what, later, state, [])
 }
 
 const namedPair = ({ old, next }: Pair, name: string, before: Pair): Pair => ({
@@ -277,7 +276,7 @@ export function shadowed(
 const SHADOW_THROWS =
   "the call succeeds at its own version, so write a shadow that does not throw (with witness: 'none' if only old data may break a new rule), or refuse the call (disallows)"
 
-export function resultOf(model: MethodModel<any>, state: unknown, args: readonly Value[]): Result {
+function resultOf(model: MethodModel<any>, state: unknown, args: readonly Value[]): Result {
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)
 }
 
@@ -301,13 +300,15 @@ export function smallCalls(
   alike = Number.POSITIVE_INFINITY
 ): readonly Call[] {
   const type = spec[side]
-  const known = small.get(type) ?? new Map<string, readonly Call[]>()
-  small.set(type, known)
-  const key = `${side} ${kind} ${alike}`
-  const calls = known.get(key) ?? smallCallsOf(type, side, kind, alike)
-  known.set(key, calls)
-  return calls
+  const known = getOrInsert(small, type, () => new Map())
+  return getOrInsert(known, `${side} ${kind} ${alike}`, () => smallCallsOf(type, side, kind, alike))
 }
+
+/** Returns the small calls of all observers of one side, followed by those of all its mutators. */
+export const allSmallCalls = (spec: Specification, side: Side): Call[] => [
+  ...smallCalls(spec, side, 'observer'),
+  ...smallCalls(spec, side, 'mutator')
+]
 
 const small = new WeakMap<TypeModel<any>, Map<string, readonly Call[]>>()
 
@@ -331,7 +332,7 @@ export const MAX_COMBINATIONS = 64
  */
 const STRIDE = 10_007
 
-export function combinations(lists: readonly (readonly Value[])[]): Value[][] {
+function combinations(lists: readonly (readonly Value[])[]): Value[][] {
   const all = lists.reduce((product, list) => product * list.length, 1)
   const found: Value[][] = []
   for (let at = 0; at < Math.min(all, MAX_COMBINATIONS); at++) {

@@ -6,19 +6,22 @@
  * the transform function must produce. A refusal is needed if it prevents such a case. All other refusals can be dropped.
  */
 
+import { getOrInsert } from '../get-or-insert.ts'
 import { isAlike } from './accepted-answers.ts'
 import { keyOf } from './deep-equality.ts'
 import { differInType } from './equivalence.ts'
 import { examine, reach } from './laws.ts'
 import {
+  allSmallCalls,
   begun,
   type Call,
+  currentSide,
   inForce,
   initialPair,
   isDisallowed,
   methodOf,
   type Phase,
-  type Side,
+  simulatedSide,
   smallCalls
 } from './model.ts'
 import type { Specification } from './specification.ts'
@@ -60,9 +63,6 @@ interface Node {
   possible: ReadonlySet<number>
 }
 
-const sideOf = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
-const delegateOf = (phase: Phase): Side => (phase === 'before' ? 'old' : 'new')
-
 /**
  * Explores what one phase's simulation object can know. For each reachable pair of states, the explorer tracks the set of pairs
  * that the simulation object cannot tell apart. If those pairs require different results, the conflict is recorded in
@@ -88,9 +88,8 @@ class Explorer {
     this.#spec = spec
     this.#phase = phase
     this.#pairs = pairsOf(spec)
-    const own = sideOf(phase)
-    this.#own = intercepts === null ? [] : [...smallCalls(spec, own, 'observer'), ...smallCalls(spec, own, 'mutator')]
-    const others = smallCalls(spec, delegateOf(phase), 'mutator')
+    this.#own = intercepts === null ? [] : allSmallCalls(spec, simulatedSide(phase))
+    const others = smallCalls(spec, currentSide(phase), 'mutator')
     this.#seen = others.filter((call) => intercepts?.includes(call.method))
     this.#unseen = others.filter((call) => intercepts?.includes(call.method) !== true)
   }
@@ -103,7 +102,7 @@ class Explorer {
     const add = (pair: number, possible: Iterable<number>) => {
       const node = { pair, possible: this.#closed(possible) }
       this.#work.spend(KNOWN_STEP + node.possible.size * SET_STEP)
-      const key = `${pair} | ${this.#textOf(node.possible)}`
+      const key = `${pair} | ${this.#keyOf(node.possible)}`
       if (seen.has(key) || seen.size >= MAX_NODES) return
       seen.add(key)
       open.push(node)
@@ -122,7 +121,7 @@ class Explorer {
           known.map((one) => this.#later(one, ms))
         )
       for (const call of [...this.#own, ...this.#seen]) {
-        if (call.side === sideOf(this.#phase)) this.#checkOwn(call, known)
+        if (call.side === simulatedSide(this.#phase)) this.#checkOwn(call, known)
         add(
           this.#step(pair, call).next,
           known.map((one) => this.#step(one, call).next)
@@ -144,17 +143,9 @@ class Explorer {
   }
 
   #step(pair: number, call: Call): { outcome: string; next: number } {
-    let steps = this.#steps.get(call)
-    if (steps === undefined) {
-      steps = []
-      this.#steps.set(call, steps)
-    }
-    let step = steps[pair]
-    if (step === undefined) {
-      step = this.#follow(this.#pairs.at(pair), call)
-      steps[pair] = step
-    }
-    return step
+    const steps = getOrInsert(this.#steps, call, () => [])
+    steps[pair] ??= this.#follow(this.#pairs.at(pair), call)
+    return steps[pair]
   }
 
   #follow(place: NumberedPair, call: Call): { outcome: string; next: number } {
@@ -163,13 +154,8 @@ class Explorer {
     return { outcome, next: to.number }
   }
 
-  #textOf(possible: ReadonlySet<number>): string {
-    let text = this.#texts.get(possible)
-    if (text === undefined) {
-      text = [...possible].sort((a, b) => a - b).join(' ')
-      this.#texts.set(possible, text)
-    }
-    return text
+  #keyOf(possible: ReadonlySet<number>): string {
+    return getOrInsert(this.#texts, possible, () => [...possible].sort((a, b) => a - b).join(' '))
   }
 
   /** Returns the given pairs, plus all pairs that are reachable from them through calls that the simulation object does not see. */
@@ -296,8 +282,8 @@ function* droppableOf(spec: Specification, sight: Interceptions, work: Work): Ge
         yield { phase, method, args: null }
         continue
       }
-      const kind = methodOf(spec, { side: sideOf(phase), method }).kind
-      const calls = smallCalls(spec, sideOf(phase), kind).filter((call) => call.method === method)
+      const kind = methodOf(spec, { side: simulatedSide(phase), method }).kind
+      const calls = smallCalls(spec, simulatedSide(phase), kind).filter((call) => call.method === method)
       if (calls.length < 2) continue
       for (const call of calls)
         if (isEverRefused(phase, call) && isNeedless(without(spec, phase, method, call.args)))

@@ -3,6 +3,8 @@
  * from random numbers or the clock, so a model cannot predict them. The model uses placeholder names instead, and the check
  * matches those names one to one with the values that the code returns.
  */
+
+import { getOrInsert } from '../get-or-insert.ts'
 import { keyOf } from './deep-equality.ts'
 import type { MadeUpForm } from './specification.ts'
 
@@ -68,11 +70,7 @@ export function unusedIn(...states: readonly unknown[]): string {
 export function canonical(key: string): string {
   if (!key.includes(MARK)) return key
   const names = new Map<string, string>()
-  return key.replace(NAMES, (name) => {
-    const known = names.get(name) ?? `"${MARK}${names.size + 1}"`
-    names.set(name, known)
-    return known
-  })
+  return key.replace(NAMES, (name) => getOrInsert(names, name, () => `"${MARK}${names.size + 1}"`))
 }
 
 /** Returns the distinct placeholder names in a value, in the format of `keyOf`. */

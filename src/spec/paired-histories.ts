@@ -100,7 +100,7 @@ export interface PairedHistory {
   readonly steps: readonly PairedStep[]
 }
 
-export const NOTHING: Response = { kind: 'value', value: null, route: '' }
+const NOTHING: Response = { kind: 'value', value: null, route: '' }
 export const INSTALLATION_SEED = 0
 
 /** Whether a peer cannot continue with the history after this response. */
@@ -137,7 +137,7 @@ export async function play(
 }
 
 /** Whether every move of both peers follows an existing upgrade path. */
-export function isPlayable({ versions }: ChainSetup, { first, steps }: PairedHistory): boolean {
+function isPlayable({ versions }: ChainSetup, { first, steps }: PairedHistory): boolean {
   let at: Move['levels'] = [first, first]
   for (const step of steps) {
     if (step.do !== 'move') continue

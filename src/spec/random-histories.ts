@@ -4,6 +4,7 @@
  * all methods are equally likely.
  */
 import fc from 'fast-check'
+import { getOrInsert } from '../get-or-insert.ts'
 import { Generator as Draws } from '../prng.ts'
 import type { Value } from '../versions/author-api.ts'
 import type { Coverage } from './coverage.ts'
@@ -86,15 +87,10 @@ export async function tryRandom(
 }
 
 /** Returns a domain's small values, followed by values from its generator. */
-function poolOf(domain: Domain<any>, seed: number, known: Pools): readonly Value[] {
-  let pool = known.get(domain)
-  if (pool === undefined) {
-    const drawn = fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
-    // Normalize -0 to 0.
-    pool = [...domain.small, ...drawn].map((value) => (value === 0 ? 0 : frozen(value)))
-    known.set(domain, pool)
-  }
-  return pool
+function drawPool(domain: Domain<any>, seed: number): readonly Value[] {
+  const drawn = fc.sample(domain.any as fc.Arbitrary<Value>, { seed, numRuns: POOL })
+  // Normalize -0 to 0.
+  return [...domain.small, ...drawn].map((value) => (value === 0 ? 0 : frozen(value)))
 }
 
 interface Weighted {
@@ -206,13 +202,10 @@ export class RandomHistory {
   }
 
   #valuesOf(domain: Domain<any>): readonly Value[] {
-    let chosen = this.#chosen.get(domain)
-    if (chosen === undefined) {
-      const pool = poolOf(domain, this.#options.seed, this.#pools)
+    return getOrInsert(this.#chosen, domain, () => {
+      const pool = getOrInsert(this.#pools, domain, () => drawPool(domain, this.#options.seed))
       const few = () => Array.from({ length: this.#draws.between(1, 3) }, () => this.#draws.pick(pool))
-      chosen = this.#draws.pick([() => pool.slice(0, domain.small.length), few, () => pool])()
-      this.#chosen.set(domain, chosen)
-    }
-    return chosen
+      return this.#draws.pick([() => pool.slice(0, domain.small.length), few, () => pool])()
+    })
   }
 }

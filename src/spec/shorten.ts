@@ -1,4 +1,6 @@
 /** Shrinks a failing history to as few steps, and as simple arguments, as possible (SPEC Q7). */
+
+import { getOrInsert } from '../get-or-insert.ts'
 import type { Value } from '../versions/author-api.ts'
 import { judge } from './judge.ts'
 import { type Call, methodOf } from './model.ts'
@@ -133,10 +135,8 @@ export async function inOrder(setup: CheckSetup, violation: Violation): Promise<
   const inCall = (call: Call): Call => {
     const args = placesOf(setup.spec, call).map(([domain, index], at) => {
       if (!domain.alike || index < 0) return call.args[at]
-      const names = renamed.get(domain) ?? new Map<unknown, unknown>()
-      renamed.set(domain, names)
-      if (!names.has(index)) names.set(index, domain.small[names.size])
-      return names.get(index) as Value
+      const names = getOrInsert(renamed, domain, () => new Map())
+      return getOrInsert(names, index, () => domain.small[names.size]) as Value
     })
     return { ...call, args }
   }

@@ -4,6 +4,7 @@
  * specification.
  */
 
+import { getOrInsert } from '../get-or-insert.ts'
 import { keyOf } from './deep-equality.ts'
 import { type Call, elapsed, expect, type Outcome, outcomeKey, type Pair, resolveArgs } from './model.ts'
 import { canonical } from './opaque.ts'
@@ -20,7 +21,7 @@ export interface NumberedPair {
 }
 
 /** The cost of evaluating a model on this pair, where an evaluation on small states costs 1. */
-export const weightOf = ({ old, next }: NumberedPair): number => 1 + (old.length + next.length) / LARGE
+const weightOf = ({ old, next }: NumberedPair): number => 1 + (old.length + next.length) / LARGE
 /** The state size, in characters, that doubles the cost of an evaluation. */
 const LARGE = 200
 /** The cost of a step whose result is already cached. */
@@ -75,11 +76,7 @@ export class Pairs {
    * @param work the budget to charge if the result is not cached yet
    */
   move(from: NumberedPair, call: Call, work?: Work): Move {
-    let moves = this.#moves.get(call)
-    if (moves === undefined) {
-      moves = []
-      this.#moves.set(call, moves)
-    }
+    const moves = getOrInsert(this.#moves, call, () => [])
     let move = moves[from.number]
     if (move === undefined) {
       work?.spend(weightOf(from))

@@ -8,7 +8,7 @@ import { Coverage } from './coverage.ts'
 import { keyOf } from './deep-equality.ts'
 import { tryWithin, upgradeAnywhere } from './histories.ts'
 import { judge } from './judge.ts'
-import { type Phase, type Side, smallCalls } from './model.ts'
+import { allSmallCalls, currentSide, type Phase, simulatedSide } from './model.ts'
 import { findUndecided, type Interceptions } from './needed-refusals.ts'
 import { stepsOf } from './shorten.ts'
 import { type Domain, mutatorsOf, type Specification } from './specification.ts'
@@ -38,8 +38,6 @@ export interface SuggestBounds {
   /** Called if the search stops before it has tried all candidates. */
   gaveUp?: () => void
 }
-
-const sideOf = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 
 const matches = (refusal: Refusal, method: string, args: readonly unknown[]): boolean =>
   refusal.method === method && refusal.args.every((one, at) => one === null || keyOf(one) === keyOf(args[at]))
@@ -91,7 +89,7 @@ const MAX_SINGLE = 200
  */
 function listCandidates(spec: Specification, phases: readonly Phase[]): Refusal[][] {
   const methods = phases.flatMap((phase) =>
-    Object.entries(spec[sideOf(phase)].methods).map(([method, model]) => ({
+    Object.entries(spec[simulatedSide(phase)].methods).map(([method, model]) => ({
       phase,
       method,
       domains: model.args as Domain<Value>[]
@@ -118,13 +116,10 @@ function listCandidates(spec: Specification, phases: readonly Phase[]): Refusal[
       .slice(at + 1)
       .flatMap((other) => (one.phase === other.phase && one.method === other.method ? [] : [[one, other]]))
   )
-  const calls = (['old', 'new'] as const).flatMap((side) => [
-    ...smallCalls(spec, side, 'observer'),
-    ...smallCalls(spec, side, 'mutator')
-  ])
+  const calls = [...allSmallCalls(spec, 'old'), ...allSmallCalls(spec, 'new')]
   const weight = (refusals: readonly Refusal[]) =>
     calls.filter(({ side, method, args }) =>
-      refusals.some((one) => sideOf(one.phase) === side && matches(one, method, args))
+      refusals.some((one) => simulatedSide(one.phase) === side && matches(one, method, args))
     ).length
   return [...single.map((one) => [one]), ...together, ...pairs]
     .map((refusals) => ({ refusals, methods: new Set(refusals.map(({ phase, method }) => phase + method)).size }))
@@ -170,7 +165,7 @@ export function suggestInterceptors(spec: Specification, sight: Interceptions): 
       const only = { before: null, after: null, [phase]: intercepted }
       return findUndecided(spec, only, work).length > 0
     }
-    const others = mutatorsOf(spec[phase === 'before' ? 'old' : 'new']).filter((method) => !own.includes(method))
+    const others = mutatorsOf(spec[currentSide(phase)]).filter((method) => !own.includes(method))
     const pairs = others.flatMap((one, at) => others.slice(at + 1).map((other) => [one, other]))
     try {
       if (!lacks(own)) continue
@@ -182,6 +177,7 @@ export function suggestInterceptors(spec: Specification, sight: Interceptions): 
   }
   return found
 }
+
 function specWith(spec: Specification, refusals: readonly Refusal[]): Specification {
   const disallows = { before: { ...spec.disallows.before }, after: { ...spec.disallows.after } }
   for (const refusal of refusals) {

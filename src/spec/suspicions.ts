@@ -143,6 +143,10 @@ export const ofOnePeer = ({ first, steps }: PairedHistory, side: 0 | 1, last: nu
   steps: withLevels(steps.slice(0, last + 1), (levels) => [levels[side], levels[side]])
 })
 
+/** Whether a single peer's history calls the new version or upgrades to it. */
+const reachesTarget = ({ target }: ChainSetup, { steps }: PairedHistory): boolean =>
+  steps.some((step) => step.do !== 'elapse' && (step.do === 'call' ? step.level : step.levels[0]) >= target)
+
 const indexOrNone = (at: number): number | undefined => (at < 0 ? undefined : at)
 
 /**
@@ -164,9 +168,7 @@ export async function judgeMisfit(
   }
   const short = await shortest(setup, history, showsAt)
   const call = short.steps.at(-1) as ChainCall
-  const isNew = (step: PairedStep) =>
-    step.do !== 'elapse' && (step.do === 'call' ? step.level : step.levels[0]) >= setup.target
-  if (!short.steps.some(isNew) || (await showsAt(alone(short))) !== undefined) return undefined
+  if (!reachesTarget(setup, short) || (await showsAt(alone(short))) !== undefined) return undefined
   const responses = await play(setup, short, 0)
   const isTyped = callsIn(short).every((one) => !JSON.stringify(one.method.parameters).includes('"kind":"unknown"'))
   const runsClasses = responses.every((one) => !routeOf(one).includes(WRITTEN_ADAPTER))
@@ -198,9 +200,7 @@ export async function judgeFailure(
   )
   const responses = await play(setup, short, 0)
   const last = responses.at(-1)
-  const isNew = (step: PairedStep) =>
-    step.do !== 'elapse' && (step.do === 'call' ? step.level : step.levels[0]) >= setup.target
-  if (last?.kind !== 'none' || !short.steps.some(isNew)) return undefined
+  if (last?.kind !== 'none' || !reachesTarget(setup, short)) return undefined
   const input = callsIn(short).length === 0 ? 'an empty state' : 'generated input'
   const what =
     obstacle === 'start'

@@ -3,6 +3,7 @@
  * version's type, whatever other callers did in between. Any other violation is a *sequence* violation.
  */
 
+import { getOrInsert } from '../get-or-insert.ts'
 import { isAccepted } from './accepted-answers.ts'
 import {
   effectOf,
@@ -71,12 +72,6 @@ class States {
 
 const known = new WeakMap<Specification, Record<Side, States>>()
 
-function statesOf(spec: Specification, side: Side): States {
-  const states = known.get(spec) ?? { old: new States(spec, 'old'), new: new States(spec, 'new') }
-  known.set(spec, states)
-  return states[side]
-}
-
 /**
  * Whether the results of one version's calls could be explained by other callers making calls in between. If so, the violation
  * is a *sequence* violation. Otherwise the link does not implement the type of its version.
@@ -87,7 +82,7 @@ export function isExplained(
   lines: readonly Line[],
   answers: ReadonlyMap<Line, Answer>
 ): boolean {
-  const states = statesOf(spec, side)
+  const states = getOrInsert(known, spec, () => ({ old: new States(spec, 'old'), new: new States(spec, 'new') }))[side]
   const { old, next } = initialPair(spec)
   let possible = states.closed([states.keyOf(side === 'old' ? old : next)])
   for (const line of lines) {

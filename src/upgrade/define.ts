@@ -301,11 +301,13 @@ type ClassInput = z.infer<typeof classSchema>
 const isUndoRule = (undo: ClassInput['undo']): undo is 'never' | 'while-mixed' =>
   undo === 'never' || undo === 'while-mixed'
 
+function refuseClass(name: string, problem: string, fix: string): never {
+  throw new Refusal('Malformed', `class ${name}: ${problem}`, { fix })
+}
+
 /** @throws Refusal Malformed if a class mixes the fields of servers with those of other objects */
 function checkKind(name: string, input: ClassInput): void {
-  const refuse = (problem: string, fix: string): never => {
-    throw new Refusal('Malformed', `class ${name}: ${problem}`, { fix })
-  }
+  const refuse = (problem: string, fix: string): never => refuseClass(name, problem, fix)
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
@@ -370,18 +372,16 @@ function classDefinition(
   )
   if (isNew && misplaced !== undefined) {
     const why = version === 1 ? 'every class of version 1 is new' : 'the class is new'
-    throw new Refusal('Malformed', `class ${name}: ${why}, so it cannot have "${misplaced}"`, {
-      fix: 'remove that field'
-    })
+    refuseClass(name, `${why}, so it cannot have "${misplaced}"`, 'remove that field')
   }
   if (input.spec !== undefined && typeof input.object !== 'string')
-    throw new Refusal('Malformed', `class ${name}: a program cannot be checked`, {
-      fix: 'remove "spec", and check its adapters against an equivalent TypeScript class'
-    })
+    refuseClass(
+      name,
+      'a program cannot be checked',
+      'remove "spec", and check its adapters against an equivalent TypeScript class'
+    )
   if (input.simulate !== undefined && input.future === undefined)
-    throw new Refusal('Malformed', `class ${name}: "simulate" needs a future adapter`, {
-      fix: 'set "future", or remove "simulate"'
-    })
+    refuseClass(name, '"simulate" needs a future adapter', 'set "future", or remove "simulate"')
   const needs: Needs | undefined = input.server === undefined ? input.needs : { ...input.needs, network: true }
   return {
     from: isNew ? null : name,

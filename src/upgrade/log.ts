@@ -3,6 +3,7 @@
  * and from any peer. The hash chain determines their order, and the signatures prove that they are authentic.
  */
 import { Refusal } from '../errors.ts'
+import { getOrInsert } from '../get-or-insert.ts'
 import type { Entry } from './manifest.ts'
 import { checkReplacement } from './replacement.ts'
 import { Schema } from './version-schema.ts'
@@ -163,9 +164,7 @@ export class UpgradeLog {
   schemaOf(hash: string): Schema {
     const entry = this.#state.entries.get(hash)
     if (entry === undefined || this.#state.chain[entry.version - 1] === entry) return this.#state.schema
-    const known = this.#state.branches.get(hash) ?? this.#schemaAt(hash)
-    this.#state.branches.set(hash, known)
-    return known
+    return getOrInsert(this.#state.branches, hash, () => this.#schemaAt(hash))
   }
 
   /** The competing entries after the head, or an empty list if the chain does not end in a fork. */
@@ -190,23 +189,22 @@ export class UpgradeLog {
   missingFrom(tips: readonly Head[]): Entry[] {
     const held = new Set<string>([this.fleet])
     for (const tip of tips) {
-      for (let hash = tip.hash; !held.has(hash); ) {
-        const entry = this.#state.entries.get(hash)
-        if (entry === undefined) break
+      for (const { hash } of this.#ancestors(tip.hash)) {
+        if (held.has(hash)) break
         held.add(hash)
-        hash = entry.parent
       }
     }
     return [...this.#state.entries.values()].filter((entry) => !held.has(entry.hash))
   }
 
+  /** Yields the entry with this hash, then its parent, and so on down to version 1. */
+  *#ancestors(hash: string): Iterable<Entry> {
+    for (let entry = this.get(hash); entry !== undefined; entry = this.get(entry.parent)) yield entry
+  }
+
   #schemaAt(hash: string): Schema {
     const path: Entry[] = []
-    for (
-      let entry = this.#state.entries.get(hash);
-      entry !== undefined;
-      entry = this.#state.entries.get(entry.parent)
-    ) {
+    for (const entry of this.#ancestors(hash)) {
       if (this.#state.chain[entry.version - 1] === entry && this.#state.chain.length === entry.version)
         return path.reduceRight((s, e) => s.after(e), this.#state.schema)
       path.push(entry)
@@ -249,9 +247,9 @@ export class UpgradeLog {
     const last = ending.filter((one) => !ending.some((other) => other.manifest.replaces!.includes(one.hash)))
     if (last.length !== 1) return []
     const path: Entry[] = []
-    for (let entry = last[0]; entry !== undefined && entry.hash !== this.head.hash; ) {
+    for (const entry of this.#ancestors(last[0]!.hash)) {
+      if (entry.hash === this.head.hash) break
       path.unshift(entry)
-      entry = this.#state.entries.get(entry.parent)
     }
     return branches.includes(path[0]!) ? path : []
   }

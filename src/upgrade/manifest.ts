@@ -18,6 +18,8 @@ export const MAX_METHODS = 128
 /** The maximum number of entries that one upgrade can replace. */
 export const MAX_REPLACED = 16
 
+const isDistinct = (values: readonly unknown[]): boolean => new Set(values).size === values.length
+
 export const methodSchema = z.strictObject({
   kind: z.enum(['observer', 'mutator']),
   /** The method does not take the object's lock. It can run concurrently with any other method, and code that holds a lock may call it. */
@@ -38,7 +40,7 @@ export const interfaceSchema = z.strictObject({
 })
 
 /** Describes an adapter: its module, its interface, and the methods of its delegate that it intercepts. */
-export const simulationSchema = z.strictObject({
+const simulationSchema = z.strictObject({
   module: pathSchema,
   interface: interfaceSchema,
   intercepts: z.array(nameSchema).max(MAX_METHODS),
@@ -49,7 +51,7 @@ export const simulationSchema = z.strictObject({
   effects: z.boolean().optional()
 })
 
-export const classUpgradeSchema = z.strictObject({
+const classUpgradeSchema = z.strictObject({
   /** The class that is replaced, or null for a new class. */
   from: nameSchema.nullable(),
   to: nameSchema,
@@ -70,7 +72,7 @@ export const classUpgradeSchema = z.strictObject({
     .array(z.strictObject({ entry: hashSchema, transform: pathSchema.nullable() }))
     .min(1)
     .max(2 * MAX_REPLACED)
-    .refine((ways) => new Set(ways.map((one) => one.entry)).size === ways.length, '"ways" lists the same entry twice')
+    .refine((ways) => isDistinct(ways.map((one) => one.entry)), '"ways" lists the same entry twice')
     .optional()
 })
 
@@ -101,23 +103,13 @@ export const manifestSchema = z.strictObject({
   parent: hashSchema,
   description: z.string().max(1000),
   /** The hashes of the entries that this entry replaces. */
-  replaces: z
-    .array(hashSchema)
-    .min(1)
-    .max(MAX_REPLACED)
-    .refine((hashes) => new Set(hashes).size === hashes.length, 'an entry is listed twice')
-    .optional(),
+  replaces: z.array(hashSchema).min(1).max(MAX_REPLACED).refine(isDistinct, 'an entry is listed twice').optional(),
   classes: z
     .array(classUpgradeSchema)
     .min(1)
     .max(MAX_CLASSES)
-    .refine((c) => new Set(c.map((one) => one.to)).size === c.length, 'a class is listed twice')
-    .refine(
-      (c) =>
-        new Set(c.filter((one) => one.from !== null).map((one) => one.from)).size ===
-        c.filter((one) => one.from !== null).length,
-      'an old class is listed twice'
-    ),
+    .refine((classes) => isDistinct(classes.map((one) => one.to)), 'a class is listed twice')
+    .refine((classes) => isDistinct(classes.flatMap((one) => one.from ?? [])), 'an old class is listed twice'),
   /** A summary of the check that `pack` ran, if it ran one. It is information for the signers, not a proof. */
   checked: z
     .strictObject({

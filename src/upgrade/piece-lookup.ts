@@ -2,6 +2,8 @@
  * Locates pieces in a bundle and finds pieces that two bundles share (SPEC U3, U11). It is separate from `piece-table.ts`
  * because code on the daemon's event loop must not import anything that hashes bundles.
  */
+
+import { getOrInsert } from '../get-or-insert.ts'
 import type { BundleTable } from './manifest.ts'
 
 /** Returns the offset and length of piece `index` within the bundle. */
@@ -20,13 +22,9 @@ const shared = new WeakMap<BundleTable, WeakMap<BundleTable, boolean>>()
 
 /** Whether two bundles have a piece in common. The result is cached because every peer in a simulated fleet asks the same question. */
 export function sharePieces(one: BundleTable, other: BundleTable): boolean {
-  const known = shared.get(one) ?? new WeakMap<BundleTable, boolean>()
-  shared.set(one, known)
-  let answer = known.get(other)
-  if (answer === undefined) {
+  const known = getOrInsert(shared, one, () => new WeakMap())
+  return getOrInsert(known, other, () => {
     const pieces = new Set(other.pieces)
-    answer = one.pieces.some((piece) => pieces.has(piece))
-    known.set(other, answer)
-  }
-  return answer
+    return one.pieces.some((piece) => pieces.has(piece))
+  })
 }

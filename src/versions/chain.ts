@@ -3,10 +3,12 @@
  * object, and the future simulation objects. A call for version x goes to link x. Each link knows only its delegate, which is
  * the adjacent link in the direction of the current object.
  */
+
+import { errorMessage } from '../error-codes.ts'
 import { CallError, notExecuted } from '../errors.ts'
 import type { CallTarget, Value } from './author-api.ts'
 import type { ChainCall, ChainComponents } from './chain-interface.ts'
-import { type Caller, Execution, textOf } from './execution.ts'
+import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
 import { Link, type LinkInit } from './link.ts'
 import { CallContext, currentContext, type Operation, operationOf, runInContext } from './nested-calls.ts'
@@ -16,9 +18,9 @@ import { checkPlacement } from './placement.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from './state-store.ts'
 
 /** The suggested retry delay after `Unavailable`. It is roughly the time that a node needs to fetch a small bundle or to upgrade. */
-export const RETRY_AFTER_MS = 500
+const RETRY_AFTER_MS = 500
 /** The default timeout of an outgoing call. The timeout is also limited by the deadline of the incoming call that caused it. */
-export const OUTWARD_TIMEOUT_MS = 10_000
+const OUTWARD_TIMEOUT_MS = 10_000
 
 /** An operation that is in progress. */
 interface RunningOperation {
@@ -103,7 +105,7 @@ export class Chain {
         else if (link.role !== 'future') await this.#startLink(link, operation)
         else
           await this.#startLink(link, operation).catch((error) =>
-            this.#quarantine(link, `it did not start: ${textOf(error)}`, error)
+            this.#quarantine(link, `it did not start: ${errorMessage(error)}`, error)
           )
       }
     })
@@ -128,7 +130,7 @@ export class Chain {
       try {
         await runInContext(frame, () => link.instance!.health?.())
       } catch (error) {
-        throw new Error(`${link.title} is unhealthy: ${textOf(error)}`, { cause: error })
+        throw new Error(`${link.title} is unhealthy: ${errorMessage(error)}`, { cause: error })
       }
     }
   }
@@ -186,7 +188,7 @@ export class Chain {
     try {
       await runInContext(new CallContext(link, operation, 'set-up', true, true), () => stop.call(link.instance))
     } catch (error) {
-      this.#components.log('stop failed', { link: link.title, error: textOf(error) })
+      this.#components.log('stop failed', { link: link.title, error: errorMessage(error) })
       this.#components.threw?.(`${link.title}: stop`, error)
     }
   }

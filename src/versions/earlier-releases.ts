@@ -5,6 +5,7 @@
 import type { CallTarget, ObjectContext } from './author-api.ts'
 import { calledObject } from './called-object.ts'
 import { exactContext } from './exact-context.ts'
+import { keepingIdentity } from './form-methods.ts'
 
 export function completed<Context extends ObjectContext>(context: Context): Context {
   const added = {
@@ -26,7 +27,5 @@ export function withContext<Class extends new (...args: any[]) => object>(given:
       super(exactContext(given, completed(context)), ...others)
     }
   }
-  // Subclasses do not inherit private static members, and the author's methods may access them through `this.constructor`.
-  Object.defineProperty(Whole.prototype, 'constructor', { configurable: true, writable: true, value: given })
-  return Object.defineProperty(Whole, 'name', { value: given.name })
+  return keepingIdentity(Whole, given)
 }

@@ -112,7 +112,7 @@ export class Execution {
         if (writes.length > 0) offered.push([link, writes])
       } catch (error) {
         if (event.isCall && nameOf(error) === 'Disallowed') throw error
-        return this.#components.quarantine(link, `its interception of ${method} failed: ${textOf(error)}`, error)
+        return this.#components.quarantine(link, `its interception of ${method} failed: ${errorMessage(error)}`, error)
       }
     }
     if (!hasInterceptors(link)) return
@@ -120,7 +120,7 @@ export class Execution {
     try {
       effects = checkedEffects(link, await this.#withTimeout(frame(), () => link.instance!.effects!(method, copy())))
     } catch (error) {
-      return this.#components.quarantine(link, `its effects for ${method} failed: ${textOf(error)}`, error)
+      return this.#components.quarantine(link, `its effects for ${method} failed: ${errorMessage(error)}`, error)
     }
     for (const [effect, ...values] of effects) {
       for (const above of link.dependents) {
@@ -162,7 +162,7 @@ export class Execution {
         else interceptor.space.delete(write.delete)
       }
     } catch (error) {
-      this.#components.quarantine(interceptor, `a write of its interception was refused: ${textOf(error)}`, error)
+      this.#components.quarantine(interceptor, `a write of its interception was refused: ${errorMessage(error)}`, error)
     }
   }
 }
@@ -201,15 +201,12 @@ const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'No
 export function asCallError(error: unknown, link: Link, method: string): CallError {
   const name = nameOf(error)
   const passed = PASSED_ON.has(name) || (name === 'Disallowed' && link.role !== 'current')
-  if (passed) return error instanceof CallError ? error : new CallError(name as CallErrorName, textOf(error))
+  if (passed) return error instanceof CallError ? error : new CallError(name as CallErrorName, errorMessage(error))
   if (error instanceof CallError && name === 'ApplicationError') return error
   const label = name === '' || name === 'Error' ? '' : `${name}: `
-  return new CallError('ApplicationError', `${link.title}.${method}: ${label}${textOf(error)}`, { cause: error })
+  return new CallError('ApplicationError', `${link.title}.${method}: ${label}${errorMessage(error)}`, { cause: error })
 }
 
 function nameOf(error: unknown): string {
   return error instanceof Error ? error.name : ''
-}
-export function textOf(error: unknown): string {
-  return errorMessage(error)
 }

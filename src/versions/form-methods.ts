@@ -16,6 +16,15 @@ export const hasFormMethods = (methods: Methods): boolean =>
 export const withoutFormMethods = (methods: Methods): Record<string, MethodDeclaration> =>
   Object.fromEntries(Object.entries(methods).filter(([name]) => !Object.hasOwn(FORM_METHODS, name)))
 
+/**
+ * Gives a subclass the name and the `constructor` property of its parent. Subclasses do not inherit private static members, and
+ * the parent's methods may access them through `this.constructor`.
+ */
+export function keepingIdentity<Class extends { name: string }>(extended: { prototype: object }, parent: Class): Class {
+  Object.defineProperty(extended.prototype, 'constructor', { configurable: true, writable: true, value: parent })
+  return Object.defineProperty(extended, 'name', { value: parent.name }) as unknown as Class
+}
+
 export const asCalled = (declared: Interface): Interface => ({
   ...declared,
   methods: withoutFormMethods(declared.methods)

@@ -5,6 +5,7 @@
 import type { CallTarget, GroupMember, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import { calledObject, type Methods } from './called-object.ts'
 import { currentContext } from './nested-calls.ts'
+import { withWriteCheck } from './state-store.ts'
 
 /** The properties of a link that its context needs. */
 interface ContextOwner {
@@ -61,23 +62,11 @@ export function contextOf<Link extends ContextOwner>(
  * other write would happen outside a transaction, or inside the transaction of an unrelated call.
  */
 function guarded(link: ContextOwner): KeyValueStore {
-  const check = (key: string) => {
+  return withWriteCheck(link.space, (key) => {
     const frame = currentContext()
     if (frame === undefined || frame.link !== link || frame.permission === 'look') {
       const why = frame === undefined ? 'no call is running' : 'the running method is not a mutator that holds the lock'
       throw new Error(`${link.title} may not write ${key} now: ${why}; write inside a mutator that is not concurrent`)
     }
-  }
-  return {
-    get: (key) => link.space.get(key),
-    put: (key, value) => {
-      check(key)
-      link.space.put(key, value)
-    },
-    delete: (key) => {
-      check(key)
-      link.space.delete(key)
-    },
-    entries: (options) => link.space.entries(options)
-  }
+  })
 }

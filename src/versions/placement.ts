@@ -124,10 +124,8 @@ function linkAt(versions: readonly LineageVersion[], at: number, role: 'past' | 
 /** Whether the link declares the method stateless. A `subtype` link has no code, so all of its methods are stateless. */
 function claimsStateless({ simulation, interface: type }: PlacedLink, method: string): boolean {
   if (simulation === 'subtype') return Object.hasOwn(type.methods, method)
-  const declared = Object.hasOwn(simulation.interface.methods, method)
-    ? simulation.interface.methods[method]
-    : undefined
-  return declared?.stateless === true
+  const { methods } = simulation.interface
+  return Object.hasOwn(methods, method) && methods[method]!.stateless === true
 }
 
 const nowhere = (reason: string): Placement => ({ where: 'nowhere', reason })

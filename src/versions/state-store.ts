@@ -43,6 +43,20 @@ export function checkUnreserved(key: string): void {
     throw new TypeError('keys that begin with U+10FFFF are reserved; choose another key')
 }
 
+/** Wraps a store so that `check` is called before every write. It rejects the write by throwing. */
+export const withWriteCheck = (store: KeyValueStore, check: (key: string) => void): KeyValueStore => ({
+  get: (key) => store.get(key),
+  put: (key, value) => {
+    check(key)
+    store.put(key, value)
+  },
+  delete: (key) => {
+    check(key)
+    store.delete(key)
+  },
+  entries: (options) => store.entries(options)
+})
+
 export type LinkRole = 'past' | 'current' | 'future'
 
 /**

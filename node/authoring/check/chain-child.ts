@@ -6,9 +6,9 @@ import fs from 'node:fs'
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { checkInvisibility, type InvisibilityReport } from '../../../src/spec/invisibility.ts'
 import { NeedsDirectory } from '../../../src/spec/stage.ts'
-import { textOf } from '../../../src/versions/execution.ts'
 import { ChainCode } from './chain-code.ts'
 import type { ChainPlan } from './chain-input.ts'
 import { MemoryPeer } from './chain-peer.ts'
@@ -111,7 +111,7 @@ process.once('message', async (work: ChainWork) => {
   Error.stackTraceLimit = 0
   // Generated input may make one of the code's timers throw. A real peer would just restart the object, so the check continues.
   const strays = new Set<string>()
-  process.on('uncaughtException', (error) => strays.add(textOf(error)))
+  process.on('uncaughtException', (error) => strays.add(errorMessage(error)))
   process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
   try {
     const report = await run(work)
@@ -120,6 +120,6 @@ process.once('message', async (work: ChainWork) => {
       report.gaps.push(`the effects of an uncaught error outside any call, which the check ignored: ${stray}`)
     send({ report })
   } catch (error) {
-    send({ failed: textOf(error) })
+    send({ failed: errorMessage(error) })
   }
 })

@@ -1,13 +1,12 @@
 /** An in-memory peer that runs packed code with a fixed clock and seeded random numbers (SPEC Q39). */
 
 import { subscribe } from 'node:diagnostics_channel'
-import { hasCode } from '../../../src/error-codes.ts'
+import { errorMessage, hasCode } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
 import { MemoryNode } from '../../../src/spec/memory-stage.ts'
 import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../../../src/spec/paired-histories.ts'
 import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
-import { textOf } from '../../../src/versions/execution.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
 import { upgradeDirectories } from '../../files/upgrade-directories.ts'
 import { RESERVED } from '../../library/forms/side-rows.ts'
@@ -147,7 +146,7 @@ export class MemoryPeer implements ChainPeer {
       )
       response = { kind: 'value', value: (value ?? null) as Value, route: code.route.join() }
     } catch (error) {
-      if (listCauses(error).some((one) => one instanceof NeedsDirectory)) throw new NeedsDirectory(textOf(error))
+      if (listCauses(error).some((one) => one instanceof NeedsDirectory)) throw new NeedsDirectory(errorMessage(error))
       if (error instanceof Waits) this.#isIdle = false
       response = classifyError(error, code.route.join(), failure)
     }
@@ -171,12 +170,12 @@ function listCauses(error: unknown): Error[] {
 
 function conversionFailure(error: unknown): Extract<Response, { kind: 'none' }> {
   const isBad = listCauses(error).some(({ name }) => name === 'BadConversion')
-  return { kind: 'none', obstacle: isBad ? 'badConversion' : 'conversion', text: textOf(error) }
+  return { kind: 'none', obstacle: isBad ? 'badConversion' : 'conversion', text: errorMessage(error) }
 }
 
 function classifyError(error: unknown, route: string, failure: Obstacle | undefined): Response {
   const causes = listCauses(error)
-  const none = (obstacle: Obstacle, text = textOf(error)): Response => ({ kind: 'none', obstacle, text })
+  const none = (obstacle: Obstacle, text = errorMessage(error)): Response => ({ kind: 'none', obstacle, text })
   const denied = causes.find((one) => hasCode(one, 'ERR_ACCESS_DENIED'))
   if (denied !== undefined) return none('outside', 'it uses the network, other programs or files on the host')
   if (error instanceof Waits) return none('waits')
@@ -188,10 +187,10 @@ function classifyError(error: unknown, route: string, failure: Obstacle | undefi
   if (route.length === 0 && (name === 'Unavailable' || name === 'Retired')) return none('unserved')
   // Callers retry after these errors, so they are not the response of the call.
   if (causes.some((one) => RETRIED.has(one.name)))
-    return { kind: 'none', obstacle: 'unavailable', text: textOf(error), mayHaveEffect: true }
+    return { kind: 'none', obstacle: 'unavailable', text: errorMessage(error), mayHaveEffect: true }
   // Unwrap the error, because the chain adds the name of the link, which differs between versions.
   const own = name === 'ApplicationError' && causes[0]!.cause !== undefined ? causes[0]!.cause : error
-  const text = `${own instanceof Error && own.name !== 'Error' ? `${own.name}: ` : ''}${textOf(own)}`
+  const text = `${own instanceof Error && own.name !== 'Error' ? `${own.name}: ` : ''}${errorMessage(own)}`
   return { kind: 'error', label: /^[A-Z]\w*(?=:)/.exec(text)?.[0] ?? '', text, route }
 }
 

@@ -1,6 +1,6 @@
 /** Formats the report of a check as text: the method matrix, errors in the specification, the passes, and a table for each violation. */
 
-import { formatPercent } from '../../../src/format.ts'
+import { formatCount, formatPercent } from '../../../src/format.ts'
 import type { CheckReport, PassReport } from '../../../src/spec/check.ts'
 import { argumentText } from '../../../src/spec/deep-equality.ts'
 import type { Droppable, Undecided } from '../../../src/spec/needed-refusals.ts'
@@ -57,16 +57,14 @@ const quoted = (value: unknown): string => (typeof value === 'string' ? JSON.str
 const wholeLength = ({ mutators, share }: PassReport): number | null =>
   mutators === null || share === 1 ? mutators : mutators - 1
 
-const mutatorsText = (count: number): string => `up to ${count} mutator${count === 1 ? '' : 's'}`
+const mutatorsText = (count: number): string => `up to ${formatCount(count, 'mutator')}`
 
 function passLine(pass: PassReport, stage: string): string {
   const { name, mutators, share, histories, calls, longest, violation } = pass
   const whole = wholeLength(pass)
   const length = whole === null ? `up to ${longest} steps` : whole === 0 ? 'partial' : mutatorsText(whole)
   const more =
-    share < 1
-      ? `; also ${formatPercent(share)} of the histories with ${mutators} mutator${mutators === 1 ? '' : 's'}`
-      : ''
+    share < 1 ? `; also ${formatPercent(share)} of the histories with ${formatCount(mutators!, 'mutator')}` : ''
   const verdict = violation === null ? 'ok' : `VIOLATES ${violation.rule}`
   const where = name.includes('processes') ? length : `${stage}, ${length}`
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`

@@ -6,7 +6,7 @@
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
 import { completed, withContext } from '../../../src/versions/earlier-releases.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
-import { FORM_METHODS, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
+import { FORM_METHODS, keepingIdentity, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
 import { refusalBy } from '../conversions/author-functions.ts'
 import { isStateForm, type StateForm } from './form.ts'
 import { type LinkState, StoredState, type Validator } from './link-state.ts'
@@ -130,7 +130,5 @@ export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
       await checkedFunction(run)()
     }
   }
-  // Subclasses do not inherit private static members, and the author's methods may access them through `this.constructor`.
-  Object.defineProperty(Linked.prototype, 'constructor', { configurable: true, writable: true, value: own })
-  return Object.defineProperty(Linked, 'name', { value: own.name })
+  return keepingIdentity(Linked, own)
 }

@@ -8,7 +8,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
 import { exact } from '../../../src/versions/exact-context.ts'
-import { FORM_METHODS } from '../../../src/versions/form-methods.ts'
+import { FORM_METHODS, keepingIdentity } from '../../../src/versions/form-methods.ts'
 import { DERIVED } from './form.ts'
 import { type AnyClass, checkedFunction } from './linked-class.ts'
 
@@ -24,15 +24,6 @@ const ADAPTERS = Symbol.for('upstart-peer/forms/adapters')
 export const TAKES_ADAPTER = Symbol.for('upstart-peer/forms/takes-adapter')
 
 export const adaptersOf = (holder: object): Adapters | undefined => (holder as { [ADAPTERS]?: Adapters })[ADAPTERS]
-
-/**
- * Gives a subclass the name and the `constructor` property of its parent. Subclasses do not inherit private static members, and
- * the parent's methods may access them through `this.constructor`.
- */
-function keepingIdentity<Class extends AnyClass>(extended: AnyClass, parent: Class): Class {
-  Object.defineProperty(extended.prototype, 'constructor', { configurable: true, writable: true, value: parent })
-  return Object.defineProperty(extended, 'name', { value: parent.name }) as Class
-}
 
 /**
  * Extends a hand-written past adapter so that it also serves older versions whose adapters were derived from forms.

@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
 import { exactTransformContext } from '../../../src/versions/exact-context.ts'
+import { withWriteCheck } from '../../../src/versions/state-store.ts'
 import { isSame } from '../conversions/same-value.ts'
 import { Conversion, isStateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
@@ -18,19 +19,12 @@ import { STORED, storedIn } from './transform.ts'
 function withoutRows(link: LinkState, derived?: () => void): LinkState {
   const { state } = link
   const own: KeyValueStore & { [STORED]: KeyValueStore } = {
+    ...withWriteCheck(state, checkUnreserved),
     get [STORED]() {
       derived?.()
       return storedIn(state)
     },
     get: (key) => (String(key).startsWith(RESERVED) ? undefined : state.get(key)),
-    put: (key, value) => {
-      checkUnreserved(key)
-      state.put(key, value)
-    },
-    delete: (key) => {
-      checkUnreserved(key)
-      state.delete(key)
-    },
     entries: (options) => ownEntries(state, options)
   }
   // Keep the other properties. They include the directory, because a derived transform function copies the directory if there

@@ -100,16 +100,13 @@ export abstract class HttpSimulation {
  * that produces the bytes may need the context of the call that created the body.
  */
 class BodyInContext implements Body {
-  readonly over: Promise<void>
+  readonly #ended = Promise.withResolvers<void>()
+  readonly over = this.#ended.promise
   readonly #body: Body
   readonly #inContext = AsyncLocalStorage.snapshot()
-  #end: () => void = () => undefined
 
   constructor(body: Body) {
     this.#body = body
-    this.over = new Promise((resolve) => {
-      this.#end = resolve
-    })
   }
 
   get length(): number | undefined {
@@ -122,17 +119,17 @@ class BodyInContext implements Body {
   async read(): Promise<Uint8Array | null> {
     try {
       const bytes = await this.#inContext(() => this.#body.read())
-      if (bytes === null) this.#end()
+      if (bytes === null) this.#ended.resolve()
       return bytes
     } catch (error) {
-      this.#end()
+      this.#ended.resolve()
       throw error
     }
   }
 
   cancel(reason: Error): void {
     this.#inContext(() => this.#body.cancel(reason))
-    this.#end()
+    this.#ended.resolve()
   }
 }
 

@@ -4,11 +4,10 @@
  * reader's position.
  */
 import { serialize } from 'node:v8'
-import { CallError } from '../../../src/errors.ts'
 import type { Entry } from './acceptor.ts'
 import { type Ballot, higher, NO_BALLOT } from './ballot.ts'
 import type { News, NewsQuery, PlacedRows, Positions } from './member.ts'
-import { majorityOf, poll } from './quorum.ts'
+import { majorityOf, noMajority, poll } from './quorum.ts'
 
 /** The maximum number of keys in one response. */
 const MAX_CHANGES = 500
@@ -71,10 +70,7 @@ export async function changedCells<E extends Entry>(
   const news = heard.filter(isKnown)
   if (news.length < majorityOf(asked.length)) {
     await poll(asked, hasLog)
-    if (heard.length < majorityOf(asked.length))
-      throw new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', {
-        cause: failures[0]
-      })
+    if (heard.length < majorityOf(asked.length)) throw noMajority(failures)
     // The reader will now list all keys, and the listing may miss a value that has reached only one member. Positions that are
     // still valid are therefore not advanced.
     return {

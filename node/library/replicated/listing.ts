@@ -1,8 +1,7 @@
 /** Lists the keys of a group by merging pages from a majority of its members (SPEC E8). */
-import { CallError } from '../../../src/errors.ts'
 import { compareKeys } from '../../../src/versions/key-order.ts'
-import type { Entry, Page, PageQuery, Row } from './acceptor.ts'
-import { majorityOf, poll } from './quorum.ts'
+import type { Entry, Page, PageQuery } from './acceptor.ts'
+import { majorityOf, noMajority, poll } from './quorum.ts'
 
 const MAX_LISTED = 500
 
@@ -29,13 +28,12 @@ export async function collect<E extends Entry>(
         .map((page) => page.next)
         .filter((next) => next !== null)
         .sort(compareKeys)[0] ?? null
-    const rows = new Map<string, Row<E>[]>()
-    for (const page of pages) {
-      for (const [cell, row] of page.rows) {
-        if (reach === null || compareKeys(cell, reach) <= 0) rows.set(cell, [...(rows.get(cell) ?? []), row])
-      }
-    }
-    for (const [cell, held] of [...rows].sort(([a], [b]) => compareKeys(a, b))) {
+    const covered = pages
+      .flatMap(({ rows }) => rows)
+      .filter(([cell]) => reach === null || compareKeys(cell, reach) <= 0)
+    const byCell = Map.groupBy(covered, ([cell]) => cell)
+    for (const cell of [...byCell.keys()].sort(compareKeys)) {
+      const held = byCell.get(cell)!.map(([, row]) => row)
       if (found.length === limit) break
       const same = held.length === pages.length && held.every((row) => !row.heard && row.ballot === held[0]!.ballot)
       const entry = same && plain(held[0]!.entry) ? held[0]!.entry : await read(cell)
@@ -50,7 +48,5 @@ async function majorityOfPages<E extends Entry>(answers: Promise<Page<E>>[]): Pr
   const needed = majorityOf(answers.length)
   const { good, failures } = await poll(answers, ({ joined }) => joined)
   if (good.length >= needed) return good.slice(0, needed)
-  throw new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', {
-    cause: failures[0]
-  })
+  throw noMajority(failures)
 }

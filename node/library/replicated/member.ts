@@ -410,7 +410,7 @@ export class Member<E extends Entry> {
       throw unavailable(`could not recover the state from enough members: ${(failure as PromiseRejectedResult).reason}`)
     await this.#port.store({ ask: 'refuse', ballot: bound })
     this.#bound = higher(this.#bound, bound)
-    const bounds = helpers.reduce<Bounds>((all, one) => merged(all, one.bounds), {})
+    const bounds = highestBounds(helpers.map((one) => one.bounds))
     await this.#port.store({ ask: 'enter', stage: 'joined', bounds })
   }
 
@@ -439,7 +439,7 @@ export class Member<E extends Entry> {
   #storeBounds(bounds: Bounds): void {
     const { [this.#port.peer]: _, ...others } = bounds
     if (Object.entries(others).some(([peer, ballot]) => ballot > (this.#cells.bounds[peer] ?? NO_BALLOT)))
-      this.#cells.keep(merged(this.#cells.bounds, others))
+      this.#cells.keep(highestBounds([this.#cells.bounds, others]))
   }
 
   /**
@@ -462,8 +462,9 @@ function suggestRecovery(silent: readonly string[], withState: readonly string[]
 
 const horizonOf = (bound: Ballot): Ballot => (bound === NO_BALLOT ? NO_BALLOT : atTime(timeOf(bound) - HORIZON_MS))
 
-const merged = (one: Bounds, other: Bounds): Bounds => {
-  const all = { ...one }
-  for (const [peer, ballot] of Object.entries(other)) all[peer] = higher(all[peer] ?? NO_BALLOT, ballot)
+/** Returns the highest bound that any of the lists has for each peer. */
+export function highestBounds(lists: readonly Bounds[]): Bounds {
+  const all: Bounds = {}
+  for (const [peer, ballot] of lists.flatMap(Object.entries)) all[peer] = higher(all[peer] ?? NO_BALLOT, ballot)
   return all
 }

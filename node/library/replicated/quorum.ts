@@ -1,6 +1,10 @@
 /** Collects responses from the members of a group until a majority is reached (SPEC E1). */
+import { CallError } from '../../../src/errors.ts'
 
 export const majorityOf = (members: number): number => Math.floor(members / 2) + 1
+
+export const noMajority = ([cause]: readonly unknown[]): CallError =>
+  new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', { cause })
 
 export interface Poll<T> {
   good: T[]

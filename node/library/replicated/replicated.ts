@@ -110,7 +110,7 @@ export abstract class Replicated<State = any> implements HostedObject {
       {
         prepare: (cell, ballot) => ask({ ask: 'prepare', cell, ballot }),
         accept: (cell, ballot, entry) => ask({ ask: 'accept', cell, ballot, entry }),
-        read: (cell) => askAll(context, (peer) => this.#askPeer(peer, { ask: 'read', cell }))
+        read: (cell) => this.#askAll({ ask: 'read', cell })
       },
       absentEntry
     )
@@ -199,9 +199,7 @@ export abstract class Replicated<State = any> implements HostedObject {
    * result is empty. The listing is not a snapshot, because each key is read separately.
    */
   protected async list(query: KeyQuery = {}): Promise<[key: string, value: State][]> {
-    return this.#values.list(query, (page) =>
-      askAll(this.context, (peer) => this.#askPeer(peer, { ask: 'page', query: page }))
-    )
+    return this.#values.list(query, (page) => this.#askAll({ ask: 'page', query: page }))
   }
 
   /**
@@ -210,11 +208,10 @@ export abstract class Replicated<State = any> implements HostedObject {
    * `after`.
    */
   protected async changes(query: ChangesQuery = {}): Promise<Changes<State>> {
-    const ask = (question: Question) => askAll(this.context, (peer) => this.#askPeer(peer, question))
     return this.#values.changes(query, {
       members: () => membersOf(this.context),
-      askNews: (query) => ask({ ask: 'news', query }),
-      askRows: (cells) => ask({ ask: 'rows', cells }),
+      askNews: (query) => this.#askAll({ ask: 'news', query }),
+      askRows: (cells) => this.#askAll({ ask: 'rows', cells }),
       pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms))
     })
   }
@@ -249,6 +246,10 @@ export abstract class Replicated<State = any> implements HostedObject {
     if (peer === this.context.peer) return this.replicaLook(question)
     const target = { to: { peer }, timeoutMs }
     return this.context.call(this.#className, 'replicaLook', [question as unknown as Value], target)
+  }
+
+  #askAll(question: Question): Promise<any>[] {
+    return askAll(this.context, (peer) => this.#askPeer(peer, question))
   }
 
   #port(): MemberPort<StoredEntry> {

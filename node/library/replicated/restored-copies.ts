@@ -5,7 +5,7 @@
 import type { KeyValueStore } from '../../../src/versions/author-api.ts'
 import type { Entry, Row } from './acceptor.ts'
 import { type Ballot, higher, NO_BALLOT } from './ballot.ts'
-import type { Bounds, MemberCells } from './member.ts'
+import { highestBounds, type MemberCells } from './member.ts'
 import { groupsIn, StateCells } from './state-cells.ts'
 
 /**
@@ -36,9 +36,7 @@ export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly Mem
       own.put(cell, heard)
       taken += 1
     }
-  const bounds: Bounds = {}
-  for (const { bounds: known } of all)
-    for (const [peer, ballot] of Object.entries(known)) bounds[peer] = higher(bounds[peer] ?? NO_BALLOT, ballot)
+  const bounds = highestBounds(all.map((one) => one.bounds))
   // Reserve a ballot at least as high as any that a member has promised or accepted according to the backups.
   const told: Ballot[] = [...all.map(({ reserved }) => reserved), ...Object.values(bounds)]
   own.keep(bounds)

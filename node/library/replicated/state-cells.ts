@@ -1,6 +1,6 @@
 /** Stores the rows of a replicated class in the host's key-value store, whose transactions make each vote durable. */
 import type { KeyValueStore, Value } from '../../../src/versions/author-api.ts'
-import { checkUnreserved } from '../../../src/versions/state-store.ts'
+import { checkUnreserved, withWriteCheck } from '../../../src/versions/state-store.ts'
 import type { Entry, Row } from './acceptor.ts'
 import { type Ballot, NO_BALLOT } from './ballot.ts'
 import type { Bounds, MemberCells, Stage } from './member.ts'
@@ -13,9 +13,11 @@ const STAGES = `${PREFIX}stage/`
 /** The group name for a node without a group. No real group has an empty name. */
 const ALONE = ''
 
+const spacesIn = (state: KeyValueStore): string[] =>
+  [...state.entries({ prefix: STAGES })].map(([key]) => key.slice(STAGES.length))
+
 /** Returns the groups for which an object has stored state. */
-export const groupsIn = (state: KeyValueStore): string[] =>
-  [...state.entries({ prefix: STAGES })].map(([key]) => key.slice(STAGES.length)).filter((space) => space !== ALONE)
+export const groupsIn = (state: KeyValueStore): string[] => spacesIn(state).filter((space) => space !== ALONE)
 
 /** Whether a key holds replication data rather than the author's own data. */
 export const isOfGroups = (key: string): boolean => key.startsWith(PREFIX)
@@ -27,18 +29,11 @@ const RESERVED_PREFIXES = ['row', 'stage', 'reserved', 'bounds'].map((part) => `
  * relies on.
  */
 export function withoutReservedKeys(state: KeyValueStore): KeyValueStore {
-  const checked = (key: string): string => {
+  return withWriteCheck(state, (key) => {
     checkUnreserved(key)
     const prefix = RESERVED_PREFIXES.find((one) => String(key).startsWith(one))
-    if (prefix === undefined) return key
-    throw new TypeError(`keys that begin with '${prefix}' are reserved; choose another key`)
-  }
-  return {
-    get: (key) => state.get(key),
-    put: (key, value) => state.put(checked(key), value),
-    delete: (key) => state.delete(checked(key)),
-    entries: (options) => state.entries(options)
-  }
+    if (prefix !== undefined) throw new TypeError(`keys that begin with '${prefix}' are reserved; choose another key`)
+  })
 }
 
 /**
@@ -65,8 +60,7 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
 
   /** Returns the other groups for which this node has stored state. Null stands for state from a time when the node had no group. */
   others(): (string | null)[] {
-    return [...this.#state.entries({ prefix: STAGES })]
-      .map(([key]) => key.slice(STAGES.length))
+    return spacesIn(this.#state)
       .filter((space) => space !== this.#space)
       .map((space) => (space === ALONE ? null : space))
   }

@@ -14,13 +14,13 @@ import { interceptionsOf } from '../../../src/spec/check.ts'
 import { Coverage } from '../../../src/spec/coverage.ts'
 import { checkEffects, emits } from '../../../src/spec/effects.ts'
 import {
-  type Bounds,
   crashAnywhere,
   cutAnywhere,
   simulateAnywhere,
   togetherAnywhere,
-  tryAll,
-  upgradeAnywhere
+  tryWithin,
+  upgradeAnywhere,
+  type Weave
 } from '../../../src/spec/histories.ts'
 import { findBreaches } from '../../../src/spec/laws.ts'
 import { MemoryStage } from '../../../src/spec/memory-stage.ts'
@@ -74,7 +74,11 @@ async function declared(directory: string, path: string) {
   return { ...readStatics(path, { methods, calls, intercepts, implemented }), module }
 }
 
-type Weave = Parameters<typeof tryAll>[2]
+/** The maximum number of mutators in a history, and how many values to use from each domain of interchangeable values. */
+interface Bounds {
+  mutators: number
+  alike?: number
+}
 export type Pass = readonly [weave: Weave, bounds: Bounds]
 
 /**
@@ -156,8 +160,10 @@ export async function verdictOf(
   const coverage = new Coverage(bench.spec)
   const everything = { before: mutatorsOf(bench.spec.old), after: mutatorsOf(bench.spec.new) }
   let violation: Violation | undefined
-  for (const [weave, bounds] of passes) {
-    violation ??= await tryAll(bench, bounds, weave, coverage)
+  for (const [weave, { mutators, alike }] of passes) {
+    // With an unlimited budget, every history is tried.
+    const budget = { calls: Number.POSITIVE_INFINITY, least: 0, most: mutators, alike, seed: 0, growth: 1 }
+    violation ??= (await tryWithin(bench, budget, weave, coverage)).violation
   }
   for (const phase of ['before', 'after'] as const)
     if (effects && emits(code, phase)) violation ??= await checkEffects(bench.spec, code, phase, stacked, coverage)
