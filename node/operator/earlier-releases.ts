@@ -1,7 +1,7 @@
 /** Interprets the wait reasons in records from peers that run earlier releases (SPEC J3). */
 import { findPhrase } from '../../src/earlier-releases.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
-import { withoutDeadline } from '../../src/schedule/verdict.ts'
+import { withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 
 /**
  * Returns the kind of an object's wait. Earlier releases give no kind for a missing `--allow`, so it is inferred from the text

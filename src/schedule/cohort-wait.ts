@@ -5,6 +5,7 @@
  */
 import { formatCount, peersInReason } from '../format.ts'
 import { formatDuration, formatTime } from './duration.ts'
+import { withoutDeadline } from './earlier-releases.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
 import { type Condition, MILLION } from './schedule.ts'
 import {
@@ -15,8 +16,7 @@ import {
   type Progress,
   type Verdict,
   type Wait,
-  without,
-  withoutDeadline
+  without
 } from './verdict.ts'
 
 /** Once half of a cohort runs the version, the members that have not upgraded yet can delay the rollout by this much in total. */

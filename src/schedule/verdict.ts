@@ -76,17 +76,6 @@ export const wait = (kind: Reason['kind'], progress: Progress, sentence: string,
   inMs
 })
 
-/** Removes the suffix that `deadline` adds to a reason, in the wording of this release or of an earlier release. */
-export const withoutDeadline = (sentence: string): string =>
-  sentence.replace(/; (until \S+ at the latest|at the latest in \w+|from \S+ on peers go one by one all the same)$/, '')
-
-/**
- * The time at which a wait is expected to end, for display only. A record has no field for it, so it is read from the reason.
- * Upper bounds ("at the latest") are not expectations, and are left out.
- */
-export const expectedEnd = (sentence: string): string | undefined =>
-  /\d{4}-\d\d-\d\dT[\d:]+Z(?! at the latest)/.exec(withoutDeadline(sentence))?.[0]
-
 export const earlier = (a: number | undefined, b: number | undefined): number | undefined =>
   a === undefined ? b : b === undefined ? a : Math.min(a, b)
 

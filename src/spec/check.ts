@@ -56,7 +56,17 @@ export interface Effort {
   known?: readonly (readonly Step[])[]
 }
 
+/**
+ * How a pass chooses its histories and where it runs them:
+ * - `replayed`: It runs the histories that failed in an earlier check.
+ * - `exhaustive`: It runs all histories up to some length.
+ * - `reduced`: It repeats an exhaustive pass with fewer argument values, which allows longer histories.
+ * - `random`, `processes`, `group`: It runs random histories on one node, in real processes, or on a group.
+ */
+export type PassKind = 'replayed' | 'exhaustive' | 'reduced' | 'random' | 'processes' | 'group'
+
 export interface PassReport {
+  kind: PassKind
   name: string
   /** The maximum number of mutators in a history, or null for random histories. */
   mutators: number | null
@@ -193,7 +203,7 @@ class Check {
       new Work(Math.max(calls * LAWS_SHARE, MIN_LAWS)),
       interceptionsOf(this.#code)
     )
-    if (known.length > 0) await this.#pass(FAILED_BEFORE, 0, () => this.#replay(known))
+    if (known.length > 0) await this.#pass('replayed', FAILED_BEFORE, 0, () => this.#replay(known))
     if (!this.#isViolated) {
       await this.#exhaustive()
       await this.#onCallers()
@@ -234,13 +244,19 @@ class Check {
     return this.#isViolated ? EFFORT_AFTER_VIOLATION : 1
   }
 
-  async #pass(name: string, progress: number, run: () => Promise<Partial<Tried> | undefined>): Promise<void> {
+  async #pass(
+    kind: PassKind,
+    name: string,
+    progress: number,
+    run: () => Promise<Partial<Tried> | undefined>
+  ): Promise<void> {
     this.#progress(name, progress)
     const coverage = this.#coverage
     const [calls, histories] = [coverage.calls, coverage.histories]
     coverage.longest = 0
     const { mutators = null, share = 1, violation = null } = (await run()) ?? {}
     this.passes.push({
+      kind,
       name,
       mutators,
       share,
@@ -269,7 +285,8 @@ class Check {
     for (const { name, weave, share, least, most, alike } of PASSES) {
       const progress = begun * EXHAUSTIVE
       begun += share
-      if (weave === upgradeAnywhere && alike !== undefined && !hasAlike(this.#spec)) continue
+      const kind = weave === upgradeAnywhere && alike !== undefined ? 'reduced' : 'exhaustive'
+      if (kind === 'reduced' && !hasAlike(this.#spec)) continue
       if (weave === simulateAnywhere && !this.#setup.future) continue
       if (weave === unansweredAnywhere && this.#spec.others === undefined) continue
       if (weave === elapseAnywhere && !this.#isTimed) continue
@@ -281,7 +298,7 @@ class Check {
         seed,
         growth: estimateGrowth(this.#spec, alike)
       }
-      await this.#pass(name, progress, () => tryWithin(this.#setup, budget, weave, this.#coverage))
+      await this.#pass(kind, name, progress, () => tryWithin(this.#setup, budget, weave, this.#coverage))
     }
   }
 
@@ -290,7 +307,7 @@ class Check {
     const { seed, calls } = this.#effort
     const callers = { ...this.#setup, stage: callersStage(this.#code, this.#stages.main) }
     const budget = { calls: calls * CALLERS_SHARE, least: 1, most: 4, seed, growth: estimateGrowth(this.#spec) }
-    await this.#pass("stateless adapters on their callers' nodes", EXHAUSTIVE, () =>
+    await this.#pass('exhaustive', "stateless adapters on their callers' nodes", EXHAUSTIVE, () =>
       tryWithin(callers, budget, upgradeAnywhere, this.#coverage)
     )
   }
@@ -300,7 +317,7 @@ class Check {
     for (const phase of ['before', 'after'] as const) {
       if (stacked === undefined || !emits(this.#code, phase)) continue
       const name = `the effects that the ${phase === 'before' ? 'future' : 'past'} adapter reports`
-      await this.#pass(name, EXHAUSTIVE, async () => ({
+      await this.#pass('exhaustive', name, EXHAUSTIVE, async () => ({
         mutators: 2,
         violation: await checkEffects(this.#spec, this.#code, phase, stacked, this.#coverage)
       }))
@@ -321,7 +338,7 @@ class Check {
       held: pausedShare(this.#code),
       durationsMs: this.#spec.durationsMs
     }
-    await this.#pass('random histories', EXHAUSTIVE, async () => ({
+    await this.#pass('random', 'random histories', EXHAUSTIVE, async () => ({
       violation: await tryRandom(this.#setup, random, this.#coverage)
     }))
     const { processes } = this.#stages
@@ -330,7 +347,7 @@ class Check {
     // Real processes use the real clock, so data could expire in the code but not in the model.
     if (this.#spec.durationsMs !== undefined) return
     const few = { seed, histories: killed, calls: 8, restarts: 10 }
-    await this.#pass('random histories in processes that are killed', 0.9, async () => ({
+    await this.#pass('processes', 'random histories in processes that are killed', 0.9, async () => ({
       violation: await tryRandom({ ...this.#setup, stage: processes }, few, this.#coverage)
     }))
   }
@@ -342,7 +359,7 @@ class Check {
     const { seed, histories } = this.#effort
     const { durationsMs } = this.#spec
     const few = { seed, histories: Math.ceil(histories * GROUPS_SHARE), calls: GROUP_STEPS, restarts: 0, durationsMs }
-    await this.#pass(IN_GROUPS, 0.95, async () => ({
+    await this.#pass('group', IN_GROUPS, 0.95, async () => ({
       violation: await tryInGroups({ ...this.#setup, stage }, few, this.#coverage)
     }))
   }

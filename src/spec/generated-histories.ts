@@ -193,7 +193,7 @@ export class HistoryGenerator {
     const response = await perform(this.#peer, step, 0)
     this.#isOver = isFinal(step, response)
     if (response.kind === 'value') this.#arguments.learn(response.value)
-    const isConversion = response.kind === 'none' && /conversion$/i.test(response.obstacle)
+    const isConversion = response.kind === 'none' && ['conversion', 'badConversion'].includes(response.obstacle)
     // Omit a call that got no response. The call had no effect on this peer, so the comparison would have to stop early if
     // another peer executed it.
     if (step.do === 'call' && response.kind === 'none' && !isConversion) return this.#options.leftOut(step, response)

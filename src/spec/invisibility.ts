@@ -92,6 +92,8 @@ interface Tally {
   obstacle?: string
   /** The reason why the method's responses cannot be compared, once one is known. */
   gap?: string
+  /** Whether the method is no longer called, because it was excluded or one of its calls did not return. */
+  isSkipped: boolean
   /** The type mismatches that have already been examined, or that also occur without an upgrade. */
   misfits: Set<string>
 }
@@ -126,7 +128,13 @@ class Search {
     for (const { version, methods } of init.setup.versions)
       for (const method of methods) {
         const gap = init.excluded.get(`${method.name}@${version}`)
-        this.#tallies.set(method, { compared: 0, returned: 0, misfits: new Set(), ...(gap && { gap }) })
+        this.#tallies.set(method, {
+          compared: 0,
+          returned: 0,
+          misfits: new Set(),
+          isSkipped: gap !== undefined,
+          ...(gap && { gap })
+        })
       }
   }
 
@@ -158,8 +166,7 @@ class Search {
   }
 
   #isCallable(method: ChainMethod): boolean {
-    const { gap } = this.tallyOf(method)
-    return gap === undefined || (gap !== OBSTACLES.waits && ![...this.#init.excluded.values()].includes(gap))
+    return !this.tallyOf(method).isSkipped
   }
 
   #generate(options: Pick<HistoryOptions, 'first' | 'last' | 'mayBeUnusual'>): Promise<GeneratedHistory> {
@@ -179,7 +186,9 @@ class Search {
     if (response.kind !== 'none') return
     const tally = this.tallyOf(method)
     tally.obstacle = OBSTACLES[response.obstacle]
-    if (response.obstacle === 'waits') tally.gap = OBSTACLES.waits
+    if (response.obstacle !== 'waits') return
+    tally.gap = OBSTACLES.waits
+    tally.isSkipped = true
   }
 
   #report(finding: Finding | undefined): void {

@@ -46,7 +46,7 @@ import {
   type Step,
   type Violation
 } from './steps.ts'
-import { AN_EXCEPTION, hasOtherName, judgeUnstated } from './unstated.ts'
+import { hasOtherName, judgeUnstated } from './unstated.ts'
 import { isExplained } from './violation-kind.ts'
 
 export interface JudgeOptions {
@@ -454,9 +454,14 @@ class Run {
     const steps = this.lines.map((line) => line.step)
     const remedy = remedyOf(this.#setup, steps, step, outcome, got)
     const names = this.#worlds[0]!.names
-    const expected = 'throws' in outcome ? AN_EXCEPTION + outcome.throws : translate(outcomeKey(outcome), names)
+    const expected = 'throws' in outcome ? `an exception: ${outcome.throws}` : translate(outcomeKey(outcome), names)
     const called = formatCall(this.#setup, step)
-    const common = { lines: this.lines, expected, ...(remedy !== undefined && { remedy }) }
+    const common = {
+      lines: this.lines,
+      expected,
+      ...('throws' in outcome && { mustThrow: true as const }),
+      ...(remedy !== undefined && { remedy })
+    }
     if ('refused' in outcome) {
       const text = `${called} must be refused here according to the specification, but returned ${answerKey(got)}`
       return { ...common, rule: 'disallow', text }

@@ -33,13 +33,36 @@ import { Work } from './work.ts'
 
 export type Law = 'invariant' | 'mapping' | 'shadow' | 'undetermined'
 
-export interface Breach {
-  law: Law
-  /** A one-sentence description of the breach. */
+/** The ways in which a specification can be inconsistent, each with the law that it breaks. */
+const LAWS = {
+  'invariant-fails': 'invariant',
+  'mapping-is-partial': 'mapping',
+  'mapping-breaks-invariant': 'mapping',
+  'mapping-contradicts-shadow': 'mapping',
+  'mapping-contradicts-elapse': 'mapping',
+  'shadow-breaks-invariant': 'shadow',
+  'shadow-is-unreachable': 'shadow',
+  'witness-has-unknown-mutator': 'shadow',
+  'witness-contradicts-shadow': 'shadow',
+  'result-is-undetermined': 'undetermined'
+} as const satisfies Record<string, Law>
+
+interface Fault {
+  kind: keyof typeof LAWS
+  /** The method that is at fault, or null if the fault does not concern a single method. */
+  method: string | null
+  /** A description of the fault and of how to fix it. */
   text: string
+}
+
+export interface Breach extends Fault {
+  law: Law
   /** The calls that lead to the state in which the law is broken. */
   calls: readonly (Call | ElapseStep)[]
 }
+
+/** Returns a key that is the same for all occurrences of one fault, whatever the state and the arguments. */
+export const faultKey = ({ kind, method }: Fault): string => `${kind} ${method}`
 
 /** The maximum number of state pairs to check. Specifications with small domains have fewer. */
 const MAX_PAIRS = 2_000
@@ -110,7 +133,7 @@ export interface Examined {
   notes: string[]
 }
 
-/** Returns the first breach of each law by each method. Breaches that merely follow from a broken invariant are omitted. */
+/** Returns the first breach of each kind by each method. Breaches that merely follow from a broken invariant are omitted. */
 export const findBreaches = (spec: Specification): Breach[] => examine(spec).breaches
 
 export function examine(spec: Specification, work = new Work(), sight: Simulated = BOTH): Examined {
@@ -120,9 +143,8 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
     spec,
     work,
     sight,
-    note: (breach) => {
-      const key = `${breach.law} ${breach.text.split(/[:(]/)[0]}`
-      if (!found.has(key)) found.set(key, breach)
+    note: (fault, calls) => {
+      if (!found.has(faultKey(fault))) found.set(faultKey(fault), { law: LAWS[fault.kind], ...fault, calls })
     },
     open: notes
   }
@@ -136,16 +158,12 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
       work.spend(KNOWN_STEP)
       examined += 1
       if (!holds(spec, place)) {
-        examiner.note({
-          law: 'invariant',
-          text: `the invariant does not hold: ${said(place.pair)}; ${invariantFix(spec)}`,
-          calls
-        })
+        const text = `the invariant does not hold: ${formatPair(place.pair)}; ${invariantFix(spec)}`
+        examiner.note({ kind: 'invariant-fails', method: null, text }, calls)
         continue
       }
       // Future simulation objects start before the node upgrades, so the mapping does not have to cover later states.
-      if (phase === 'before')
-        for (const text of mappingFaults(examiner, place)) examiner.note({ law: 'mapping', text, calls })
+      if (phase === 'before') for (const fault of mappingFaults(examiner, place)) examiner.note(fault, calls)
       checkCalls(examiner, one)
     }
   })
@@ -161,7 +179,7 @@ interface Examiner {
   spec: Specification
   work: Work
   sight: Simulated
-  note(breach: Breach): void
+  note(fault: Fault, calls: Breach['calls']): void
   /** The methods whose shadow could not be verified, each with a note. The note is null if the search ran out of budget. */
   open: Map<string, string | null>
 }
@@ -178,46 +196,55 @@ const holds = memoize((spec: Specification, { pair }: NumberedPair) =>
 
 const invariantFix = ({ invariant }: Specification): string =>
   invariant === isSameState
-    ? 'without "mapping" both states must be equal: write a mapping and shadows, or name the method in "corrects"'
+    ? 'without "mapping" both states must be equal, so write a mapping and shadows, or list the method in "corrects"'
     : 'correct the shadow, or weaken "invariant"'
 
-const said = (pair: Pair): string => `old ${keyOf(pair.old)}, new ${keyOf(pair.next)}`
-const written = ({ method, args }: Call): string => `${method}(${args.map(keyOf).join(', ')})`
+const formatPair = (pair: Pair): string => `old ${keyOf(pair.old)}, new ${keyOf(pair.next)}`
+const formatCall = ({ method, args }: Call): string => `${method}(${args.map(keyOf).join(', ')})`
 
-const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair): string[] => {
+const START_IS_VISIBLE =
+  'callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable'
+
+const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair): Fault[] => {
   const mapped = mappedBy(spec, pair.old)
-  if ('lacks' in mapped) return [`the mapping is not defined for every state: ${mapped.lacks}`]
-  const faults: string[] = []
-  if (!spec.invariant(pair.old, mapped.next))
-    faults.push(
-      `the mapping violates the invariant: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}; correct "mapping", or weaken "invariant"`
-    )
+  if ('lacks' in mapped) {
+    const text = `the mapping is not defined for every state: ${mapped.lacks}`
+    return [{ kind: 'mapping-is-partial', method: null, text }]
+  }
+  const faults: Fault[] = []
+  if (!spec.invariant(pair.old, mapped.next)) {
+    const text = `the mapping violates the invariant: old ${keyOf(pair.old)} gives ${keyOf(mapped.next)}; correct "mapping", or weaken "invariant"`
+    faults.push({ kind: 'mapping-breaks-invariant', method: null, text })
+  }
   if (spec.fromNowOn === true) return faults
-  const pairs = pairsOf(spec)
+  const start = { old: pair.old, next: mapped.next }
   for (const call of smallCalls(spec, 'old', 'mutator')) {
     work.spend()
-    const { old, next } = after(spec, { old: pair.old, next: mapped.next }, call)
-    const again = mappedBy(spec, old)
-    // If the mapping fails for this state, the failure is reported when the state itself is examined.
-    if ('lacks' in again) continue
-    const [one, other] = [pairs.placeOf({ old, next: again.next }), pairs.placeOf({ old, next })]
-    if (one === other || !differInCalls(spec, one, other, work)) continue
-    faults.push(
-      `the mapping and the shadow of ${call.method} disagree: after ${written(call)} on ${keyOf(pair.old)} the mapping gives ${keyOf(again.next)}, but the shadow gives ${keyOf(next)}; callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable`
-    )
+    const later = after(spec, start, call)
+    const again = findOtherMapping(spec, later, work)
+    if (again === undefined) continue
+    const text = `the mapping and the shadow of ${call.method} disagree: after ${formatCall(call)} on ${keyOf(pair.old)} the mapping gives ${again}, but the shadow gives ${keyOf(later.next)}; ${START_IS_VISIBLE}`
+    faults.push({ kind: 'mapping-contradicts-shadow', method: call.method, text })
   }
   for (const ms of spec.durationsMs ?? []) {
-    const later = elapsed(spec, { old: pair.old, next: mapped.next }, ms)
-    const again = mappedBy(spec, later.old)
-    if ('lacks' in again) continue
-    const [one, other] = [pairs.placeOf({ old: later.old, next: again.next }), pairs.placeOf(later)]
-    if (one === other || !differInCalls(spec, one, other, work)) continue
-    faults.push(
-      `the mapping and "elapse" disagree: ${ms} ms after ${keyOf(pair.old)} the mapping gives ${keyOf(again.next)}, but "elapse" of the new type gives ${keyOf(later.next)}; callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable`
-    )
+    const later = elapsed(spec, start, ms)
+    const again = findOtherMapping(spec, later, work)
+    if (again === undefined) continue
+    const text = `the mapping and "elapse" disagree: ${ms} ms after ${keyOf(pair.old)} the mapping gives ${again}, but "elapse" of the new type gives ${keyOf(later.next)}; ${START_IS_VISIBLE}`
+    faults.push({ kind: 'mapping-contradicts-elapse', method: null, text })
   }
   return faults
 })
+
+/** Maps the pair's old state. Returns the result as a string if callers could tell it from the pair's new state. */
+function findOtherMapping(spec: Specification, pair: Pair, work: Work): string | undefined {
+  const mapped = mappedBy(spec, pair.old)
+  // If the mapping fails for this state, the failure is reported when the state itself is examined.
+  if ('lacks' in mapped) return undefined
+  const pairs = pairsOf(spec)
+  const [one, other] = [pairs.placeOf({ old: pair.old, next: mapped.next }), pairs.placeOf(pair)]
+  return one !== other && differInCalls(spec, one, other, work) ? keyOf(mapped.next) : undefined
+}
 
 function mappedBy(spec: Specification, old: unknown): { next: unknown } | { lacks: string } {
   try {
@@ -239,29 +266,36 @@ function checkCalls(examiner: Examiner, { place, phase, calls }: Reached): void 
         // For a method in `corrects`, the other version's model applies in this phase, and that model is checked separately.
         if (inForce(spec, phase, call) !== call) continue
         const move = pairsOf(spec).move(place, call, work)
-        if (kind === 'mutator')
-          for (const text of shadowFaults(examiner, move)) note({ law: 'shadow', text, calls: [...calls, move.given] })
+        if (kind === 'mutator') for (const fault of shadowFaults(examiner, move)) note(fault, [...calls, move.given])
         if (move.outcome !== 'undetermined') continue
-        const text = `${call.method} depends on an undetermined state: ${written(move.given)} with ${said(place.pair)}; disallow it there (${phase})`
-        note({ law: 'undetermined', text, calls })
+        const text = `${call.method} depends on an undetermined state: ${formatCall(move.given)} with ${formatPair(place.pair)}; refuse the call in that state with disallows.${phase}`
+        note({ kind: 'result-is-undetermined', method: call.method, text }, calls)
       }
     }
   }
 }
 
-const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): string[] => {
+const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): Fault[] => {
   const { spec, work, open } = examiner
-  const faults = holds(spec, to)
-    ? []
-    : [`${written(given)} and its shadow break the invariant: ${said(to.pair)}; ${invariantFix(spec)}`]
+  const faults: Fault[] = []
+  const add = (kind: Fault['kind'], text: string) => faults.push({ kind, method: given.method, text })
+  if (!holds(spec, to))
+    add(
+      'shadow-breaks-invariant',
+      `${formatCall(given)} and its shadow break the invariant: ${formatPair(to.pair)}; ${invariantFix(spec)}`
+    )
   const [other, state] = given.side === 'old' ? (['new', 'next'] as const) : (['old', 'old'] as const)
   const key = `${other} ${given.method}`
   if (isUndetermined(to[state]) || isForeign(spec, other, given) || open.has(key)) return faults
   const named = witnessed(spec, other, given, from.pair)
   if (named !== undefined && 'lacks' in named)
-    faults.push(`the witness of ${given.method} names ${named.lacks}, which is not a mutator of the other type`)
+    add(
+      'witness-has-unknown-mutator',
+      `the witness of ${given.method} calls ${named.lacks}, which is not a mutator of the other type`
+    )
   else if (named !== undefined && differInType(spec, other, named.state, to.pair[state], work))
-    faults.push(
+    add(
+      'witness-contradicts-shadow',
       `the witness of ${given.method} is wrong: its calls lead from ${from[state]} to ${keyOf(named.state)}, but the shadow leads to ${to[state]}`
     )
   if (named !== undefined) return faults
@@ -274,8 +308,9 @@ const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): st
   if (!part.within(search)) open.set(key, null)
   work.join(part)
   if ((found as Found | null) === 'none')
-    faults.push(
-      `the shadow of ${given.method} has an effect that the other type cannot produce: no calls lead from ${from[state]} to ${to[state]}; write another effect, refuse the call (disallows), or write witness: 'none' if callers of that type have to expect it`
+    add(
+      'shadow-is-unreachable',
+      `the shadow of ${given.method} has an effect that the other type cannot produce: no calls lead from ${from[state]} to ${to[state]}; write another effect, refuse the call (disallows), or write witness: 'none' if callers of that type must accept such states`
     )
   if ((found as Found | null) === 'unknown')
     open.set(

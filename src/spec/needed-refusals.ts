@@ -10,7 +10,7 @@ import { getOrInsert } from '../get-or-insert.ts'
 import { isAlike } from './accepted-answers.ts'
 import { keyOf } from './deep-equality.ts'
 import { differInType } from './equivalence.ts'
-import { examine, reach } from './laws.ts'
+import { examine, faultKey, reach } from './laws.ts'
 import {
   allSmallCalls,
   begun,
@@ -294,7 +294,7 @@ function* droppableOf(spec: Specification, sight: Interceptions, work: Work): Ge
 
 /** Yields an identifier for each fault of a specification. It is lazy because callers often need only the first. */
 function* faultsOf(spec: Specification, sight: Interceptions, work: Work): Generator<string> {
-  for (const one of examine(spec, work, sight).breaches) yield `${one.law} ${one.text.split(':')[0]}`
+  for (const one of examine(spec, work, sight).breaches) yield faultKey(one)
   for (const one of findUndecided(spec, sight, work)) yield `${one.phase} ${one.method}`
 }
 

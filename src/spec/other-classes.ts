@@ -8,6 +8,16 @@ import type { OutwardCall } from '../versions/chain-interface.ts'
 import type { OtherClasses } from './specification.ts'
 import type { Hooks } from './stage.ts'
 
+/** Thrown when the code calls a method for which the specification has no stub. */
+class MissingStub extends Error {}
+
+/** Whether an error was caused, directly or not, by a call that has no stub. */
+export function lacksStub(error: unknown): boolean {
+  const causes = new Set([error])
+  for (const one of causes) if (one instanceof Error) causes.add(one.cause)
+  return [...causes].some((one) => one instanceof MissingStub)
+}
+
 type Asked = Pick<OutwardCall, 'class' | 'version' | 'method'> & { args: readonly Value[] }
 
 /** Calls the stub for another class's method. @throws CallError Unavailable if the check has chosen this call to fail */
@@ -15,7 +25,9 @@ export function answerOfOther(others: OtherClasses = {}, asked: Asked, { isAnswe
   const { class: name, version, method, args } = asked
   const answer = others[name]?.[version]?.[method]
   if (answer === undefined)
-    throw new Error(`the check has no stub for ${name}@${version}.${method}; add one to "others" in the specification`)
+    throw new MissingStub(
+      `the check has no stub for ${name}@${version}.${method}; add one to "others" in the specification`
+    )
   if (isAnswered?.() === false) throw new CallError('Unavailable', `the check dropped the call to ${name}.${method}`)
   return answer(...args) ?? null
 }

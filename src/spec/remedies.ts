@@ -45,7 +45,7 @@ export function remedyOf(
     'value' in wanted && 'value' in got ? remedyOfAnswer(setup, call, wanted.value, got.value) : undefined
   if (ofAnswer !== undefined || 'refused' in wanted || 'refused' in got) return ofAnswer
   // The error message already says which stub is missing from "others".
-  if ('failed' in got && got.text.includes('"others"')) return undefined
+  if ('failed' in got && got.lacksStub) return undefined
   const isOld = (step: Step) =>
     step.do !== 'upgrade' && step.do !== 'simulate' && callsOf(step).every(({ side }) => side === 'old')
   return steps.every(isOld)

@@ -4,6 +4,7 @@
  */
 import { argumentText } from './deep-equality.ts'
 import { type Call, methodOf, type Outcome, outcomeKey, type Side } from './model.ts'
+import { lacksStub } from './other-classes.ts'
 import type { Domain, Specification } from './specification.ts'
 import type { Stage, Subject } from './stage.ts'
 
@@ -57,6 +58,8 @@ export interface Violation {
   lines: Line[]
   /** The result that the last call should have had. */
   expected: string
+  /** Set if the last call should have thrown. */
+  mustThrow?: true
   text: string
   /** Advice on how to change the specification if the code's behaviour is intended. */
   remedy?: string
@@ -75,7 +78,9 @@ export interface CheckSetup {
 }
 
 /** The outcome of a call to the real code: a value, a refusal, or some other error. */
-export type Answer = Exclude<Outcome, { throws: string }> | { readonly failed: string; readonly text: string }
+export type Answer =
+  | Exclude<Outcome, { throws: string }>
+  | { readonly failed: string; readonly text: string; readonly lacksStub: boolean }
 
 export const callStep = (call: Call): CallStep => ({ do: 'call', ...call })
 export const versionOf = ({ from, to }: Pick<CheckSetup, 'from' | 'to'>, side: Side): number =>
@@ -91,7 +96,7 @@ export async function answerOf(subject: Pick<Subject, 'call'>, setup: CheckSetup
     // Report the underlying error if a link forwarded the call to a type that lacks the method, or if the current object
     // refused the call. In both cases the call is not served.
     const hidden = (cause as Error | undefined)?.name ?? ''
-    return { failed: HIDDEN.has(hidden) ? hidden : name, text: message }
+    return { failed: HIDDEN.has(hidden) ? hidden : name, text: message, lacksStub: lacksStub(error) }
   }
 }
 

@@ -27,9 +27,6 @@ interface PlayOptions {
 /** Runs a history and returns its first deviation from the model. */
 type Play = (setup: CheckSetup, steps: readonly Step[], options: PlayOptions) => Promise<Violation | undefined>
 
-/** The prefix of a violation's `expected` when the model throws. */
-export const AN_EXCEPTION = 'an exception: '
-
 /**
  * The methods whose error names differ from the model's even when they run on the class of their own version. The author
  * evidently did not intend these names to be compared.
@@ -68,8 +65,8 @@ export async function judgeUnstated(
   return alone === undefined || (await play(setup, alone, { draft: true })) !== undefined ? undefined : found
 }
 
-const isOtherException = ({ lines, expected }: Violation): boolean =>
-  lines.at(-1)!.got === THROWN && expected.startsWith(AN_EXCEPTION)
+const isOtherException = ({ lines, mustThrow }: Violation): boolean =>
+  lines.at(-1)!.got === THROWN && mustThrow === true
 
 /**
  * Whether the class of the caller's version throws the error name that the model expects. Returns undefined if this history

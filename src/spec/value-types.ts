@@ -53,18 +53,20 @@ const IS_OF_KIND: Readonly<Record<string, (value: unknown) => boolean>> = {
   object: isRecord
 }
 
+const WHOLE_RESPONSE = 'the response'
+
 /** Describes how a value fails to match a type, or returns undefined if it matches. Extra fields are allowed. */
-export function misfitOf(value: unknown, type: ValueType, path = 'the response'): Misfit | undefined {
+export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE): Misfit | undefined {
   const wrong = (problem: string): Misfit => ({ text: `${path} ${problem}`, isMissingField: false })
   if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of the type ${type.kind}`)
-  const inside = (name: string): string => (path === 'the response' ? `the field ${name}` : `${path}.${name}`)
+  const inside = (name: string): string => (path === WHOLE_RESPONSE ? `the field ${name}` : `${path}.${name}`)
   switch (type.kind) {
     case 'literal':
       // Callers receive null when a method returns undefined.
       return (value ?? null) === (type.value ?? null) ? undefined : wrong(`is not ${JSON.stringify(type.value)}`)
     case 'list':
       return firstOf(value as unknown[], (item) =>
-        misfitOf(item, type.of, path === 'the response' ? path : `${path}[]`)
+        misfitOf(item, type.of, path === WHOLE_RESPONSE ? path : `${path}[]`)
       )
     case 'tuple':
       return firstOf([...type.items.entries()], ([at, { type, isOptional }]) => {

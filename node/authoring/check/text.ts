@@ -60,13 +60,13 @@ const wholeLength = ({ mutators, share }: PassReport): number | null =>
 const mutatorsText = (count: number): string => `up to ${formatCount(count, 'mutator')}`
 
 function passLine(pass: PassReport, stage: string): string {
-  const { name, mutators, share, histories, calls, longest, violation } = pass
+  const { kind, name, mutators, share, histories, calls, longest, violation } = pass
   const whole = wholeLength(pass)
   const length = whole === null ? `up to ${longest} steps` : whole === 0 ? 'partial' : mutatorsText(whole)
   const more =
     share < 1 ? `; also ${formatPercent(share)} of the histories with ${formatCount(mutators!, 'mutator')}` : ''
   const verdict = violation === null ? 'ok' : `VIOLATES ${violation.rule}`
-  const where = name.includes('processes') ? length : `${stage}, ${length}`
+  const where = kind === 'processes' ? length : `${stage}, ${length}`
   return `${verdict}: ${name} (${where}): ${histories} histories, ${calls} calls${more}`
 }
 
@@ -74,9 +74,9 @@ function passLine(pass: PassReport, stage: string): string {
 export function extentText(reports: readonly ClassReport[]): string | null {
   const passes = reports.flatMap(({ check }) => check?.passes ?? [])
   const weakest = passes
-    .filter((pass) => wholeLength(pass) !== null && !pass.name.includes('alike'))
+    .filter((pass) => wholeLength(pass) !== null && pass.kind !== 'reduced')
     .sort((a, b) => wholeLength(a)! - wholeLength(b)!)[0]
-  const random = passes.filter((pass) => pass.name === 'random histories').sort((a, b) => a.longest - b.longest)[0]
+  const random = passes.filter((pass) => pass.kind === 'random').sort((a, b) => a.longest - b.longest)[0]
   if (weakest === undefined || random === undefined) return null
   const whole = wholeLength(weakest)!
   const all =
