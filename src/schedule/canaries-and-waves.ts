@@ -45,7 +45,7 @@ export function evaluateWaves(
   const leaders = firstWave(first, panels[0]!)
   if (leaders.some((one) => one.peer === peers.self)) return evaluateLeader(kind, evaluation, panels[0]!.settledMs)
   if (leaders.length === 0) {
-    const sentence = `waits for ${waveName(condition, 0)}: no peer that could be one is known`
+    const sentence = `waits for ${waveName(condition, 0)}: no eligible peer is known`
     return { ...wait(kind, progress, sentence), unsure: true }
   }
   const own = later.findIndex(({ to }) => place < to)
@@ -136,7 +136,7 @@ const waitForUnknown = (domain: string, { progress }: Evaluation): Verdict => ({
   ...wait(
     'label',
     progress,
-    `waits for domain ${domain}: no peer with this label has been known since the upgrade arrived; give it to the peers that upgrade first (upstart-peer --label)`
+    `waits for domain ${domain}: no peer with this label has been known since the upgrade arrived; set the label with upstart-peer --label on the peers that should upgrade first`
   ),
   unsure: true
 })
@@ -179,11 +179,11 @@ export function evaluateSignalled(
   if (progress[path] === 1) return { go: true, progress }
   const { known, ready, settledMs } = peers.countReady(of)
   if (known === 0) {
-    const sentence = 'waits until its group is ready, and this peer has no group; start it with --group'
+    const sentence = 'waits until its group is ready, but this peer has no group; start the peer with --group'
     return { ...wait(kind, progress, sentence), unsure: true }
   }
   const needed = Math.ceil((known * share) / MILLION)
-  const sentence = `waits until ${needed} of ${known} peers are ready (${SCOPES[of]}): ${ready} are`
+  const sentence = `waits until ${needed} of ${known} peers are ready (${SCOPES[of]}): currently ${ready}`
   if (settledMs !== undefined && settledMs >= SETTLE_MS)
     return ready < needed ? wait(kind, progress, sentence) : { go: true, progress: { ...progress, [path]: 1 } }
   const inMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs

@@ -2,6 +2,10 @@
  * Makes a peer wait for cohorts of other peers, such as canaries or earlier waves (SPEC S8, S40 to S42). Each cohort in turn
  * must run the version and be healthy, and then a soak time must pass. The state of those peers comes from their signed
  * records.
+ *
+ * The wait does not end while more members have failed or are unhealthy than `success` allows. Once half of a cohort runs the
+ * version, its remaining members are skipped after an hour. The exception is `domains` and `after({ class })`, which wait
+ * indefinitely for members that know of the upgrade. A peer skips the soak if most of its own cohort already runs the version.
  */
 import { formatCount, peersInReason } from '../format.ts'
 import { formatDuration, formatTime } from './duration.ts'
@@ -116,8 +120,8 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
 /** Explains why this peer does not trust its knowledge of other peers yet, which may be outdated or incomplete. */
 export const sayUnsettled = (isCutOff: boolean): string =>
   isCutOff
-    ? 'this peer is connected to no other'
-    : `the peers that it knows must stay the same for ${formatDuration(SETTLE_MS)}`
+    ? 'this peer is not connected to any other peer'
+    : `the set of known peers must stay the same for ${formatDuration(SETTLE_MS)}`
 
 const NO_PEERS: readonly Candidate[] = []
 

@@ -141,7 +141,7 @@ const GROWTH = 64
 function evaluateGradual({ overMs, shape }: ConditionOf<'gradual'>, evaluation: Evaluation, facts: Facts): Verdict {
   const place = facts.place(`gradual${evaluation.path}`)
   const share = shape === 'even' ? place : Math.log(1 + place * (GROWTH - 1)) / Math.log(GROWTH)
-  const detail = `its own moment within ${formatDuration(overMs)}`
+  const detail = `the time assigned to this peer within ${formatDuration(overMs)}`
   return evaluateDelay('gradual', Math.floor(overMs * share), evaluation, detail)
 }
 
@@ -150,7 +150,7 @@ function evaluateRandom({ withinMs }: ConditionOf<'random'>, evaluation: Evaluat
   const key = `${evaluation.path}/drawn`
   const drawnMs = evaluation.progress[key] ?? Math.floor(facts.random() * withinMs)
   const progress = { ...evaluation.progress, [key]: drawnMs }
-  const detail = `a moment drawn at random within ${formatDuration(withinMs)}`
+  const detail = `a time chosen at random within ${formatDuration(withinMs)}`
   return evaluateDelay('random', drawnMs, { ...evaluation, progress }, detail)
 }
 
@@ -189,13 +189,13 @@ function evaluateQuiet(
     return { ...wait('quiet', without(progress, mark), sentence), unsure: true }
   }
   if (!quiet) {
-    const sentence = `waits until it has answered fewer than ${loadBelow} calls a second for ${formatDuration(forMs)}`
+    const sentence = `waits until it has served fewer than ${loadBelow} calls per second for ${formatDuration(forMs)}`
     return wait('quiet', without(progress, mark, path), sentence)
   }
   const counted = countTime(evaluation, path, mark, forMs)
   const leftMs = forMs - counted[path]!
   if (leftMs <= 0) return { go: true, progress: counted }
-  const sentence = `waits until ${formatTime(now + leftMs)}, ${formatDuration(forMs)} in all with fewer than ${loadBelow} calls a second`
+  const sentence = `waits until ${formatTime(now + leftMs)}, ${formatDuration(forMs)} in all with fewer than ${loadBelow} calls per second`
   return wait('quiet', counted, sentence, leftMs)
 }
 

@@ -72,8 +72,8 @@ function evaluateMinimumAlive(
   const { group, serving, down } = members
   const mayStop = Math.max(0, unavailable - 1 - down)
   if (serving - mayStop >= minimumAlive) return { go: true, progress }
-  const because = mayStop === 0 ? '' : ` (${minimumAlive} must, and ${mayStop} of them may stop for an upgrade)`
-  const sentence = `waits until ${minimumAlive + mayStop} other members of group ${group} serve${because}: ${serving} do`
+  const because = mayStop === 0 ? '' : ` (the minimum is ${minimumAlive}, and ${mayStop} may stop for an upgrade)`
+  const sentence = `waits until ${minimumAlive + mayStop} other members of group ${group} are serving${because}: currently ${serving}`
   return wait('rolling', progress, sentence)
 }
 

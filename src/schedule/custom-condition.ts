@@ -24,7 +24,9 @@ const answerSchema = z.union([
 export function readAnswer(value: unknown): ScheduleAnswer {
   const parsed = answerSchema.safeParse(value)
   if (!parsed.success)
-    throw new Error('it must return { go: true } or { wait: "because …" }, optionally with a whole number inMs')
+    throw new Error(
+      'the function must return { go: true } or { wait: "because …" }, optionally with a whole number inMs'
+    )
   const answer = parsed.data
   const next = answer.inMs === undefined ? {} : { inMs: Math.max(MIN_INTERVAL_MS, answer.inMs) }
   return 'go' in answer ? { go: true, ...next } : { wait: answer.wait.slice(0, MAX_REASON_LENGTH), ...next }
@@ -44,7 +46,7 @@ export function evaluateCustom(
 ): Verdict {
   switch (last.known) {
     case 'asked':
-      return { ...wait('custom', progress, `${module} has not answered yet`), unsure: true }
+      return { ...wait('custom', progress, `${module} has not returned a result yet`), unsure: true }
     case 'failure': {
       const sentence = `${module} failed: ${last.reason}; it runs again after ${formatDuration(last.againMs)}`
       return { ...wait('custom', progress, sentence, last.inMs), unsure: true }

@@ -147,7 +147,7 @@ function labelledFirst(
 ): Condition {
   const [first, ...more] = Object.entries(labels)
   if (first === undefined || more.length > 0)
-    throw new Refusal('Malformed', 'canary: "where" must name exactly one label, like { ring: "early" }')
+    throw new Refusal('Malformed', 'canary: "where" must have exactly one label, like { ring: "early" }')
   const [by, values] = first
   return domains({ by, order: [[values].flat()], every, ...(success === undefined ? {} : { success }), ...minimum })
 }
@@ -375,7 +375,7 @@ export function guard(limits: {
   if ((failedAbove ?? unhealthyAbove ?? worseThanBaseline ?? slowerThanBaseline) === undefined)
     throw new Refusal(
       'Malformed',
-      'guard: name at least one of failedAbove, unhealthyAbove, worseThanBaseline and slowerThanBaseline'
+      'guard: specify at least one of failedAbove, unhealthyAbove, worseThanBaseline and slowerThanBaseline'
     )
   return {
     kind: 'guard',

@@ -63,5 +63,5 @@ export function describeUnknown(parts: readonly (Condition | Constraint | undefi
   const found = parts.find((one): one is Unknown => one?.kind === 'unknown')
   if (found === undefined) return undefined
   const form = found.because === '' ? '' : `, or not in this form (${found.because})`
-  return `this release of upstart-peer does not know the schedule "${found.strategy}"${form}; install a newer one`
+  return `this release of upstart-peer does not know the schedule "${found.strategy}"${form}; install a newer release`
 }

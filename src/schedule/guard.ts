@@ -183,7 +183,7 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
   const fail = `${percentOf(now)} of ${Math.round(now.calls)} calls to ${evidence.of} fail`
   if (before === undefined)
     return halt('no-baseline', `${fail}, and too few earlier calls are known to compare with`, examples, spares)
-  const finding = `${fail}, ${percentOf(before)} ${when}`
+  const finding = `${fail}, compared with ${percentOf(before)} ${when}`
   const suffering = peersWithErrors(evidence.behind ?? [], now, before, limits)
   if (suffering.length === 0) return halt('errors', finding, examples, spares)
   const old = `${percentOf(pool(suffering.map(({ recent }) => recent)))} on ${formatCount(suffering.length, 'peer')}`
@@ -200,7 +200,7 @@ function worseThanBaseline(evidence: Evidence, limits: Worse): Comparison | unde
     { calls: callsBefore, failed: (callsBefore * expected) / calls }
   ]
   if (!failsMore(now, before, limits)) return undefined
-  return { now, before, when: 'did before the upgrade', examples: culpritsOf(evidence, 'worse') }
+  return { now, before, when: 'before the upgrade', examples: culpritsOf(evidence, 'worse') }
 }
 
 /** A quiet or new service has too few calls for `worseThanBaseline`, but a version that fails most of its calls must still be halted. */
@@ -214,10 +214,10 @@ function mostCallsFail({ upgraded = [], behind = [] }: Evidence, limits: Worse):
       return { peer, reason: `${recent.failed} of ${recent.calls} calls fail${why}` }
     })
   const own = pool(upgraded.flatMap(({ baseline }) => baseline ?? []))
-  if (failsMore(now, own, limits)) return { now, before: own, when: 'did before the upgrade', examples }
+  if (failsMore(now, own, limits)) return { now, before: own, when: 'before the upgrade', examples }
   if (own.calls >= LEAST_BASELINE_CALLS) return undefined
   const old = pool(behind.map(({ recent, usual }) => usual ?? recent))
-  if (failsMore(now, old, limits)) return { now, before: old, when: 'usually do on the old version', examples }
+  if (failsMore(now, old, limits)) return { now, before: old, when: 'on the old version', examples }
   const known = pool([own, old])
   const isUsual = known.calls >= DECISIVE_FAILURES && !exceedsLimits(now, known, limits)
   return isUsual ? undefined : { now, before: undefined, when: '', examples }

@@ -26,8 +26,8 @@ export function blindSpots({ when, constraints }: Schedule): string[] {
     spots.push('peers that crash repeatedly')
   if (hasUnguardedWaves({ when, constraints })) spots.push('peers that roll back, other than the first 64 of each wave')
   if (!guards.some((one) => one.worse !== undefined)) spots.push('calls that fail more often than before')
-  if (soakMs === undefined) spots.push('faults that show after all peers have begun')
-  else spots.push(`faults that take longer than ${formatDuration(soakMs)} to show, such as a leak`)
+  if (soakMs === undefined) spots.push('faults that appear only after all peers have started upgrading')
+  else spots.push(`faults that take longer than ${formatDuration(soakMs)} to appear, such as a leak`)
   return [...spots, 'wrong responses']
 }
 
@@ -71,8 +71,10 @@ export function unknownPeers(schedule: Schedule, labels: readonly Readonly<Recor
     const others =
       known.length === 0
         ? `no peer has a label ${label}${didYouMean(label, [...new Set(labels.flatMap(Object.keys))])}`
-        : `there are ${known.sort().slice(0, 8).join(', ')}`
-    const effect = goFirst ? 'peers that follow them will not start' : 'that part of the schedule applies to no peer'
+        : `the known labels are ${known.sort().slice(0, 8).join(', ')}`
+    const effect = goFirst
+      ? 'the peers that wait for that label will not upgrade'
+      : 'that part of the schedule applies to no peer'
     return [`no known peer has ${label}=${values.join('|')} (${others}), so ${effect}`]
   })
 }

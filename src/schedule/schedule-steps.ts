@@ -136,15 +136,15 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'at':
       return `from ${new Date(condition.timeMs).toISOString().replace(/\.000Z$/, 'Z')} on`
     case 'gradual':
-      return `peer by peer over ${formatDuration(condition.overMs)}`
+      return `one peer after another over ${formatDuration(condition.overMs)}`
     case 'random':
       return `each peer at a random time within ${formatDuration(condition.withinMs)}`
     case 'window':
       return `in a window: ${condition.cron} ${condition.timezone}, for ${formatDuration(condition.durationMs)}`
     case 'quiet':
-      return `when a peer has had fewer than ${condition.loadBelow} calls a second for ${formatDuration(condition.forMs)}`
+      return `when a peer has had fewer than ${condition.loadBelow} calls per second for ${formatDuration(condition.forMs)}`
     case 'lock':
-      return `while no program of the host holds a lock, or after ${formatDuration(condition.timeoutMs)}`
+      return `while no program on the host holds a lock, or after ${formatDuration(condition.timeoutMs)}`
     case 'where':
       return `on peers with ${Object.entries(condition.labels)
         .map(([label, values]) => `${label}=${values.join('|')}`)
@@ -154,7 +154,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'custom':
       return `when the code of ${condition.module} allows it`
     case 'unknown':
-      return `a condition of a later release: ${condition.strategy}`
+      return `a condition from a later release: ${condition.strategy}`
     case 'not':
       return `not: ${text(condition.of)}`
     case 'any':
@@ -187,6 +187,6 @@ function constraintText(constraint: Constraint): string {
     case 'downgrade':
       return 'only where the server allows the downgrade'
     case 'unknown':
-      return `a constraint of a later release: ${constraint.strategy}`
+      return `a constraint from a later release: ${constraint.strategy}`
   }
 }

@@ -223,7 +223,10 @@ const leaf = [
     kind: z.literal('where'),
     labels: z
       .record(z.string().max(64), z.array(z.string().max(64)).min(1).max(MAX_CONDITIONS))
-      .refine((labels) => Object.keys(labels).length > 0 && Object.keys(labels).length <= 16, '1 to 16 labels')
+      .refine(
+        (labels) => Object.keys(labels).length > 0 && Object.keys(labels).length <= 16,
+        'there must be 1 to 16 labels'
+      )
   })
 ] as const
 
@@ -231,7 +234,7 @@ const leaf = [
 const unknownKind = (what: string) => ({
   error: ({ input, options }: { input?: any; options?: unknown }): string | undefined =>
     Array.isArray(options)
-      ? `there is no ${what} "${String(input?.kind).slice(0, 64)}"; there are ${options.join(', ')}`
+      ? `there is no ${what} "${String(input?.kind).slice(0, 64)}"; the choices are ${options.join(', ')}`
       : undefined
 })
 
@@ -312,7 +315,7 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   unknownKind('constraint')
 )
 
-const TOO_MANY_PANELS = `the schedule depends on more than ${MAX_PANELS} sets of other peers (waves, domains, classes); name fewer`
+const TOO_MANY_PANELS = `the schedule depends on more than ${MAX_PANELS} sets of other peers (waves, domains, classes); use fewer of them`
 
 export const whenSchema: z.ZodType<Condition> = conditionSchema.refine(
   (when) => panelsOf(when).length <= MAX_PANELS,

@@ -39,7 +39,7 @@ export function windowError({ cron, timezone }: WindowTimes): string | undefined
   try {
     new Intl.DateTimeFormat('en', { timeZone: timezone })
   } catch {
-    return `there is no time zone "${timezone}"; name one like "Europe/Berlin" or "UTC"`
+    return `there is no time zone "${timezone}"; use a name like "Europe/Berlin" or "UTC"`
   }
   try {
     const next = runsOf({ cron, timezone }).cron.nextRun(new Date('2026-01-01T00:00:00Z'))

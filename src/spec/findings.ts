@@ -60,7 +60,7 @@ export function historyRows(
       levels[side] = to
       if (to === from) return 'restarts'
       if (to <= setup.target) return `upgrades to version ${setup.versions[to]!.version}`
-      return from === setup.target ? 'rolls back' : 'takes the rollback without having upgraded'
+      return from === setup.target ? 'rolls back' : 'skips the new version and applies the rollback'
     })
     return { step: '*the peer*', responses }
   })

@@ -78,7 +78,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   refused: 'an adapter refused the generated calls',
   unserved: 'no adapter serves it',
   unavailable: 'the object was unavailable for the generated calls',
-  outside: 'it calls another class, or uses the network, other programs or files of the host',
+  outside: 'it calls another class, or uses the network, other programs or files on the host',
   waits: 'a generated call did not return',
   conversion: 'a conversion threw',
   badConversion: 'a conversion threw',
@@ -276,7 +276,7 @@ class Search {
 function gapOf({ gap, compared, returned, obstacle }: Tally): string | null {
   if (gap !== undefined || returned > 0) return gap ?? null
   if (compared > 0) return 'every generated call threw an error'
-  return obstacle ?? 'no generated call of it was served by peers on both versions'
+  return obstacle ?? 'none of its generated calls was served by peers on both versions'
 }
 
 export async function checkInvisibility(init: InvisibilityInit): Promise<InvisibilityReport> {

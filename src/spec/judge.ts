@@ -471,7 +471,7 @@ class Run {
       return {
         ...common,
         rule: 'disallow',
-        text: `${called} is refused (${why}), which its specification does not declare`
+        text: `${called} is refused (${why}), but the specification does not allow a refusal here`
       }
     }
     if ('failed' in got && !('throws' in outcome))

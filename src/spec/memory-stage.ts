@@ -392,7 +392,7 @@ export class MemoryNode implements Subject {
 class Interruption extends Error {}
 
 /** This error is created once, because capturing a stack trace takes longer than a restart. */
-const KILLED = new Error('the check killed it')
+const KILLED = new Error('the check killed the process')
 
 const PEER = 'the-node-under-check'
 

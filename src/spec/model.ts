@@ -81,7 +81,9 @@ export function modelled<Answer>(
 }
 
 const modelError = (what: string, does: string, given: readonly unknown[], fix?: string): Refusal =>
-  new Refusal('Malformed', `spec: ${what} ${does}; it was given ${given.map(argumentText).join(', ')}`, { fix })
+  new Refusal('Malformed', `spec: ${what} ${does} when it is called with ${given.map(argumentText).join(', ')}`, {
+    fix
+  })
 
 /**
  * Returns an error if a function threw because it tried to modify its frozen arguments. This is detected by running the
@@ -103,14 +105,14 @@ function detectMutation(
     if (other instanceof Refusal) return other
   }
   if (copies.every((copy, at) => keyOf(copy) === keyOf(given[at]))) return undefined
-  return modelError(what, 'modifies its arguments; make it return a new value instead', given)
+  return modelError(what, 'modifies its arguments', given, 'return a new value instead')
 }
 
 /** Validates and freezes a state returned by a function from the specification. */
 function checkedState(what: string, state: unknown, before: unknown, args: readonly unknown[]): unknown {
   // Undefined is accepted as a state only if the previous state or an argument was undefined too.
   if (state === undefined && before !== undefined && !args.includes(undefined))
-    throw modelError(what, 'returns nothing; make it return the next state', [before, ...args])
+    throw modelError(what, 'returns nothing', [before, ...args], 'return the next state')
   return frozen(state, before)
 }
 
@@ -274,7 +276,7 @@ export function shadowed(
  * the other type.
  */
 const SHADOW_THROWS =
-  "the call succeeds at its own version, so write a shadow that does not throw (with witness: 'none' if only old data may break a new rule), or refuse the call (disallows)"
+  'the call succeeds at its own version, so either refuse it with "disallows" or write a shadow that does not throw. Add witness: \'none\' if only old data may break a new rule'
 
 function resultOf(model: MethodModel<any>, state: unknown, args: readonly Value[]): Result {
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)

@@ -196,7 +196,7 @@ class Explorer {
     const what = [...outcomes].slice(0, 2).join(' or ')
     this.#note(
       call.method,
-      `${call.method}(${call.args.map(keyOf).join(', ')}) cannot be determined from what the adapter sees: ${what}`
+      `${call.method}(${call.args.map(keyOf).join(', ')}) cannot be determined from what the adapter sees: the result could be ${what}`
     )
   }
 
@@ -220,7 +220,10 @@ class Explorer {
     // If callers cannot distinguish two states, the transform function does not need to distinguish them either.
     const other = others.find((place) => differInType(this.#spec, 'new', one!.pair.next, place.pair.next, this.#work))
     if (other === undefined) return
-    this.#note('transform', `the migration cannot know the new state: ${one!.next} or ${other.next}`)
+    this.#note(
+      'transform',
+      `the migration cannot determine the new state, which could be ${one!.next} or ${other.next}`
+    )
   }
 
   #note(method: string, text: string): void {

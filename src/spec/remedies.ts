@@ -25,7 +25,7 @@ const ROUNDING = 1e-6
 const MADE_UP = /[0-9a-f]{8}-[0-9a-f]{4}-|\d{4}-\d\d-\d\dT\d\d:|\b[1-9]\d{12}\b/
 
 export const IN_GROUP =
-  'a single peer responds correctly, but the group does not. Members share only what "change" stores. They convert it with "static form", not with a migration. They vote at the version in "calls", which every member must serve; if callers expect members to respond differently, write inGroup: false'
+  'a single peer responds correctly, but the group does not. Members share only the values that "change" stores, and convert them with "static form" instead of a migration. Every member must also serve the version in "calls", which is used for voting. If members are allowed to respond differently, write inGroup: false'
 
 /** Returns a suggestion for a violation, if there is one. @param steps the history, which ends with `call` */
 export function remedyOf(
@@ -40,7 +40,7 @@ export function remedyOf(
   if (spec.durationsMs === undefined && steps.some(isElapse))
     return 'if the data is meant to expire this soon, set "durations", and describe the effect of time in "elapse" of both types'
   if ('throws' in wanted && 'failed' in got)
-    return `if callers do not tell exceptions apart by that text, write errors: '${spec.errors === 'message' ? 'name' : 'any'}'`
+    return `if callers do not rely on the ${spec.errors === 'message' ? 'message' : 'name'} of the error, write errors: '${spec.errors === 'message' ? 'name' : 'any'}'`
   const ofAnswer =
     'value' in wanted && 'value' in got ? remedyOfAnswer(setup, call, wanted.value, got.value) : undefined
   if (ofAnswer !== undefined || 'refused' in wanted || 'refused' in got) return ofAnswer
@@ -49,7 +49,7 @@ export function remedyOf(
   const isOld = (step: Step) =>
     step.do !== 'upgrade' && step.do !== 'simulate' && callsOf(step).every(({ side }) => side === 'old')
   return steps.every(isOld)
-    ? `version ${from} does this even without the upgrade and cannot be changed, so update its model to match; if version ${to} corrects that, name the method in "corrects"`
+    ? `version ${from} behaves this way even without the upgrade, so update its model to match. If version ${to} fixes the behaviour, list the method in "corrects"`
     : undefined
 }
 
@@ -58,12 +58,13 @@ function remedyOfAnswer(setup: CheckSetup, call: CallStep, wanted: unknown, got:
   // Ignore placeholder names, because the code and the model number their generated values differently.
   const [answer, expected] = [withoutNames(got), withoutNames(wanted)]
   if (methodOf(spec, call).accepts === undefined && !same(answer, expected)) {
-    if (anyOrder(answer, expected)) return `if ${call.method} promises no order, set "accepts" in its model to anyOrder`
+    if (anyOrder(answer, expected))
+      return `if ${call.method} does not guarantee an order, set "accepts" in its model to anyOrder`
     if (near(ROUNDING)(answer, expected))
       return `if callers of ${call.method} tolerate rounding, set "accepts" in its model to near(0.001)`
   }
   if (namesIn(wanted).length > namesIn(got).length && MADE_UP.test(keyOf(got)))
-    return `if the code generates values in this format at version ${versionOf(setup, call.side)}, describe it in "madeUp"`
+    return `if the code generates values in this format at version ${versionOf(setup, call.side)}, describe the format in "madeUp"`
   if (!makesUp(spec) && MADE_UP.test(keyOf(got)) && !MADE_UP.test(keyOf(wanted)))
     return 'if the code generates this id or timestamp, use fresh() for it in the model, and describe its format in "madeUp"'
   return undefined

@@ -28,7 +28,9 @@ const MAX_SMALL = 8
 
 function domainOf<T>(small: readonly T[], any: fc.Arbitrary<T>, alike: boolean): Domain<T> {
   if (small.length === 0 || small.length > MAX_SMALL)
-    throw new Refusal('Malformed', `spec: a domain has ${small.length} small values`, { fix: `give 1 to ${MAX_SMALL}` })
+    throw new Refusal('Malformed', `spec: a domain has ${small.length} small values`, {
+      fix: `list between 1 and ${MAX_SMALL} values`
+    })
   return { small, any, alike }
 }
 
@@ -354,7 +356,9 @@ export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
   checkNames('disallows.after', after, Object.keys(spec.old.methods), 'a method of the old type', false)
   checkCorrected(spec)
   if (spec.errors !== undefined && !['name', 'message', 'any'].includes(spec.errors))
-    throw new Refusal('Malformed', `spec: errors is ${spec.errors}`, { fix: "write 'name', 'message' or 'any'" })
+    throw new Refusal('Malformed', `spec: "errors" has the invalid value ${spec.errors}`, {
+      fix: "write 'name', 'message' or 'any'"
+    })
   const { durations, ...others } = spec
   const durationsMs = durationsOf(durations, spec)
   const relation = {
@@ -376,8 +380,8 @@ function checkCorrected({ old, new: next, corrects = [] }: SpecificationInit<any
     if (one === undefined || other === undefined || one.kind !== other.kind || !hasSameArguments(one, other))
       throw new Refusal(
         'Malformed',
-        `spec: corrects names ${name}, but both types must have that method with the same arguments`,
-        { fix: 'remove it, and describe the effect of the call in the shadows' }
+        `spec: "corrects" lists ${name}, but both types must have that method with the same arguments`,
+        { fix: 'remove the method from the list, and describe the effect of the call in the shadows' }
       )
   }
 }
@@ -398,7 +402,7 @@ function durationsOf(
   }
   if (durations.length === 0 || durations.length > MAX_DURATIONS)
     throw new Refusal('Malformed', `spec: there are ${durations.length} durations`, {
-      fix: `give 1 to ${MAX_DURATIONS}`
+      fix: `list between 1 and ${MAX_DURATIONS} durations`
     })
   return durations.map((one) => {
     const ms = typeof one === 'string' ? parseDuration(one) : one
@@ -422,6 +426,6 @@ function checkNames(where: string, given: object, wanted: readonly string[], wha
   const missing = all ? wanted.find((name) => !Object.hasOwn(given, name)) : undefined
   if (missing !== undefined)
     throw new Refusal('Malformed', `spec: ${where} lacks ${missing}, ${what}`, {
-      fix: 'add its effect on the other state, since that type has no method with the same name and arguments'
+      fix: 'write a shadow for it, because none can be derived unless both types have the mutator with the same arguments'
     })
 }

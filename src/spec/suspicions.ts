@@ -62,7 +62,7 @@ export async function judgeDifference(
   )
   const isSameCode = replaced.length === 0
   if ((isSameCode || call.level < setup.target) && (await dependsOnRestart(setup, short)))
-    return { call, gap: 'a restart of the old version changes its responses too' }
+    return { call, gap: 'its responses also change when the old version restarts' }
   const isUnusual = callsIn(short).some((one) => one.isUnusual === true)
   // JSON cannot represent Infinity, so few callers send it.
   const isFarFetched = isUnusual && (a?.kind !== b?.kind || callsIn(short).some(({ args }) => hasInfinity(args)))
@@ -82,7 +82,7 @@ export async function judgeDifference(
     text: `${callText(setup, call)} depends on when the peer ${rollsBack ? 'upgrades or rolls back' : 'upgrades'}: it ${outcome(a)} on one peer, and ${outcome(b)} on another`,
     history: historyRows(setup, short, runs),
     ...(isSameCode && {
-      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}, or write adapters for the callers whose classes no longer fit the stored entries ("past", and withOlderAdapters in docs/classes.md). If those versions are retired, pass --retired.`
+      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}. If the classes of older versions can no longer read the stored entries, write adapters for them (see "past" and withOlderAdapters in docs/classes.md). If those versions are retired, pass --retired.`
     }),
     declare: [...new Set([...replaced.filter(isMutator), call].map((one) => one.method.name))]
   }
@@ -175,7 +175,7 @@ export async function judgeMisfit(
   return {
     severity: misfit.isMissingField && isTyped && runsClasses && !hasNewStart ? 'broken' : 'different',
     rule: 'type',
-    text: `${callText(setup, call)} returns ${responseText(responses.at(-1))}, which does not fit its declared type: ${misfit.text}`,
+    text: `${callText(setup, call)} returns ${responseText(responses.at(-1))}, which does not match its declared type: ${misfit.text}`,
     history: historyRows(setup, short, [responses]),
     fix: 'If the stored entries differ between the versions, describe the difference in the form of the class, or convert them in the migration.',
     declare: [method.name]

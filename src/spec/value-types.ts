@@ -58,7 +58,7 @@ const WHOLE_RESPONSE = 'the response'
 /** Describes how a value fails to match a type, or returns undefined if it matches. Extra fields are allowed. */
 export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE): Misfit | undefined {
   const wrong = (problem: string): Misfit => ({ text: `${path} ${problem}`, isMissingField: false })
-  if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of the type ${type.kind}`)
+  if (IS_OF_KIND[type.kind]?.(value) === false) return wrong(`is not of type ${type.kind}`)
   const inside = (name: string): string => (path === WHOLE_RESPONSE ? `the field ${name}` : `${path}.${name}`)
   switch (type.kind) {
     case 'literal':
@@ -86,7 +86,7 @@ export function misfitOf(value: unknown, type: ValueType, path = WHOLE_RESPONSE)
     case 'union': {
       if (type.of.some((one) => misfitOf(value, one, path) === undefined)) return undefined
       const alike = type.of.filter((one) => IS_OF_KIND[one.kind]?.(value) === true)
-      return alike.length === 1 ? misfitOf(value, alike[0]!, path) : wrong('is of none of the declared types')
+      return alike.length === 1 ? misfitOf(value, alike[0]!, path) : wrong('does not match any of the declared types')
     }
     default:
       return undefined

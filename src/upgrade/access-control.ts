@@ -18,7 +18,7 @@ const callersSchema = z
     /** Allows callers that hold an operator's ticket. */
     operators: z.literal(true).optional()
   })
-  .refine((one) => Object.keys(one).length > 0, 'name the callers: peers, classes or operators')
+  .refine((one) => Object.keys(one).length > 0, 'specify the allowed callers with "peers", "classes" or "operators"')
 
 /** Maps each method to its allowed callers. */
 export const accessSchema = z

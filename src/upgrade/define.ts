@@ -315,7 +315,7 @@ function checkKind(name: string, input: ClassInput): void {
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   if (server === undefined) {
     if (isUndoRule(undo))
-      refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or give the reverse migration instead')
+      refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or specify the reverse migration instead')
     return
   }
   const misplaced = (['future', 'past', 'simulate', 'access', 'spec', 'changes'] as const).find(
@@ -324,7 +324,10 @@ function checkKind(name: string, input: ClassInput): void {
   if (misplaced !== undefined)
     refuse(`the peer does not see the requests of a server, so a server cannot have "${misplaced}"`, 'remove it')
   if (undo === 'while-mixed' && transform !== undefined)
-    refuse('the previous version cannot open migrated data', `give the reverse migration as "undo", or write 'never'`)
+    refuse(
+      'the previous version cannot open migrated data',
+      `specify the reverse migration as "undo", or write 'never'`
+    )
   if (schedule?.constraints.length === MAX_CONSTRAINTS)
     refuse(`a server can have at most ${MAX_CONSTRAINTS - 1} constraints`, 'remove one')
 }
@@ -430,7 +433,7 @@ export function defineUpgrade(upgrade: FirstUpgrade | LaterUpgrade): UpgradeDefi
   const duplicate = classes.find((one, at) => classes.findIndex((other) => other.to === one.to) !== at)
   if (duplicate !== undefined)
     throw new Refusal('Malformed', `upgrade: two classes would be called ${duplicate.to}`, {
-      fix: 'give each its own name'
+      fix: 'give each class its own name'
     })
   return Object.freeze({
     version,

@@ -1,6 +1,8 @@
 /**
  * The fleet's upgrade log, an append-only hash chain of signed upgrades (SPEC T4 to T6, R3). Entries may arrive in any order
  * and from any peer. The hash chain determines their order, and the signatures prove that they are authentic.
+ *
+ * If two entries have the same parent, both are kept, and the chain stops before them until a later entry replaces both.
  */
 import { Refusal } from '../errors.ts'
 import { getOrInsert } from '../get-or-insert.ts'

@@ -11,7 +11,7 @@ import { type BundleTable, MAX_BUNDLE_BYTES, MAX_PIECE_BYTES, MAX_PIECES, MIN_PI
 export function pieceLengthFor(length: number): number {
   if (length < 1 || length > MAX_BUNDLE_BYTES) {
     throw new Refusal('Oversize', `bundle: it has ${length} bytes, and the limit is ${MAX_BUNDLE_BYTES}`, {
-      fix: 'leave files out'
+      fix: 'leave some files out of the bundle'
     })
   }
   let pieceLength = MIN_PIECE_BYTES

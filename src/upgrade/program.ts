@@ -40,7 +40,7 @@ export const objectProgramSchema = transformProgramSchema
   .refine(({ http, failureStatuses }) => http || failureStatuses === undefined, '"failureStatuses" needs "http: true"')
   .refine(
     ({ methods }) => !Object.hasOwn(methods, HTTP_METHOD),
-    `the method "${HTTP_METHOD}" is declared by "http: true"`
+    `the method "${HTTP_METHOD}" is reserved; write "http: true" instead of declaring it`
   )
   .refine(
     ({ directory, files }) =>

@@ -60,7 +60,7 @@ function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ance
         throw new Refusal(
           'Malformed',
           `version ${entry.version} replaces version ${one.version}, but not version ${left.version} (${left.hash.slice(0, 12)}), which builds on it`,
-          { fix: 'replace both' }
+          { fix: 'list both versions in "replaces"' }
         )
       }
     }
@@ -101,6 +101,6 @@ function checkUpgradePaths(
   throw new Refusal(
     'Malformed',
     `version ${entry.version}, class ${target.className}: there is no upgrade path from version ${lacking.version} (${lacking.className}, entry ${lacking.entry.hash.slice(0, 12)}), which some nodes may be running`,
-    { fix: 'add one to "ways"' }
+    { fix: 'add a migration from that version to "ways"' }
   )
 }

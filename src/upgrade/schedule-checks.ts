@@ -24,7 +24,7 @@ export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>):
     if (orders === undefined) continue
     const text = `class ${to}: ${orders.join(' and ')} impose two different orders on the same peers, so some peers would wait for each other`
     throw new Refusal('Malformed', text, {
-      fix: 'keep one order, or write canary({ where }) with the labels of the first domain'
+      fix: 'keep only one of the orders, or write canary({ where }) with the labels of the first domain'
     })
   }
   const lineages = buildLineages([...earlier, manifest])
@@ -88,7 +88,7 @@ function checkNames(condition: Condition, { to }: ClassUpgrade, version: number,
   if (awaited.versions.includes(condition.version)) return
   const versions = `the class has versions ${awaited.versions.join(', ')}`
   throw new Refusal('UnknownClass', `${said}, but ${versions}`, {
-    fix: 'correct the version, or give all earlier upgrade files'
+    fix: 'correct the version, or pass all earlier upgrade files'
   })
 }
 
@@ -133,9 +133,9 @@ function checkCycles({ version, classes }: Manifest, lineages: readonly Lineage[
   for (const start of awaited.keys()) {
     const path = findPath(start, start, awaited)
     if (path === undefined) continue
-    const names = [start, ...path].map((one) => one.names.at(-1)).join(' for ')
+    const names = [start, ...path].map((one) => one.names.at(-1)).join(' → ')
     throw new Refusal('Malformed', `version ${version}: schedules wait for each other: ${names}`, {
-      fix: 'change one of them'
+      fix: 'change one of these schedules'
     })
   }
 }

@@ -86,7 +86,7 @@ const portsSchema = z
   .refine((ports) => Object.keys(ports).length <= MAX_PORTS, `at most ${MAX_PORTS} ports`)
   .refine(
     (ports) => Object.values(ports).every((inner) => !Object.hasOwn(ports, inner)),
-    'the peer and the server cannot listen on the same port; give the server another one, like { 5432: 15432 }'
+    'the peer and the server cannot listen on the same port; use a different port for the server, like { 5432: 15432 }'
   )
 
 export const serverProgramSchema = transformProgramSchema

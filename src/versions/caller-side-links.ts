@@ -88,7 +88,10 @@ export class CallerSideLinks {
     const link = this.#top
     const { concurrent } = link.declared(method)
     if (held && !concurrent)
-      throw new CallError('WouldBlock', `${link.title}.${method} is not concurrent and the caller holds an object`)
+      throw new CallError(
+        'WouldBlock',
+        `${link.title}.${method} is not concurrent and the caller holds an object's lock`
+      )
     const run: Run = { number, sent: false, breach: undefined }
     const operation = operationOf(callId, leftMs)
     this.#runs.set(operation, run)

@@ -302,7 +302,9 @@ export class Chain {
     await this.#execution.undoable(operation, async () => {
       link.construct(this.#ports)
       if (link.intercepts.size > 0 && link.delegate?.emits === false)
-        throw new Error(`${link.delegate.title} emits no effects, so ${link.title} would miss calls that pass below it`)
+        throw new Error(
+          `${link.delegate.title} emits no effects, so ${link.title} could not intercept the calls that bypass ${link.delegate.title}`
+        )
       const frame = () => new CallContext(link, operation, 'set-up', true, true)
       await runInContext(frame(), () => link.instance!.start?.())
       if (link.role === 'current' || this.#marks.isStarted(link.version)) return
@@ -414,13 +416,16 @@ export class Chain {
     if (link !== called) called.declared(method)
     const { kind, concurrent } = link.declared(method)
     if (!concurrent && caller.held) {
-      throw new CallError('WouldBlock', `${link.title}.${method} is not concurrent and the caller holds an object`)
+      throw new CallError(
+        'WouldBlock',
+        `${link.title}.${method} is not concurrent and the caller holds an object's lock`
+      )
     }
     const hold = concurrent ? null : kind === 'mutator' ? 'exclusive' : 'shared'
     return this.#withLock(hold, caller, () => {
       if (link.fault !== null) throw unavailable(`${link.title} is not served here: ${link.fault}`)
       if (ticket !== undefined) {
-        if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled it before it was executed')
+        if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled the call before it was executed')
         ticket.begin?.()
       }
       // Check the deadline here, because a busy process reads the call late, and reads the call's cancellation even later.
@@ -530,7 +535,7 @@ export class Chain {
     // wait for the commit.
     if (frame?.held !== true) await this.#commits.pending
     const { signal } = target
-    if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled it before it was sent')
+    if (signal?.aborted) throw notExecuted('Cancelled', 'the caller cancelled the call before it was sent')
     const operation = frame?.operation
     const timeoutMs = Math.min(target.timeoutMs ?? OUTWARD_TIMEOUT_MS, operation?.leftMs() ?? Number.POSITIVE_INFINITY)
     if (timeoutMs <= 0)
@@ -580,7 +585,9 @@ function toPromise(call: () => Promise<Value> | Value): Promise<Value> {
 function abortable(answer: Promise<Value>, signal: AbortSignal): Promise<Value> {
   return new Promise((resolve, reject) => {
     const abort = () =>
-      reject(new CallError('Cancelled', 'the caller cancelled it while it ran; it may have been executed'))
+      reject(
+        new CallError('Cancelled', 'the caller cancelled the call while it was running; it may have been executed')
+      )
     signal.addEventListener('abort', abort, { once: true })
     answer.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
   })

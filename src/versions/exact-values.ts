@@ -99,7 +99,7 @@ export const describeInexact = ({ what, path }: InexactPart): string =>
   path.length === 0 ? what : `${what} in the field ${path.slice(0, SHOWN_FIELDS).join('.')}`
 
 const FIXES: ReadonlyMap<string, string> = new Map([
-  [HALF_SURROGATE, 'cut strings between characters, or call toWellFormed() on them'],
+  [HALF_SURROGATE, 'split strings only between whole characters, or call toWellFormed()'],
   ['an instance of Promise', 'await it']
 ])
 

@@ -162,7 +162,11 @@ export class Execution {
         else interceptor.space.delete(write.delete)
       }
     } catch (error) {
-      this.#components.quarantine(interceptor, `a write of its interception was refused: ${errorMessage(error)}`, error)
+      this.#components.quarantine(
+        interceptor,
+        `a write that it requested while intercepting a call was rejected: ${errorMessage(error)}`,
+        error
+      )
     }
   }
 }
@@ -180,7 +184,7 @@ interface Offer {
   isCall: boolean
 }
 
-/** Whether any link above this one intercepts calls, and therefore needs the effects of calls further down. */
+/** Whether any link above the given link intercepts calls, and therefore needs the effects of calls further down. */
 function hasInterceptors(link: Link): boolean {
   return link.dependents.some((above) => above.fault === null && (above.intercepts.size > 0 || hasInterceptors(above)))
 }

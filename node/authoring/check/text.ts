@@ -38,7 +38,7 @@ function suggestionLines({ suggestion: refusals, suggestionGaveUp, interceptors 
   if (refusals === null || refusals === undefined) {
     const none = suggestionGaveUp
       ? 'suggestion: none found; the search stopped before it had tried every call that an adapter could refuse'
-      : 'suggestion: none found; refusing one or two methods in the adapters does not prevent the violation'
+      : 'suggestion: none found; the violation remains even if the adapters refuse one or two methods'
     return [...intercepting, none]
   }
   const named = refusals.map(({ phase, method, args }) => {

@@ -1,3 +1,4 @@
+/** The comparison by which forms decide whether a conversion reproduces a value exactly. */
 import type { Value } from '../../../src/versions/author-api.ts'
 
 /** Whether two values are indistinguishable to a caller. Unlike deep equality, this also compares the order of fields. */

@@ -140,7 +140,7 @@ class Simulation {
     const fix =
       this.#plan.role === 'past'
         ? `retire version ${version}, or serve it with withOlderAdapters(…)`
-        : 'its callers will be served once this peer has upgraded further'
+        : `callers of version ${version} will be served once this peer has upgraded further`
     return new Error(
       `the adapter of version ${version} is derived from a form, but the adjacent version's adapter is written by hand; ${fix}`
     )
@@ -216,7 +216,7 @@ class Simulation {
     await this.#change(checkedFunction(run))
   }
 
-  /** Runs a method of the class. Static, since the class may have a method of any name. */
+  /** Runs a method of the class. It is static so that it cannot collide with the methods of that class. */
   static run(simulation: Simulation, method: string, args: Value[], through: string | undefined): unknown {
     if (simulation.#isAdapted) return simulation.#instance![method]!(...args)
     if (through !== undefined) return (simulation.context.delegate as Methods)[through]!(...args)

@@ -48,7 +48,7 @@ export function hostVariables(environment: TransformProgram['environment']): Rec
   } catch (cause) {
     const [why, fix] = hasCode(cause, 'ENOENT')
       ? ['is missing on this host', `create it and set ${names.join(', ') || "the program's variables"}`]
-      : [`cannot be read (${(cause as Error).message})`, 'make it readable for the user that runs the peer']
+      : [`cannot be read (${(cause as Error).message})`, 'make it readable by the account that the peer runs as']
     throw new Error(`${file} ${why}; ${fix}`, { cause })
   }
   const found = parseVariables(text)

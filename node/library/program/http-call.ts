@@ -77,7 +77,7 @@ const NEEDS_THIS_RELEASE = /;\s*needs=2$/
 function decodedKey(header: string | undefined): string | undefined {
   if (header === undefined) return undefined
   const [, encoded] = /^UTF-8''([!-~]*)$/i.exec(header) ?? []
-  const problem = "upstart-encoded-key: write UTF-8'' and then the key in percent-encoding"
+  const problem = "upstart-encoded-key must be UTF-8'' followed by the percent-encoded key"
   if (encoded === undefined) throw new Refusal('Malformed', problem)
   try {
     return decodeURIComponent(encoded)
@@ -97,13 +97,13 @@ function parseTarget(headers: IncomingHttpHeaders): CallTarget {
     of('upstart-deadline')?.replace(NEEDS_THIS_RELEASE, '')
   ]
   if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
-    throw new Refusal('Malformed', 'upstart-deadline: write a number of milliseconds from 1 to 99999999')
+    throw new Refusal('Malformed', 'upstart-deadline must be a number of milliseconds from 1 to 99999999')
   if (key !== undefined && group === undefined)
     throw new Refusal('Malformed', 'upstart-key can only be used with a group', {
-      fix: 'name the group in upstart-group'
+      fix: 'specify the group in the upstart-group header'
     })
   if (roster !== undefined && (key === undefined || !/^[1-9]\d{0,6}$/.test(roster)))
-    throw new Refusal('Malformed', 'upstart-roster: write the number of a roster, and the key in upstart-key')
+    throw new Refusal('Malformed', 'upstart-roster must be the number of a roster, and requires the upstart-key header')
   if (peer !== undefined && group !== undefined)
     throw new Refusal('Malformed', 'upstart-peer and upstart-group cannot be used together', {
       fix: 'send only one of them'
@@ -126,7 +126,7 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
   }
   if (size > MAX_BODY_BYTES)
     throw new Refusal('Oversize', `the arguments are longer than ${MAX_BODY_BYTES} bytes`, {
-      fix: 'send less in one call'
+      fix: 'send less data in each call'
     })
   if (refusal !== undefined) throw refusal
   return Buffer.concat(chunks)

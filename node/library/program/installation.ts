@@ -2,6 +2,9 @@
  * Installs program files that the bundle contains as a single archive (SPEC Y20, Y21). The archive holds the program's
  * packages, or the whole directory of an unmodified service. It is unpacked once per state directory. This code is itself part
  * of the bundle, so it also runs on peers of earlier releases.
+ *
+ * In a service's directory, a file that only the service has changed is kept, and a file that only the new version has changed
+ * is replaced. If both have changed the same file, the installation fails.
  */
 import {
   constants,

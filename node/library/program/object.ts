@@ -244,7 +244,7 @@ class ProgramObject implements HostedObject {
   #portHint(): string {
     const { listen } = this.#program
     if (typeof listen !== 'number' || !('port' in this.#address) || this.#address.port === listen) return ''
-    return `; it can use port ${listen} only in a sandbox with its own network, so make it listen on the port in PORT, or install bubblewrap`
+    return `; the program can use port ${listen} only in a sandbox with its own network, so make it listen on the port in PORT, or install bubblewrap`
   }
 
   /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */

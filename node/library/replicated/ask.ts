@@ -10,7 +10,7 @@ export function membersOf({ group, peer, members }: ObjectContext): string[] {
   const known = members().map((member) => member.peer)
   if (known.length > 0) return known
   if (group === null) return [peer]
-  throw new CallError('OutcomeUnknown', `group ${group} has no roster yet; sign one with: upstart roster`)
+  throw new CallError('OutcomeUnknown', `group ${group} has no roster yet; sign a roster with "upstart roster"`)
 }
 
 /** Calls `ask` for every member and returns the promises, with this member's promise first. */

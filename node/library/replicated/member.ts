@@ -1,6 +1,9 @@
 /**
  * One member of a replicated group (SPEC E4 to E6). It responds to the other members, and decides when it is safe to vote again
  * after a start. All of its network and disk I/O is done through `MemberPort`.
+ *
+ * After a start, the member recovers rows from the voting members if enough of them respond to overlap with every majority.
+ * Otherwise it votes only if its own state is up to date and a majority of the members have state, or if all members are new.
  */
 import { CallError } from '../../../src/errors.ts'
 import {
@@ -326,7 +329,7 @@ export class Member<E extends Entry> {
       const isFirstStart = isNew && standings.every((one) => one.stage !== 'joined')
       if (isFirstStart && silent.length > 0)
         throw unavailable(
-          `this member has no state and cannot reach ${silent.join(', ')}, which may have some; start the missing members, or, only if the group never had any state, sign a roster without them (upstart roster --members)`
+          `this member has no state and cannot reach ${silent.join(', ')}, which may have state; start the missing members. Only if the group never had any state, you can instead sign a roster without them (upstart roster --members)`
         )
       if (!isNew || silent.length > 0 || !(await this.#foundGroup(standings)))
         throw unavailable(

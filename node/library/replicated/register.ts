@@ -126,7 +126,7 @@ export class Register<E extends Entry> {
     const { good, bad, failures } = await poll(answers, (vote) => vote.yes)
     if (good.length >= majorityOf(answers.length)) return { rows: good.map((vote) => (vote.yes ? vote.row : null)) }
     for (const vote of bad) if (!vote.yes) this.#clock.observe(vote.ballot)
-    return { failure: failures[0] ?? new Error('outbid') }
+    return { failure: failures[0] ?? new Error('another member made a competing proposal') }
   }
 }
 

@@ -52,6 +52,7 @@ export function repetitionOf(
   if (executed === undefined) return undefined
   const short = shortId(id)
   if (!executed.some(([known]) => known === short)) return undefined
+  // The manual quotes the end of this message, and bundles of earlier releases use it too, so callers may look for it.
   const text = `this call has already changed ${JSON.stringify(key)}: executed, the answer is no longer kept`
   return { error: new CallError('ApplicationError', text) }
 }

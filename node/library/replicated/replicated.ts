@@ -131,6 +131,7 @@ export abstract class Replicated<State = any> implements HostedObject {
       replicaRound: async () => {
         const isStarting = !member.votes
         await member.join()
+        // Operators wait for these two messages, and bundles of earlier releases log them too, so do not reword them.
         if (isStarting) context.log('this member has its newest state, and votes')
         await member.tidy()
         if (await watch.during(() => member.catchUp((cell) => register.agree(cell))))

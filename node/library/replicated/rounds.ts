@@ -1,4 +1,4 @@
-/** Schedules a member's recurring background work. */
+/** Schedules a member's recurring background work: joining the group, removing expired data and catching up. */
 
 export const IDLE_MS = 60_000
 const FIRST_RETRY_MS = 100

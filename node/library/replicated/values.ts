@@ -81,6 +81,7 @@ function storable(value: unknown, what: string): Value {
   )
 }
 
+/** One version's view of the group's values. It keeps no state, and returns only copies of the stored values. */
 export class Values<State> {
   readonly #register: Register<StoredEntry>
   readonly #form: Form<State>

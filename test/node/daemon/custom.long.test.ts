@@ -42,8 +42,8 @@ describe('custom schedules (SPEC S60 to S62; real peers)', function () {
     )
     await says('wait', /^schedule\.js says: \S+ drew 0\.\d+$/)
     await says('throw', /^schedule\.js failed: no idea; it runs again after \d+s$/)
-    await says('rubbish', /^schedule\.js failed: it must return/)
-    await says('loop', /^schedule\.js has not answered yet$/)
+    await says('rubbish', /^schedule\.js failed: .*\{ go: true \}/)
+    await says('loop', /^schedule\.js has not returned a result yet$/)
     const looping = fleet.peers[MOODS.indexOf('loop')]!
     const insert = { class: 'IntSet', version: 1, method: 'insert', args: [7], to: { peer: looping.id } }
     await client.call(insert)

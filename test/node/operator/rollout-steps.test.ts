@@ -73,7 +73,7 @@ describe('the steps of a schedule (SPEC W13)', () => {
     ])
     const careful = all(lock({ timeout: '2h' }), deadline(canary({ fraction: 0.05, soak: '1m' }), { after: '10m' }))
     assert.deepEqual(textsOf(careful, [guard({ failedAbove: 0 })]), [
-      'while no program of the host holds a lock, or after 2h',
+      'while no program on the host holds a lock, or after 2h',
       'canaries: 5% of the fleet, or 10m have passed',
       'all other peers; the guard halts the roll-out if the version fails'
     ])

@@ -214,19 +214,23 @@ describe('schedules (SPEC S)', () => {
 
   it('S1: a refusal says what is wrong, and how to write it', () => {
     const said = (condition: unknown) => conditionSchema.safeParse(condition).error!.issues[0]!.message
-    assert.match(said({ kind: 'blueGreen' }), /^there is no condition "blueGreen"; there are waves, domains, .*manual/)
+    assert.match(
+      said({ kind: 'blueGreen' }),
+      /^there is no condition "blueGreen"; the choices are waves, domains, .*manual/
+    )
     assert.match(said({ kind: 'not', of: { kind: 'someday' } }), /no condition "someday"/)
     const zone = { cron: '0 2 * * *', duration: '1h', timezone: 'Europe/Berlni' } as const
-    assert.throws(() => window(zone), { message: /^window: there is no time zone "Europe\/Berlni"; name one like / })
+    assert.throws(() => window(zone), { name: 'Malformed', message: /"Europe\/Berlni".*"Europe\/Berlin"/ })
     assert.throws(() => window({ cron: '61 * * * *', duration: '1h' }), {
-      message: /the cron expression "61 \* \* \* \*" is invalid: Invalid value for minute: 61; write minute, hour, /
+      name: 'Malformed',
+      message: /"61 \* \* \* \*".* minute: 61;.*"0 2 \* \* \*"/
     })
     assert.throws(() => canary({ soak: '1h' } as never), {
       code: 'Malformed',
       message: /^canary: .*fraction.*count.*where/
     })
     const [issue] = constraintSchema.safeParse({ kind: 'roling' }).error!.issues
-    assert.match(issue!.message, /no constraint "roling"; there are rolling, notWhile, guard/)
+    assert.match(issue!.message, /no constraint "roling"; .*rolling, notWhile, guard/)
   })
 
   it('S1: what cannot be meant is refused where it is written, and where it is read', () => {

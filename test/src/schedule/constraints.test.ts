@@ -31,7 +31,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.ok(judge(least(1, 2), fellows(2, 0)).go)
     const verdict = judge(least(1, 2), fellows(1, 1))
     assert.ok(!verdict.go && verdict.reason.kind === 'rolling' && verdict.inMs === undefined)
-    assert.equal(sentence(verdict), 'waits until 2 other members of group g serve: 1 do')
+    assert.equal(sentence(verdict), 'waits until 2 other members of group g are serving: currently 1')
     // With k = 3 two more may stop at the same moment, unless others are down already.
     assert.ok(!judge(least(3, 2), fellows(3, 0)).go)
     assert.ok(judge(least(3, 2), fellows(4, 0)).go)
@@ -104,7 +104,10 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     const worse = (calls: number, failed: number, expected: number, before = calls) =>
       judge([guard({ worseThanBaseline: true })], known({ calls: { calls, failed, expected, before } }))
     const verdict = worse(1000, 50, 10)
-    assert.match(sentence(verdict), /^halted: 5% of 1000 calls to known peers fail, 1% did before the upgrade$/)
+    assert.match(
+      sentence(verdict),
+      /^halted: 5% of 1000 calls to known peers fail, compared with 1% before the upgrade$/
+    )
     assert.ok(worse(1000, 19, 10).go, 'not twice as many')
     assert.ok(worse(1000, 9, 0).go, 'not one per cent more')
     assert.ok(worse(99, 99, 0).go, 'too few calls since')

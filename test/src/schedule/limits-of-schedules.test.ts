@@ -19,7 +19,7 @@ describe('what a schedule cannot notice (SPEC S48)', () => {
   it('S48: without canary or guard everything, with the default what takes longer than its soak', () => {
     assert.equal(blindSpots(freely(immediately(), [rolling({ by: 'group', unavailable: 1 })])).length, 5)
     assert.deepEqual(blindSpots(defaultSchedule()), [
-      'faults that take longer than 60s to show, such as a leak',
+      'faults that take longer than 60s to appear, such as a leak',
       'wrong responses'
     ])
     const guarded = freely(immediately(), [guard({ failedAbove: 0 })])
@@ -38,7 +38,7 @@ describe('labels that a schedule names (SPEC S47)', () => {
     const [text, ...more] = unknownPeers(misspelt, peers)
     assert.equal(
       text,
-      'no known peer has role=canaries (there are role=canary), so peers that follow them will not start'
+      'no known peer has role=canaries (the known labels are role=canary), so the peers that wait for that label will not upgrade'
     )
     assert.deepEqual(more, [])
     assert.deepEqual(unknownPeers(freely(canary({ where: { role: 'canary' }, soak: '1h' })), peers), [])

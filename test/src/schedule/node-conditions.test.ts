@@ -25,15 +25,15 @@ const sentence = (verdict: Verdict): string => (verdict.go ? 'goes' : verdict.re
 describe('conditions on the node itself (SPEC S25 to S27)', () => {
   it('S25: quiet counts the time from look to look, and begins anew when the load rises', () => {
     const watch = new Watch(quiet({ loadBelow: 5, for: '10m' }))
-    assert.equal(sentence(watch.after(0)), 'waits for the first measurement of its load')
+    assert.partialDeepStrictEqual(watch.after(0), { go: false, reason: { kind: 'quiet' }, unsure: true })
     assert.equal(
       sentence(watch.after(99_000, false)),
-      'waits until it has answered fewer than 5 calls a second for 10m'
+      'waits until it has served fewer than 5 calls per second for 10m'
     )
     const begun = watch.after(60_000, true)
     assert.ok(!begun.go && begun.inMs === 600_000, 'what passed before was not quiet')
     assert.ok(!watch.after(599_999, true).go)
-    assert.equal(sentence(watch.after(0, false)), 'waits until it has answered fewer than 5 calls a second for 10m')
+    assert.partialDeepStrictEqual(watch.after(0, false), { go: false, reason: { kind: 'quiet' }, inMs: undefined })
     watch.after(0, true)
     assert.ok(watch.after(600_000, true).go)
     assert.ok(watch.after(1, true).go, 'and stays so while it is quiet')
@@ -84,11 +84,11 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     for (const condition of [past, not(past), open, not(open), not(not(open)), sequence(immediately(), open)]) {
       const verdict = evaluate(condition, {}, 0, wrong)
       assert.ok(!verdict.go && verdict.unsure === true && verdict.reason.kind === 'clock' && verdict.inMs === undefined)
-      assert.match(verdict.reason.sentence, /8m behind; correct the clock$/)
+      assert.match(verdict.reason.sentence, /8m behind/)
     }
     const busy = [{ kind: 'notWhile' as const, condition: open }]
     const held = evaluateConstraints(busy, {}, 0, wrong, true)
-    assert.ok(!held.go && /is unknown whether .* 8m behind/.test(held.reason.sentence))
+    assert.ok(!held.go && held.reason.kind === 'notWhile' && /8m behind/.test(held.reason.sentence))
   })
 
   it('S21, S27: what cannot be told yields to what can, and its opposite as well', () => {

@@ -86,6 +86,19 @@ export class Onlooker {
     return this.after(passedMs).go
   }
 
+  /** Returns the kind of the wait, followed by the other peers that it waits for. */
+  awaits(passedMs: number): string[] {
+    const verdict = this.after(passedMs)
+    return verdict.go ? [] : [verdict.reason.kind, ...(verdict.reason.peers ?? [])]
+  }
+
+  /** Returns 'settling' or 'cut off' if the peer waits because it does not trust its knowledge of other peers. */
+  doubt(passedMs: number): 'settling' | 'cut off' | undefined {
+    const verdict = this.after(passedMs)
+    if (verdict.go || verdict.unsure !== true) return undefined
+    return verdict.inMs === undefined ? 'cut off' : 'settling'
+  }
+
   says(passedMs: number): string {
     const verdict = this.after(passedMs)
     return verdict.go ? 'go' : verdict.reason.sentence

@@ -45,13 +45,14 @@ describe('domains (SPEC S41)', () => {
     assert.equal(second.says(0), 'domain zone=a: 2 of 2 run version 2; soaks until 1970-01-01T01:00:00Z, 60m in all')
     assert.ok(!second.goes(HOUR_MS - 1) && second.goes(1))
     const last = onlooker(ZONES, { zone: 'd' }).seeAll([inZone('a'), inZone('b'), inZone('c', 'sick')])
-    assert.match(last.says(0), /^waits for domain zone=b\|c: 1 of 2 run version 2; …other2 is unhealthy$/)
+    assert.deepEqual(last.awaits(0), ['domains', 'peer-other2'])
+    assert.match(last.says(0), /zone=b\|c/)
   })
 
   it('S41: without the label, or with another value, last of all', () => {
     for (const labels of [{}, { zone: 'z' }, { region: 'a' }] as Record<string, string>[]) {
       const peer = onlooker(ZONES, labels).seeAll([inZone('a'), inZone('b'), inZone('d', 'waits')])
-      assert.match(peer.says(0), /^waits for domain zone=d: 0 of 1/)
+      assert.deepEqual(peer.awaits(0), ['domains', 'peer-other2'])
       assert.match(peer.seeAll([inZone('a'), inZone('b'), inZone('d')]).says(0), /soak/)
       assert.ok(peer.goes(HOUR_MS))
     }
@@ -73,9 +74,9 @@ describe('domains (SPEC S41)', () => {
     assert.ok(!most.seeAll([inZone('a'), inZone('a', 'failed'), inZone('a', 'failed')]).goes(0))
     const alone = onlooker(ZONES, { zone: 'd' })
     alone.settledMs = 0
-    assert.match(alone.says(0), /must stay the same for 15s$/)
+    assert.match(alone.says(0), /the set of known peers must stay the same for 15s$/)
     alone.settledMs = undefined
-    assert.match(alone.says(0), /connected to no other/)
+    assert.match(alone.says(0), /this peer is not connected to any other peer$/)
     alone.settledMs = SETTLE_MS
     assert.ok(alone.goes(0))
   })
@@ -91,7 +92,8 @@ describe('domains (SPEC S41)', () => {
     assert.ok(peer.goes(0))
     const third = onlooker(ZONES, { zone: 'd' }).seeAll([inZone('a')])
     third.wasKnown = false
-    assert.match(third.says(0), /zone=b\|c: no peer/)
+    assert.deepEqual(third.awaits(0), ['label'])
+    assert.match(third.says(0), /zone=b\|c/)
     assert.ok(onlookerOf(ZONES, third, { zone: 'a' }).goes(0), 'the first domain waits for nobody')
   })
 
@@ -128,7 +130,8 @@ describe('after a class (SPEC S42)', () => {
     const peer = onlooker(after({ class: 'Server', version: 7, fraction: 0.75 }))
     assert.match(peer.says(0), /^waits for class Server: no peer that hosts it is known$/)
     peer.seeAll(servers('runs', 'runs', 'waits', 'waits'))
-    assert.match(peer.says(0), /^waits for class Server: 2 of 4 run version 7; …other2 does not run it yet$/)
+    assert.deepEqual(peer.awaits(0), ['afterClass', 'peer-other2', 'peer-other3'])
+    assert.match(peer.says(0), /2 of 4 .* 7;/)
     assert.ok(!peer.goes(100 * HOUR_MS))
     assert.ok(peer.seeAll(servers('runs', 'runs', 'runs', 'waits')).goes(0))
     assert.ok(peer.seeAll(servers('runs', 'runs', 'runs', 'failed')).goes(0))
@@ -137,9 +140,10 @@ describe('after a class (SPEC S42)', () => {
 
   it('S42: all of them, where no share is named; once they do it stays so in a sequence', () => {
     const peer = onlooker(sequence(after({ class: 'Server', version: 7 }), manual()))
-    assert.match(peer.seeAll(servers('runs', 'waits')).says(0), /^step 1 of 2: waits for class/)
-    assert.match(peer.seeAll(servers('runs', 'runs')).says(0), /^step 2 of 2/)
-    assert.match(peer.seeAll(servers('failed')).says(0), /^step 2 of 2/)
+    assert.match(peer.seeAll(servers('runs', 'waits')).says(0), /^step 1 of 2/)
+    assert.deepEqual(peer.awaits(0), ['afterClass', 'peer-other1'])
+    assert.deepEqual(peer.seeAll(servers('runs', 'runs')).awaits(0), ['manual'])
+    assert.deepEqual(peer.seeAll(servers('failed')).awaits(0), ['manual'])
   })
 
   it('S1: a share outside of 0 to 1, a version that is none and a name that is none are refused', () => {
@@ -154,12 +158,12 @@ describe('signals (SPEC S43)', () => {
   it('S43: when so many hold it ready; met once it stays met, through restarts', () => {
     const peer = onlooker(signalled({ fraction: 0.75, of: 'neighbours' }))
     peer.signals = { known: 10, ready: 7 }
-    assert.equal(peer.says(0), 'waits until 8 of 10 peers are ready (its neighbours and itself): 7 are')
+    assert.equal(peer.says(0), 'waits until 8 of 10 peers are ready (its neighbours and itself): currently 7')
     peer.signals = { known: 10, ready: 8 }
     peer.settledMs = 0
-    assert.match(peer.says(0), /must stay the same/)
+    assert.equal(peer.doubt(0), 'settling')
     peer.settledMs = undefined
-    assert.match(peer.says(0), /connected to no other/)
+    assert.equal(peer.doubt(0), 'cut off')
     peer.settledMs = SETTLE_MS
     assert.ok(peer.goes(0))
     peer.signals = { known: 10, ready: 0 }
@@ -208,7 +212,7 @@ describe('random and by class (SPEC S44)', () => {
   it('S44: a time is drawn once and kept', () => {
     const peer = onlooker(random({ within: '1h' }))
     peer.drawn = 0.25
-    assert.match(peer.says(0), /^waits until 1970-01-01T00:15:00Z, a moment drawn at random within 60m$/)
+    assert.match(peer.says(0), /^waits until 1970-01-01T00:15:00Z, a time chosen at random within 60m$/)
     peer.drawn = 0.9
     assert.ok(!peer.goes(HOUR_MS / 4 - 1))
     assert.ok(!peer.goes(0))
@@ -235,12 +239,12 @@ describe('random and by class (SPEC S44)', () => {
       return peer
     }
     assert.ok(asked('Old', 'Server').goes(0))
-    assert.match(asked('Thing').says(0), /approval/)
+    assert.deepEqual(asked('Thing').awaits(0), ['manual'])
     const client = asked('Client')
     assert.ok(!client.goes(0) && !client.goes(HOUR_MS - 1) && client.goes(1))
     assert.throws(() => byClass({}), { name: 'Malformed' })
     assert.doesNotThrow(() => encode(conditionSchema.parse(condition)))
     assert.throws(() => byClass({ toString: immediately() }), { name: 'Malformed' })
-    assert.match(asked('toString').says(0), /approval/)
+    assert.deepEqual(asked('toString').awaits(0), ['manual'])
   })
 })

@@ -28,7 +28,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
       const early = peer.after(0)
       assert.ok(!early.go && early.inMs === SETTLE_MS && /chosen as a canary/.test(early.reason.sentence))
       peer.settledMs = undefined
-      assert.match(peer.says(HOUR_MS), /when it has a neighbour/)
+      assert.equal(peer.doubt(HOUR_MS), 'cut off')
       peer.settledMs = SETTLE_MS
       assert.ok(peer.goes(0))
       peer.lowest = [{ ...peer.lowest[1]!, place: 0.1 }, { ...peer.lowest[0]!, place: 0.15 }, peer.lowest[0]!].slice(
@@ -41,7 +41,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
 
   it('S8: the others wait until all judged run the version, and for the soak', () => {
     const peer = tenth()
-    assert.equal(peer.says(0), 'waits for canaries: no peer that could be one is known')
+    assert.equal(peer.says(0), 'waits for canaries: no eligible peer is known')
     assert.match(
       peer.see('behind', 'behind').says(5),
       /^waits for canaries: 0 of 2 run version 2; …anary0 does not run it yet$/
@@ -78,11 +78,11 @@ describe('canary schedules (SPEC S7 to S9)', () => {
   it('S8: knowledge that is new, or cut off, is not counted as a soak', () => {
     const peer = tenth().see('runs')
     peer.settledMs = SETTLE_MS - 1
-    assert.match(peer.says(0), /must stay the same/)
+    assert.equal(peer.doubt(0), 'settling')
     peer.settledMs = undefined
-    assert.match(peer.says(2 * HOUR_MS), /connected to no other/)
+    assert.equal(peer.doubt(2 * HOUR_MS), 'cut off')
     peer.settledMs = SETTLE_MS
-    assert.match(peer.says(2 * HOUR_MS), /soaks until 1970-01-01T01:00:00Z/)
+    assert.match(peer.says(2 * HOUR_MS), /soaks .*1970-01-01T01:00:00Z/)
     assert.ok(peer.goes(HOUR_MS))
   })
 
@@ -199,7 +199,8 @@ describe('waves (SPEC S40)', () => {
     assert.equal(second.says(0), 'wave 1 of 4: 1 of 1 run version 2; soaks until 1970-01-01T01:00:00Z, 60m in all')
     assert.ok(!second.goes(HOUR_MS - 1) && second.goes(1))
     const third = inWave(0.3).seeAll([at(0.001), at(0.06, 'waits')])
-    assert.match(third.says(0), /^waits for wave 2 of 4: 0 of 1 run version 2; …other1 does not run it yet$/)
+    assert.deepEqual(third.awaits(0), ['waves', 'peer-other1'])
+    assert.match(third.says(0), /wave 2 of 4/)
     third.seeAll([at(0.001), at(0.06), at(0.31, 'waits')])
     assert.ok(!third.goes(2 * HOUR_MS), 'time before they ran is no soak')
     assert.ok(third.goes(HOUR_MS))
@@ -209,7 +210,7 @@ describe('waves (SPEC S40)', () => {
     const last = inWave(0.9, '0s')
     for (const place of [0.001, 0.05, 0.4]) {
       last.seeAll([0.001, 0.05, 0.4].map((one) => at(one, one === place ? 'failed' : 'runs')))
-      assert.match(last.says(0), /1? of 1 run version 2; …other\d rolled back$/)
+      assert.deepEqual(last.awaits(0), ['waves', last.lowest.find(({ state }) => state === 'failed')!.peer])
     }
     assert.ok(
       inWave(0.05, '0s')
@@ -236,10 +237,11 @@ describe('waves (SPEC S40)', () => {
     lowest.lowest = [{ peer: 'peer-self', place: 0.7, state: 'behind', reason: '' }]
     assert.ok(lowest.goes(0))
     const peer = inWave(0.8)
-    assert.match(peer.says(0), /^waits for wave 1 of 4: no peer that could be one is known$/)
+    assert.deepEqual(peer.awaits(0), ['waves'])
+    assert.match(peer.says(0), /wave 1 of 4/)
     peer.seeAll([at(0.7, 'waits')])
-    assert.match(peer.says(0), /^waits for wave 1 of 4: 0 of 1/)
-    assert.match(peer.seeAll([at(0.7)]).says(0), /soaks until 1970-01-01T01:00:00Z/)
+    assert.deepEqual(peer.awaits(0), ['waves', 'peer-other0'])
+    assert.match(peer.seeAll([at(0.7)]).says(0), /soaks .*1970-01-01T01:00:00Z/)
     assert.ok(peer.goes(HOUR_MS))
   })
 

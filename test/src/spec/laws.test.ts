@@ -65,10 +65,10 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
   it('Q6: where a derived shadow does not fit, the report says what to write', () => {
     const other = (add: (sum: number) => number) =>
       defineSpec({ old: one, new: defineType({ initial: 0, methods: ({ mutator }) => ({ add: mutator([], add) }) }) })
-    const texts = findBreaches(other((sum) => (sum + 2) % 4)).map(({ text }) => text)
+    const breach = findBreaches(other((sum) => (sum + 2) % 4)).find(({ kind }) => kind === 'shadow-breaks-invariant')
     assert.match(
-      texts.join('\n'),
-      /add\(\) and its shadow break the invariant: .* write a mapping and shadows, or name the method in "corrects"/
+      breach!.text,
+      /^add\(\) and its shadow break the invariant: .* write a mapping and shadows, or list the method in "corrects"/
     )
     const ruled = other((sum) => {
       if (sum > 0) throw new Error('one is enough')
@@ -87,7 +87,10 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     assert.ok(laws({ mapping: () => ({}) }).includes('mapping'))
     const red = (set: number[]) => Object.fromEntries(set.map((x) => [x, 'red']))
     assert.deepEqual(laws({ mapping: red }), ['mapping'])
-    assert.match(findBreaches({ ...spec, mapping: red })[0]!.text, /the mapping and the shadow of insert disagree/)
+    assert.partialDeepStrictEqual(findBreaches({ ...spec, mapping: red })[0], {
+      kind: 'mapping-contradicts-shadow',
+      method: 'insert'
+    })
   })
 
   it('Q3: a shadow that breaks I, or is no effect of its type', () => {
@@ -97,14 +100,15 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
     })
     assert.ok(laws({ shadows: shadows((colors) => colors) }).includes('shadow'))
     const odd = findBreaches({ ...spec, shadows: shadows((colors, x) => ({ ...colors, [x]: 'green' })) })
-    assert.ok(odd.some((one) => one.law === 'shadow' && /no calls lead from/.test(one.text)))
+    assert.ok(odd.some((one) => one.kind === 'shadow-is-unreachable'))
   })
 
   it('Q3: one shadow that breaks I is told once, and nothing that only follows from it', () => {
     const kept = { ...spec.shadows, old: { ...spec.shadows.old, delete: (set: number[]) => set } }
     const found = findBreaches({ ...spec, shadows: kept }).filter((one) => one.law === 'shadow')
     assert.equal(found.length, 1, found.map((one) => one.text).join('\n'))
-    assert.match(found[0]!.text, /^delete\(1\) and its shadow break the invariant/)
+    assert.partialDeepStrictEqual(found[0], { kind: 'shadow-breaks-invariant', method: 'delete' })
+    assert.match(found[0]!.text, /^delete\(1\)/)
   })
 
   it('Q3: an answer from an undetermined state must be disallowed', () => {
@@ -141,10 +145,9 @@ describe('a specification by itself (SPEC Q1 to Q4)', () => {
       findBreaches(define({ enrich: () => true })).map((one) => one.law),
       []
     )
-    assert.match(
-      findBreaches(define({}))[0]!.text,
-      /get depends on an undetermined state: get\("f"\).*disallow it there .before/
-    )
+    const [breach] = findBreaches(define({}))
+    assert.partialDeepStrictEqual(breach, { kind: 'result-is-undetermined', method: 'get' })
+    assert.match(breach!.text, /get\("f"\).*disallows\.before/)
   })
 
   it('Q4: a direct SO cannot know colours, an interceptor of deletions and insertions can', () => {

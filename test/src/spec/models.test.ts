@@ -39,7 +39,10 @@ describe('models that are none (SPEC Q29)', () => {
       jobs.push(job)
       return jobs
     }
-    refused(queue({ push }), /the model of push modifies its arguments; .* it was given \[\], a$/)
+    refused(
+      queue({ push }),
+      /the model of push modifies its arguments when it is called with \[\], a; return a new value/
+    )
     refused(queue({ shadow: push }), /the shadow of push \(shadows\.\w+\) modifies/)
     const [seen, add] = [new Set<string>(), (set: Set<string>, one: string) => set.add(one)]
     const sets = defineType({ initial: seen, methods: ({ mutator }) => ({ add: mutator([job], add) }) })
@@ -48,11 +51,11 @@ describe('models that are none (SPEC Q29)', () => {
   })
 
   it('that return nothing, or throw where nothing can, are named, too', () => {
-    refused(queue({ push: () => undefined }), /the effect of push returns nothing; .* it was given \[\], a$/)
+    refused(queue({ push: () => undefined }), /the effect of push returns nothing .* \[\], a;/)
     const fails = () => {
       throw new Error('oh')
     }
-    refused(queue({ shadow: fails }), /the shadow of push .* throws Error: oh; it was given/)
+    refused(queue({ shadow: fails }), /shadow of push .* Error: oh .* \[\], a;/)
     refused(queue({ invariant: fails }), /invariant throws Error: oh/)
   })
 })
@@ -75,7 +78,8 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
 
   it('are wrong where all states were visited, and else a note', () => {
     const whole = examine(spec(oneOf(1), oneOf(1, 2)))
-    assert.match(whole.breaches[0]!.text, /the shadow of put .*: no calls lead from 0 to 2/)
+    assert.partialDeepStrictEqual(whole.breaches[0], { kind: 'shadow-is-unreachable', method: 'put' })
+    assert.match(whole.breaches[0]!.text, /from 0 to 2/)
     const open = examine(spec(domain([1], constantFrom(1, 2, 3)), oneOf(1, 2)))
     assert.deepEqual(open.breaches, [])
     assert.match(open.notes[0]!, /the shadow of put leads from 0 to 2, .* as its witness/)
@@ -97,12 +101,11 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
         ])
       )
     )
-    assert.match(
-      one.breaches[0]!.text,
-      /the witness of put is wrong: its calls lead from 0 to 2, but the shadow leads to 1/
-    )
+    assert.partialDeepStrictEqual(one.breaches[0], { kind: 'witness-contradicts-shadow', method: 'put' })
+    assert.match(one.breaches[0]!.text, /from 0 to 2, .* to 1$/)
     const other = examine(spec(oneOf(1), next, named([['take']])))
-    assert.match(other.breaches[0]!.text, /names take, which is not a mutator/)
+    assert.partialDeepStrictEqual(other.breaches[0], { kind: 'witness-has-unknown-mutator', method: 'put' })
+    assert.match(other.breaches[0]!.text, /\btake\b/)
   })
 })
 

@@ -67,16 +67,10 @@ describe('remedies (SPEC Q6)', () => {
   }
   const ID = '1b4e28ba-2fa1-11d2-883f-0016d3cca427'
   const cases: [what: string, model: Value, code: Value, remedy: RegExp, stated?: object][] = [
-    ['another order', [1, 2], [2, 1], /if get promises no order, .* anyOrder/],
+    ['another order', [1, 2], [2, 1], /\bget\b.* anyOrder/],
     ['rounding', { sum: 21.2 }, { sum: 21.200000000000003 }, /near\(0\.001\)/],
     ['an id that the model does not know of', 'id', ID, /use fresh\(\)/],
-    [
-      'an id of another form',
-      fresh(),
-      `in_${ID}`,
-      /this format at version 1, describe it in "madeUp"/,
-      { opaque: /^[\da-f-]+$/ }
-    ],
+    ['an id of another form', fresh(), `in_${ID}`, /version 1, .*"madeUp"/, { opaque: /^[\da-f-]+$/ }],
     ['other members', [1, 2], [2, 2], /^none$/],
     ['a cent less', 19.99, 19.98, /^none$/]
   ]
@@ -94,10 +88,25 @@ describe('remedies (SPEC Q6)', () => {
 
   it('an error of version 1', async () => {
     const setup = setupOf({ spec: specOf((last) => last), old: answering(() => 0), next: answering((last) => last) })
-    assert.match(
-      (await judge(setup, [set, getOld]))!.remedy!,
-      /version 1 does this even without the upgrade.* "corrects"/
-    )
+    assert.match((await judge(setup, [set, getOld]))!.remedy!, /^version 1 .* "corrects"/)
+  })
+
+  it('a missing stub gets no remedy, because its error already says what to do', async () => {
+    class Calling extends answering((last) => last) {
+      static calls = { Prices: 1 }
+      override get(): any {
+        return this.context.call('Prices', 'price', [])
+      }
+    }
+    const found = await judge(setupOf({ spec: specOf((last) => last), old: Calling, next: Calling }), [getOld])
+    assert.match(found!.text, /Prices@1\.price/)
+    assert.equal(found!.remedy, undefined)
+  })
+
+  it('an error of version 1 gets its remedy even if its message mentions "others"', async () => {
+    const Failing = answering(throwing('ask the "others"'))
+    const found = await judge(setupOf({ spec: specOf((last) => last), old: Failing, next: Failing }), [getOld])
+    assert.match(found!.remedy!, /"corrects"/)
   })
 
   it('what expires in a specification without time', async () => {

@@ -47,7 +47,7 @@ describe('upgrades that replace others (SPEC R)', () => {
 
   it('R2: a way that is lacking is refused, by name', () => {
     const log = logOf(first, second)
-    const text = new RegExp(`no upgrade path from version 1 .IntSet, entry ${first.hash.slice(0, 12)}`)
+    const text = new RegExp(`from version 1 .IntSet, entry ${first.hash.slice(0, 12)}`)
     assert.throws(() => log.add(replacing(second, [second], [])), { name: 'Malformed', message: text })
     assert.equal(log.head.version, 2)
   })
@@ -66,14 +66,18 @@ describe('upgrades that replace others (SPEC R)', () => {
     )
     const head = log.at(2)!
     assert.throws(() => log.add(replacing(head, [head], [first])), {
-      message: /upgraded class Other\b/
+      name: 'Malformed',
+      message: /class Other\b/
     })
   })
 
   it('R1: what is chained on a replaced entry must be named with it', () => {
     const third = entry(second)
     const log = logOf(first, second, third)
-    assert.throws(() => log.add(replacing(third, [second], [first, second])), { message: /replace both/ })
+    assert.throws(() => log.add(replacing(third, [second], [first, second])), {
+      name: 'Malformed',
+      message: new RegExp(`version 3 .${third.hash.slice(0, 12)}`)
+    })
     assert.equal(log.add(replacing(third, [second, third], [first, second])), 'added')
     assert.equal(log.schema.stepFrom('IntSet', at(first))?.target.version, 4)
   })
@@ -90,7 +94,10 @@ describe('upgrades that replace others (SPEC R)', () => {
   })
 
   it('R2: ways without anything replaced are refused', () => {
-    assert.throws(() => logOf(first).add(entry(first, {}, ways(first))), { message: /needs no "ways"/ })
+    assert.throws(() => logOf(first).add(entry(first, {}, ways(first))), {
+      name: 'Malformed',
+      fix: /"ways".*"replaces"/
+    })
   })
 
   it('an entry that replaces what is not known waits for it', () => {

@@ -94,7 +94,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     for (const when of [TIDE, { kind: 'not', of: TIDE }, { kind: 'any', of: [TIDE, { kind: 'immediately' }] }]) {
       const peer = heard(freely(when))
       peer.passes(3_600_000)
-      assert.match(reason(peer), /does not know the schedule "tide"; install a newer one/)
+      assert.match(reason(peer), /does not know the schedule "tide"; install a newer release/)
       assert.deepEqual(peer.commands, [])
       assert.equal(peer.record?.objects[OBJECT]?.why?.kind, 'unknown')
     }
@@ -105,7 +105,8 @@ describe('schedules of a later release (SPEC S45)', () => {
     freed.state({ what: 'hasten', target: freed.world.entries[1]!.hash })
     assert.equal(freed.commands[0]?.command, 'warm')
     const held = heard({ when: { kind: 'immediately' }, constraints: [TIDE] })
-    assert.match(reason(held), /does not know the schedule "tide"/)
+    assert.equal(held.record?.objects[OBJECT]?.why?.kind, 'unknown')
+    assert.match(reason(held), /"tide"/)
     held.state({ what: 'hasten', target: held.world.entries[1]!.hash })
     held.passes(3_600_000)
     assert.deepEqual(held.commands, [])
@@ -160,11 +161,14 @@ describe('what schedules name of others (SPEC S46)', () => {
   })
 
   it('a cycle is refused: of one class, of two, of three; `byClass` waits only for what it means', () => {
-    assert.throws(() => check(upgrade('Hall', 'House', servers(3, 'House'))), /House for House/)
+    assert.throws(() => check(upgrade('Hall', 'House', servers(3, 'House'))), {
+      name: 'Malformed',
+      message: /House → House/
+    })
     const toHouse = upgrade('Hall', 'House', servers(3, 'Client'))
     assert.throws(() => check(toHouse, upgrade('Client', 'Guest', waitsFor('House'))), {
       name: 'Malformed',
-      message: /wait for each other/
+      message: /House → Guest → House/
     })
     assert.throws(
       () =>
@@ -173,7 +177,7 @@ describe('what schedules name of others (SPEC S46)', () => {
           upgrade('Client', 'Guest', waitsFor('Other')),
           upgrade('Other', 'Other', waitsFor('House'))
         ),
-      { name: 'Malformed', message: /wait for each other/ }
+      { name: 'Malformed', message: /House → Guest → Other → House/ }
     )
     const shared = byClass({ Server: immediately() }, servers(3))
     check(upgrade('Hall', 'House', shared), upgrade('Client', 'Guest', shared))

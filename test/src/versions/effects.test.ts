@@ -109,7 +109,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     await call(1, 'insert', 1)
     await assert.rejects(call(3, 'getFlavor', 1), {
       name: 'Unavailable',
-      message: /SilentColorSet@2 emits no effects, so FutureFlavorSet@3 would miss calls/
+      message: /SilentColorSet@2 emits no effects, so FutureFlavorSet@3 could not intercept/
     })
     assert.equal(await call(2, 'getColor', 1), 'blue')
   })
@@ -154,7 +154,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
       clear() {}
     }
     await assert.rejects(world([link(Outer, 1, 'past'), subtype(IntSet, 2), link(Clearing, 3, 'current')]), {
-      message: /would miss calls/
+      message: /emits no effects/
     })
   })
 })

@@ -217,7 +217,7 @@ describe('chain: section', () => {
       [300, 10_000]
     )
     left = 0
-    await assert.rejects(call(), { name: 'DeadlineExceeded', message: /before it was executed/ })
+    await assert.rejects(call(), { name: 'DeadlineExceeded', executed: 'no' })
     const times = [1, 0]
     const late = chain.call({
       ...{ version: 1, method: 'ask', args: ['look'], callId: 'abc', held: false },

@@ -81,7 +81,7 @@ describe('pack', function () {
     const waiting = (when: string) => second({ 'upgrade.ts': ["after({ delay: '1s' })", when] })
     await assert.rejects(waiting("after({ class: 'IntSet', version: 2 })"), {
       name: 'Malformed',
-      message: /ColorSet for ColorSet/
+      message: /ColorSet → ColorSet/
     })
     await assert.rejects(waiting("after({ class: 'Nobody', version: 1 })"), {
       name: 'UnknownClass',

@@ -246,7 +246,7 @@ describe('forms', () => {
     }
     return withPrices([{ object: Longer }], async (old, _next, peer) => {
       await old.put(`price/${'x'.repeat(1018)}`, 1)
-      await assert.rejects(peer.upgrade('Prices'), /price\/x+… has a key of 1024 .* 1024/)
+      await assert.rejects(peer.upgrade('Prices'), /price\/x+… .* 1024 .* 1033, .* 1024/)
     })
   })
 

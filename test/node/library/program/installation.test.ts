@@ -191,7 +191,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
 
     await writeFile(state(1, 'settings.json'), 'of the service')
     await write('service/settings.json', 'second')
-    await assert.rejects(start(await build(service, 3)), /settings.json was modified by the service .* "exclude"/)
+    await assert.rejects(start(await build(service, 3)), /settings\.json .* "exclude"/)
     const excluded = await start(await build({ ...service, exclude: ['settings.json', 'types.ts'] }, 4))
     await excluded.object.stop(1000)
     assert.equal(await readFile(state(1, 'settings.json'), 'utf8'), 'of the service')

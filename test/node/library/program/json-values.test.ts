@@ -28,16 +28,16 @@ describe('JSON of plain values', () => {
 
   it('Y4 what would change is refused, with what to send instead', () => {
     const refused: [text: string, message: RegExp][] = [
-      ['[1e400]', /number 1e400 is too large/],
-      ['-1e400', /number -1e400 is too large/],
-      ['9'.repeat(5_000), /has more than 2400 digits/],
-      ['"\\ud800"', /half of a surrogate pair/],
-      ['{"\\udfff":1}', /half of a surrogate pair/]
+      ['[1e400]', / 1e400 /],
+      ['-1e400', / -1e400 /],
+      ['9'.repeat(5_000), /2400 digits/],
+      ['"\\ud800"', /surrogate/],
+      ['{"\\udfff":1}', /surrogate/]
     ]
     for (const [text, message] of refused) assert.throws(() => fromJson(text), { name: 'Malformed', message })
     assert.equal(fromJson('"\\ud83d\\ude00"'), '😀')
     for (const value of [Number.NaN, Number.POSITIVE_INFINITY, new Date(0), new Uint8Array()] as Value[])
-      assert.throws(() => toJson(value, 'it'), { name: 'TypeError', message: /which JSON cannot represent/ })
+      assert.throws(() => toJson(value, 'it'), { name: 'TypeError', message: /JSON/ })
   })
 
   it('Y4 text is read by its declared charset, else as UTF-8, and never guessed', () => {
@@ -45,7 +45,8 @@ describe('JSON of plain values', () => {
     assert.equal(textOf(latin, 'application/json; charset="ISO-8859-1"'), 'ä')
     assert.throws(() => textOf(latin), {
       name: 'Malformed',
-      message: /not valid utf-8; send UTF-8, or declare the charset/
+      problem: /utf-8/,
+      fix: /charset/
     })
     assert.throws(() => textOf(latin, 'text/plain; charset=klingon'), { name: 'Malformed', message: /klingon/ })
   })

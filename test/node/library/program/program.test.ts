@@ -160,7 +160,7 @@ describe('programs as objects', function () {
     }
     await assert.rejects(linkOf(place, { command: ['node', './sever.ts'], methods: METHODS }), {
       name: 'Usage',
-      message: /there is no \.\/sever\.ts next to upgrade\.ts/
+      message: /\.\/sever\.ts .*upgrade\.ts/
     })
   })
 
@@ -175,7 +175,7 @@ describe('programs as objects', function () {
   })
 
   it('Y3 one that does not exist says so', async () => {
-    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program could not be started: .*ENOENT/)
+    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program .*ENOENT/)
   })
 
   for (const sandbox of ['none', 'auto'] as const)

@@ -50,7 +50,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.deepEqual({ object, version, neighbours, group }, { object: OBJECT, version: 2, neighbours: [], group: [] })
     assert.deepEqual([self.version, self.serving, census.known, census.run], [1, true, 1, 0])
     assert.equal(asking.asked[0]!.module, MODULE)
-    assert.equal(asking.reason, 'schedule.js has not answered yet')
+    assert.equal(asking.reason, 'schedule.js has not returned a result yet')
     asking.says({ go: true })
     assert.ok(asking.begins)
   })
@@ -124,7 +124,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
       const asking = new Asking()
       asking.says(rubbish)
       assert.ok(!asking.begins)
-      assert.match(asking.reason, /^schedule\.js failed: it must return/)
+      assert.match(asking.reason, /^schedule\.js failed: .*\{ go: true \}/)
     })
 
   it('S62: the negation of an unknown result is unknown too', () => {

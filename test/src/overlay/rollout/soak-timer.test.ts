@@ -62,7 +62,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
       return [peer.peer.objects.get(OBJECT)!.reason, peer.record!.objects[OBJECT]!.reason]
     }
     load(true)
-    const first = 'waits until 2027-01-01T01:00:00Z, 60m in all with fewer than 5 calls a second'
+    const first = 'waits until 2027-01-01T01:00:00Z, 60m in all with fewer than 5 calls per second'
     assert.deepEqual(reasons(), [first, first])
     load(false)
     load(true)
