@@ -38,7 +38,7 @@ const FACTS: Facts = {
   classes: () => ['Thing']
 }
 
-/** Evaluates at each of the given distances, restarting (time that passed is unknown: 0) where the distance is null. */
+/** Evaluates after each interval. Null means a restart, for which the elapsed time counts as 0. */
 function run(condition: Condition, distances: (number | null)[]): boolean[] {
   let progress: Progress = {}
   return distances.map((distance) => {
@@ -49,9 +49,9 @@ function run(condition: Condition, distances: (number | null)[]): boolean[] {
 }
 
 describe('schedules (SPEC S)', () => {
-  it('S2: immediately goes', () => assert.deepEqual(run(immediately(), [0]), [true]))
+  it('S2: `immediately` always holds', () => assert.deepEqual(run(immediately(), [0]), [true]))
 
-  it('S3: after counts from its first evaluation, whatever passed before', () => {
+  it('S3: `after` counts from its first evaluation and ignores earlier time', () => {
     assert.deepEqual(run(after({ delay: '10s' }), [99_999, 9_999, 1]), [false, false, true])
   })
 
@@ -66,16 +66,16 @@ describe('schedules (SPEC S)', () => {
     ])
   })
 
-  it('S4: a step of a sequence begins when the one before has come true', () => {
+  it('S4: a step of a sequence starts once the previous step is met', () => {
     const condition = sequence(after({ delay: '10s' }), after({ delay: '5s' }))
     assert.deepEqual(run(condition, [0, 10_000, 4_999, 1]), [false, false, false, true])
   })
 
-  it('S4: all runs its times side by side', () => {
+  it('S4: the timers in `all` run concurrently', () => {
     assert.deepEqual(run(all(after({ delay: '10s' }), after({ delay: '5s' })), [0, 5_000, 5_000]), [false, false, true])
   })
 
-  it('S6: manual waits for an approval, without a time, and a step after it begins with it', () => {
+  it('S6: `manual` waits indefinitely for an approval, and the next step starts at the approval', () => {
     const condition = sequence(manual(), after({ delay: '5s' }))
     const first = evaluate(condition, {}, 0, FACTS)
     assert.ok(!first.go && first.inMs === undefined && /approval/.test(first.reason.sentence))
@@ -84,7 +84,7 @@ describe('schedules (SPEC S)', () => {
     assert.ok(evaluate(condition, second.progress, 5_000, { ...FACTS, approved: true }).go)
   })
 
-  it('S2: waiting names what it waits for, and for how long', () => {
+  it('S2: a wait reports its cause and its duration', () => {
     const verdict = evaluate(sequence(immediately(), after({ delay: '10m' })), {}, 0, FACTS)
     assert.ok(!verdict.go)
     assert.equal(verdict.inMs, 600_000)
@@ -106,7 +106,7 @@ describe('schedules (SPEC S)', () => {
     )
   })).one
 
-  /** The least time after which a condition made of these kinds comes true. */
+  /** Reference model: the earliest time at which the condition holds. */
   const dueMs = (one: Condition): number => {
     switch (one.kind) {
       case 'immediately':
@@ -124,7 +124,7 @@ describe('schedules (SPEC S)', () => {
     }
   }
 
-  it('S2: evaluated again at the times it names, any condition goes exactly when it is due, and stays so', () => {
+  it('S2: a condition that is evaluated at the times it requests holds exactly when it is due, and keeps holding', () => {
     fc.assert(
       fc.property(condition, (one) => {
         let progress: Progress = {}
@@ -147,7 +147,7 @@ describe('schedules (SPEC S)', () => {
   const verdictAt = (condition: Condition, time: string, facts: Partial<Facts> = {}) =>
     evaluate(condition, {}, 0, { ...FACTS, ...facts, now: Date.parse(time) })
 
-  it('S11: at is one moment for all; never is never; where is for labels', () => {
+  it('S11: `at` holds from the same time on all peers, `never` never holds, and `where` matches labels', () => {
     const time = at('2026-11-23T12:10:00Z')
     const early = verdictAt(time, '2026-11-23T12:00:00Z')
     assert.ok(
@@ -164,7 +164,7 @@ describe('schedules (SPEC S)', () => {
     assert.ok(!evaluate(where({ rack: '7' }), {}, 0, FACTS).go)
   })
 
-  it('S11: gradual gives each node its own moment, evenly or ever faster', () => {
+  it('S11: `gradual` assigns each node its own time, at an even or a growing rate', () => {
     const shares = { even: [0.25, 0.5, 0.75], growing: [0.6776, 0.837, 0.932] }
     for (const shape of ['even', 'growing'] as const) {
       for (const [index, place] of [0.25, 0.5, 0.75].entries()) {
@@ -180,7 +180,7 @@ describe('schedules (SPEC S)', () => {
     assert.equal(salts.size, 2, 'two conditions give a node two moments')
   })
 
-  it('S12: a window opens when its cron says, in its zone, through the change of the clocks, and closes', () => {
+  it('S12: a window opens and closes according to its cron expression and time zone, including daylight saving time', () => {
     const night = window({ cron: '0 2 * * *', duration: '2h', timezone: 'Europe/Berlin' })
     const before = verdictAt(night, '2026-11-24T00:30:00Z')
     assert.ok(!before.go && before.inMs === 1_800_000)
@@ -189,12 +189,12 @@ describe('schedules (SPEC S)', () => {
     assert.ok(open.go && open.forMs === 7_200_000)
     assert.ok(verdictAt(night, '2026-11-24T02:59:59Z').go)
     assert.ok(!verdictAt(night, '2026-11-24T03:00:00Z').go)
-    // In summer the same hour is another one of UTC.
+    // With daylight saving time the same local hour is a different UTC hour.
     assert.ok(verdictAt(night, '2026-07-01T00:30:00Z').go)
     assert.ok(!verdictAt(night, '2026-07-01T02:30:00Z').go)
   })
 
-  it('S13: any, not, deadline and byLabel are made of the others', () => {
+  it('S13: `any`, `not`, `deadline` and `byLabel` combine other conditions', () => {
     const night = window({ cron: '0 2 * * *', duration: '2h' })
     const closed = verdictAt(not(night), '2026-11-24T02:30:00Z')
     assert.ok(!closed.go && closed.inMs === 5_400_000)
@@ -212,7 +212,7 @@ describe('schedules (SPEC S)', () => {
     assert.ok(evaluate(byLabel('region', { eu: manual() }, immediately()), {}, 0, { ...FACTS, labels: {} }).go)
   })
 
-  it('S1: a refusal says what is wrong, and how to write it', () => {
+  it('S1: an error says what is wrong and how to fix it', () => {
     const said = (condition: unknown) => conditionSchema.safeParse(condition).error!.issues[0]!.message
     assert.match(
       said({ kind: 'blueGreen' }),
@@ -233,7 +233,7 @@ describe('schedules (SPEC S)', () => {
     assert.match(issue!.message, /no constraint "roling"; .*rolling, notWhile, guard/)
   })
 
-  it('S1: what cannot be meant is refused where it is written, and where it is read', () => {
+  it('S1: invalid conditions are rejected both when they are written and when they are parsed', () => {
     for (const wrong of [
       () => at('tomorrow'),
       () => window({ cron: '61 * * * *', duration: '1h' }),

@@ -21,18 +21,18 @@ const fellows = (serving: number, down: number): Partial<ConstraintFacts> => ({
 })
 
 describe('constraints (SPEC S5, S20 to S22)', () => {
-  it('S5: none hold nobody up, and rolling alone is the permit that it needs', () => {
+  it('S5: an empty list never blocks, and plain `rolling` needs only its permit', () => {
     assert.ok(judge([]).go)
     assert.ok(judge([rolling({ by: 'group', unavailable: 1 })], fellows(0, 2)).go)
   })
 
-  it('S20: minimumAlive counts others known to serve, less those that may stop beside this one', () => {
+  it('S20: `minimumAlive` counts the other serving members, minus those that may stop at the same time', () => {
     const least = (unavailable: number, minimumAlive: number) => [rolling({ by: 'group', unavailable, minimumAlive })]
     assert.ok(judge(least(1, 2), fellows(2, 0)).go)
     const verdict = judge(least(1, 2), fellows(1, 1))
     assert.ok(!verdict.go && verdict.reason.kind === 'rolling' && verdict.inMs === undefined)
     assert.equal(sentence(verdict), 'waits until 2 other members of group g are serving: currently 1')
-    // With k = 3 two more may stop at the same moment, unless others are down already.
+    // With k = 3, two other peers may stop concurrently; peers already down count towards that.
     assert.ok(!judge(least(3, 2), fellows(3, 0)).go)
     assert.ok(judge(least(3, 2), fellows(4, 0)).go)
     assert.ok(judge(least(3, 2), fellows(3, 1)).go)
@@ -41,7 +41,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.ok(judge(least(1, 9)).go, 'without a group it is the permit that says so')
   })
 
-  it('S21: notWhile holds while the condition does not, and says until when', () => {
+  it('S21: `notWhile` blocks while its condition holds, and reports until when', () => {
     const busy = window({ cron: '50 11 * * *', duration: '30m' })
     const during = judge([notWhile(busy)])
     assert.ok(!during.go && during.reason.kind === 'notWhile' && during.inMs === 20 * 60_000)
@@ -51,7 +51,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.ok(judge([notWhile(busy)], {}, false).go === false, 'it is about more than service')
   })
 
-  it('S21: time that notWhile counts goes on, apart from that of the conditions', () => {
+  it('S21: the timers in `notWhile` keep running, separately from those of the main condition', () => {
     const constraints = [notWhile(not(after({ delay: '10s' })))]
     const first = evaluateConstraints(constraints, { '': 5 }, 0, CONSTRAINT_FACTS, true)
     assert.ok(!first.go)
@@ -60,14 +60,14 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.equal(second.progress[''], 5)
   })
 
-  it('S21: a constraint says for how long all of them let it go', () => {
+  it('S21: the verdict says for how long all constraints are satisfied', () => {
     const [early, late] = ['0 13 * * *', '0 14 * * *'].map((cron) => notWhile(window({ cron, duration: '1h' })))
     const verdict = judge([late!, early!])
     assert.ok(verdict.go && verdict.forMs === 3_600_000)
     assert.ok(!judge([late!, notWhile(not(manual())), early!]).go)
   })
 
-  it('S22: guard halts above a share of failures, and says who tripped it', () => {
+  it('S22: a guard halts above a fraction of failures, and names the peers that failed', () => {
     const careful = [guard({ failedAbove: 0.1 })]
     const culprits = [
       { peer: 'peer-000017', what: 'failed', reason: 'A: no health' },
@@ -82,7 +82,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.ok(judge(careful, known({ tried: 19, failed: 0, run: 9, unhealthy: 9 })).go)
   })
 
-  it('S22: peers that may have tried it since count as if they ran it, except where no failure is allowed', () => {
+  it('S22: peers that may have upgraded unnoticed count as successes, unless no failure is allowed', () => {
     const outdated = known({ tried: 20, failed: 8, mayRun: 60 })
     assert.ok(judge([guard({ failedAbove: 0.1 })], outdated).go)
     const halted = 'halted: 8 of 20 known peers that tried the version rolled back, and 60 others may have tried it'
@@ -93,14 +93,14 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.match(sentence(judge([guard({ failedAbove: 0 })], beside)), /^halted: 15 of 35 known peers/)
   })
 
-  it('S22: one peer in trouble halts only where none is allowed', () => {
+  it('S22: a single failing peer causes a halt only if the limit is 0', () => {
     assert.ok(judge([guard({ failedAbove: 0.1 })], known({ tried: 1, failed: 1 })).go)
     assert.ok(!judge([guard({ failedAbove: 0 })], known({ tried: 100, failed: 1 })).go)
     assert.ok(judge([guard({ failedAbove: 0 })], known({ tried: 100 })).go)
     assert.ok(!judge([guard({ unhealthyAbove: 0.5 })], known({ tried: 3, run: 3, unhealthy: 2 })).go)
   })
 
-  it('S23: guard halts when more calls fail than before, by factor, by difference, and not by chance', () => {
+  it('S23: a guard halts if the failure rate exceeds both the factor and the difference, by more than chance', () => {
     const worse = (calls: number, failed: number, expected: number, before = calls) =>
       judge([guard({ worseThanBaseline: true })], known({ calls: { calls, failed, expected, before } }))
     const verdict = worse(1000, 50, 10)
@@ -125,7 +125,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.deepEqual(constraintSchema.parse(JSON.parse(JSON.stringify(strict))), strict)
   })
 
-  it('S22: any piece of evidence halts, none lifts what another says', () => {
+  it('S22: any piece of evidence causes a halt, regardless of the others', () => {
     const [good, bad] = [known({ tried: 90 }), known({ tried: 10, failed: 5 })].map((one) => one.evidence!()[0]!)
     for (const evidence of [
       [good!, bad!],
@@ -134,7 +134,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
       assert.ok(!judge([guard({ failedAbove: 0.1 })], { evidence: () => evidence }).go)
   })
 
-  it('S1: what cannot be meant is refused where it is written, and where it is read', () => {
+  it('S1: invalid constraints are rejected both when they are written and when they are parsed', () => {
     assert.throws(() => guard({}), { name: 'Malformed' })
     assert.throws(() => guard({ failedAbove: 1.5 }), { name: 'Malformed' })
     assert.throws(() => guard({ unhealthyAbove: Number.NaN }), { name: 'Malformed' })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import * as schedules from '../../../src/schedule/dsl.ts'
 
-/** What an author writes without a compiler at hand: no types. */
+/** The DSL as called from plain JavaScript, without type checking. */
 const written = schedules as unknown as Record<string, (...options: unknown[]) => unknown>
 
 const misspelt: Record<string, [unknown[], string]> = {
@@ -22,19 +22,19 @@ const misspelt: Record<string, [unknown[], string]> = {
 
 describe('schedule/combinators', () => {
   for (const [name, [options, option]] of Object.entries(misspelt))
-    it(`${name}: an option that is misspelt is refused by name, not left out`, () => {
+    it(`${name}: a misspelt option is rejected by name instead of being ignored`, () => {
       assert.throws(() => written[name]!(...options), {
         code: 'Malformed',
         message: new RegExp(`^${name}: .*"${option}"`)
       })
     })
 
-  it('what takes options says so where there are none', () => {
+  it('a missing options object is reported', () => {
     for (const name of ['waves', 'rolling', 'guard', 'window'])
       assert.throws(() => written[name]!(...(name === 'waves' ? [[0.1, 1]] : [])), /takes an object with /)
   })
 
-  it('a duration that is left out is refused by name', () => {
+  it('a missing duration is reported with the name of its option', () => {
     assert.throws(() => written['canary']!({ fraction: 0.1 }), { message: /^canary: soak: / })
   })
 })

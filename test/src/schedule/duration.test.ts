@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { exactDuration, formatDuration, parseDuration, parseTime } from '../../../src/schedule/duration.ts'
 
-describe('durations and times as people write them', () => {
-  it('reads one or several units, by their usual names', () => {
+describe('durations and times', () => {
+  it('parses one or several units under their usual names', () => {
     const minute = 60_000
     for (const [text, ms] of [
       ['90min', 90 * minute],
@@ -18,7 +18,7 @@ describe('durations and times as people write them', () => {
     for (const ms of [1, 999, 90_000, 7_200_000]) assert.ok(parseDuration(formatDuration(ms))! >= ms)
   })
 
-  it('writes what was set exactly', () => {
+  it('formats a duration exactly', () => {
     for (const [ms, text] of [
       [0, '0ms'],
       [1500, '1500ms'],
@@ -29,7 +29,7 @@ describe('durations and times as people write them', () => {
       assert.equal(exactDuration(ms), text)
   })
 
-  it('reads dates, and times with a zone; there is no 30 February', () => {
+  it('parses dates and times with a zone, and rejects 30 February', () => {
     const noon = Date.UTC(2026, 11, 24, 12)
     for (const text of [
       '2026-12-24T12:00Z',

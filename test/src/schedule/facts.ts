@@ -1,4 +1,4 @@
-/** Facts of a peer that knows nothing of others: tests say what they need. */
+/** Default facts for a peer that knows no other peers; tests override what they need. */
 import assert from 'node:assert/strict'
 import type { ConstraintFacts } from '../../../src/schedule/constraints.ts'
 

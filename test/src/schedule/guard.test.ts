@@ -33,12 +33,12 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
   const well = { recent: calls(3000, 30) }
   const risen = { recent: calls(300, 80), usual: calls(3000, 30) }
 
-  it('S23: a service that always has errors is not halted, unless they rise', () => {
+  it('S23: a service that always has some errors is halted only if they increase', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(300, 190), baseline: calls(3000, 1800) }]), undefined)
     assert.equal(causeOf(ERRORS, [{ recent: calls(300, 300), baseline: calls(3000, 1800) }]), 'errors')
   })
 
-  it('S23: two stray failures after thousands of good calls are chance', () => {
+  it('S23: two failures after thousands of successful calls are attributed to chance', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(128, 2), baseline: calls(4096, 4) }]), undefined)
   })
 
@@ -49,7 +49,7 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(40, 15), baseline }]), undefined)
   })
 
-  it('S23: without a baseline the old version is the reference, and without that the version is not blamed', () => {
+  it('S23: without a baseline the old version is the reference, and without either the new version is not blamed', () => {
     const failing = [{ recent: calls(50, 50) }]
     assert.equal(causeOf(ERRORS, failing, [well]), 'errors')
     assert.equal(causeOf(ERRORS, failing), 'no-baseline')
@@ -57,7 +57,7 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(500, 50) }]), undefined)
   })
 
-  it('S53: the version is blamed unless a quarter of the old peers suffer too', () => {
+  it('S53: the version is blamed unless a quarter of the old peers are affected too', () => {
     assert.equal(causeOf(ERRORS, [bad], [well, well]), 'errors')
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well]), 'shared-errors')
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well, well]), 'errors')
@@ -66,7 +66,7 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
     assert.deepEqual(causes.filter(blamesVersion), ['errors'])
   })
 
-  it('S23: a repair is not withheld from a peer on which the replaced version does no better', () => {
+  it('S23: a repair is not halted on a peer where the replaced version is no healthier', () => {
     const asked = (isHealthy: boolean, recent?: Figures) =>
       causeOf(ERRORS, [bad], [], { repairs: { isHealthy, recent } })
     assert.equal(asked(true, calls(300, 300)), undefined)
@@ -82,7 +82,7 @@ describe('a guard on latency (SPEC S51)', () => {
     { recent: taking(100), baseline: taking(100) }
   ]
 
-  it('S51: the p99 must exceed both limits, with enough calls on either side', () => {
+  it('S51: the p99 must exceed both limits, with enough calls before and after the upgrade', () => {
     assert.equal(causeOf(LATENCY, [slow]), 'latency')
     assert.equal(causeOf(ERRORS, [slow]), undefined)
     assert.equal(causeOf(LATENCY, [{ ...slow, recent: taking(190) }]), undefined)
@@ -91,13 +91,13 @@ describe('a guard on latency (SPEC S51)', () => {
     assert.equal(causeOf(LATENCY, [{ ...slow, baseline: calls(1000, 0) }]), undefined)
   })
 
-  it('S51: half of the peers must be slow, and slow old peers excuse the version', () => {
+  it('S51: half of the peers must be slow, and the version is not blamed if old peers are slow too', () => {
     assert.equal(causeOf(LATENCY, [slow, fast]), 'latency')
     assert.equal(causeOf(LATENCY, [slow, fast, fast]), undefined)
     assert.equal(causeOf(LATENCY, [slow], [{ recent: taking(280), usual: taking(100) }]), 'shared-latency')
   })
 
-  it('S1: limits are checked where they are written, and survive signing', () => {
+  it('S1: limits are validated when they are written, and survive signing', () => {
     for (const wrong of [{ factor: 0.5 }, { calls: 5000 }, { difference: 'soon' }, { p99: 1 }])
       assert.throws(() => guard({ slowerThanBaseline: wrong as any }), { name: 'Malformed' })
     const limits = guard({ slowerThanBaseline: { factor: 1.5, difference: '1s' } })
@@ -109,7 +109,7 @@ describe('a guard on latency (SPEC S51)', () => {
 })
 
 describe('a minimum number of calls (SPEC S54)', () => {
-  it('S54: after the soak the others wait until the canaries together have served them', () => {
+  it('S54: after the soak, the other peers wait until the canaries have served that many calls in total', () => {
     const peer = new Onlooker(canary({ count: 2, soak: '1m', minimumCalls: 100 })).see('runs', 'runs')
     peer.served = 60
     assert.ok(!peer.goes(0), 'the soak is not over')
@@ -119,7 +119,7 @@ describe('a minimum number of calls (SPEC S54)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S54: canaries by label, waves and domains take it, and refuse other numbers', () => {
+  it('S54: labelled canaries, waves and domains accept the option, and reject invalid numbers', () => {
     const written = (minimumCalls: number) => [
       () => canary({ where: { ring: 'early' }, soak: '1m', minimumCalls }),
       () => waves([0.1, 1], { every: '1m', minimumCalls }),

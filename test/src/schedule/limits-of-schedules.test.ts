@@ -15,8 +15,8 @@ import type { Schedule } from '../../../src/schedule/schedule.ts'
 
 const freely = (when: Schedule['when'], constraints: Schedule['constraints'] = []): Schedule => ({ when, constraints })
 
-describe('what a schedule cannot notice (SPEC S48)', () => {
-  it('S48: without canary or guard everything, with the default what takes longer than its soak', () => {
+describe('the blind spots of a schedule (SPEC S48)', () => {
+  it('S48: a schedule without canaries or a guard misses everything, and the default misses faults that outlast its soak', () => {
     assert.equal(blindSpots(freely(immediately(), [rolling({ by: 'group', unavailable: 1 })])).length, 5)
     assert.deepEqual(blindSpots(defaultSchedule()), [
       'faults that take longer than 60s to appear, such as a leak',
@@ -30,10 +30,10 @@ describe('what a schedule cannot notice (SPEC S48)', () => {
   })
 })
 
-describe('labels that a schedule names (SPEC S47)', () => {
+describe('labels that a schedule refers to (SPEC S47)', () => {
   const peers: Record<string, string>[] = [{ role: 'canary' }, { role: 'canary', zone: 'a' }, {}]
 
-  it('S47: one that no peer has is told with those that there are, and what follows', () => {
+  it('S47: a label that no peer has is reported with the known labels and the consequence', () => {
     const misspelt = freely(canary({ where: { role: 'canaries' }, soak: '1h' }))
     const [text, ...more] = unknownPeers(misspelt, peers)
     assert.equal(
@@ -52,7 +52,7 @@ describe('labels that a schedule names (SPEC S47)', () => {
     )
   })
 
-  it('S47: of branches and domains each is looked at, and what is excluded is not', () => {
+  it('S47: all branches and domains are checked, except for negated labels', () => {
     const branches = byLabel(
       'zone',
       { a: immediately(), b: never() },

@@ -23,7 +23,7 @@ class Watch {
 const sentence = (verdict: Verdict): string => (verdict.go ? 'goes' : verdict.reason.sentence)
 
 describe('conditions on the node itself (SPEC S25 to S27)', () => {
-  it('S25: quiet counts the time from look to look, and begins anew when the load rises', () => {
+  it('S25: `quiet` accumulates time between evaluations, and starts over when the load rises', () => {
     const watch = new Watch(quiet({ loadBelow: 5, for: '10m' }))
     assert.partialDeepStrictEqual(watch.after(0), { go: false, reason: { kind: 'quiet' }, unsure: true })
     assert.equal(
@@ -40,7 +40,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(!watch.after(1, false).go)
   })
 
-  it('S25: a start of the peer neither loses nor adds time, while the load is measured anew', () => {
+  it('S25: a restart neither loses nor adds time while the load is measured again', () => {
     const watch = new Watch(quiet({ loadBelow: 5, for: '10s' }))
     watch.after(0, true)
     watch.after(6_000, true)
@@ -51,12 +51,12 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(watch.after(1, true).go)
   })
 
-  it('S25: a load that is not known is neither quiet nor the opposite', () => {
+  it('S25: an unknown load satisfies neither `quiet` nor its negation', () => {
     assert.ok(!new Watch(not(quiet({ loadBelow: 5, for: 0 }))).after(0).go)
     assert.ok(new Watch(not(quiet({ loadBelow: 5, for: 0 }))).after(0, false).go)
   })
 
-  it('S26: lock waits while one is held, for the timeout in all', () => {
+  it('S26: `lock` waits while a lock is held, for at most the timeout in total', () => {
     const watch = new Watch(lock({ timeout: '10m' }))
     assert.ok(watch.after(0).go)
     watch.facts.locks = [{ name: 'backup', reason: 'nightly backup' }]
@@ -78,7 +78,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(watch.after(200_000).go)
   })
 
-  it('S27: who doubts its clock acts on no moment of it, nor on its absence', () => {
+  it('S27: a peer with an unreliable clock satisfies neither a time condition nor its negation', () => {
     const wrong = { ...CONSTRAINT_FACTS, clockError: () => 'the clock of this peer is 8m behind' }
     const [past, open] = [at('2026-01-01T00:00:00Z'), window({ cron: '0 * * * *', duration: '1h' })]
     for (const condition of [past, not(past), open, not(open), not(not(open)), sequence(immediately(), open)]) {
@@ -91,7 +91,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(!held.go && held.reason.kind === 'notWhile' && /8m behind/.test(held.reason.sentence))
   })
 
-  it('S21, S27: what cannot be told yields to what can, and its opposite as well', () => {
+  it('S21, S27: a known result takes precedence over an unknown result in `any` and `all`, and under `not`', () => {
     const wrong = { ...CONSTRAINT_FACTS, clockError: () => 'wrong' }
     const doubt = window({ cron: '0 * * * *', duration: '1h' })
     const goes = (condition: Condition) => evaluate(condition, {}, 0, wrong).go
@@ -103,7 +103,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(!goes(not(any(doubt, immediately()))))
   })
 
-  it('S1: what cannot be meant is refused where it is written, and where it is read', () => {
+  it('S1: invalid conditions are rejected both when they are written and when they are parsed', () => {
     for (const wrong of [
       () => quiet({ loadBelow: 0, for: '1m' }),
       () => quiet({ loadBelow: 0.5, for: '1m' }),

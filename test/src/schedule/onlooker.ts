@@ -1,4 +1,4 @@
-/** A peer whose schedule looks at others: they are what a test says they are. */
+/** Test fixture for schedules that depend on other peers, whose states the test sets. */
 import { evaluate, type Facts } from '../../../src/schedule/conditions.ts'
 import { type Candidate, type PeerSample, SETTLE_MS, type VersionState } from '../../../src/schedule/peer-sample.ts'
 import { type Condition, type Filter, MILLION } from '../../../src/schedule/schedule.ts'
@@ -6,7 +6,7 @@ import type { Progress, Verdict } from '../../../src/schedule/verdict.ts'
 
 type Seen = Candidate & { labels?: Record<string, string>; class?: string }
 
-/** A peer at place 0.9 that looks at others. */
+/** A peer at place 0.9 that evaluates a condition against the peers it sees. */
 export class Onlooker {
   lowest: Seen[] = []
   place = 0.9
@@ -16,7 +16,7 @@ export class Onlooker {
   classes = ['Thing']
   drawn = 0
   settledMs: number | undefined = SETTLE_MS
-  /** Whether sets without a member had one before. */
+  /** Whether a peer set that is empty now had members earlier. */
   wasKnown = true
   fellows = { known: 100, run: 0 }
   signals = { known: 10, ready: 0 }
@@ -27,7 +27,7 @@ export class Onlooker {
     this.#condition = condition
   }
 
-  /** Peers at 0.001, 0.002 … */
+  /** Sets the visible peers, at places 0.001, 0.002 and so on. */
   see(...states: VersionState[]): this {
     this.lowest = states.map((state, index) => ({
       peer: `peer-canary${index}`,
@@ -38,7 +38,7 @@ export class Onlooker {
     return this
   }
 
-  /** Peers at these places, or with these labels, or of these classes. */
+  /** Sets the visible peers, each with an optional place, labels and class. */
   seeAll(seen: Partial<Seen>[]): this {
     this.lowest = seen.map((one, index) => ({
       peer: `peer-other${index}`,

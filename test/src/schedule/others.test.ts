@@ -24,7 +24,7 @@ const onlooker = (condition: Condition, labels: Record<string, string> = {}): On
   peer.labels = labels
   return peer
 }
-/** Another condition or label, with what `before` sees. */
+/** An onlooker with a different condition or labels that sees the same peers as `before`. */
 const onlookerOf = (condition: Condition, before: Onlooker, labels = before.labels): Onlooker =>
   Object.assign(onlooker(condition, labels), { lowest: before.lowest, wasKnown: before.wasKnown })
 const inZone = (zone: string, state: VersionState = 'runs') => ({ labels: { zone }, state })
@@ -32,7 +32,7 @@ const inZone = (zone: string, state: VersionState = 'runs') => ({ labels: { zone
 describe('domains (SPEC S41)', () => {
   const ZONES = domains({ by: 'zone', order: ['a', ['b', 'c'], 'd'], every: '1h' })
 
-  it('S41: the first goes at once, each other when all known of those before it have run the version for the time', () => {
+  it('S41: the first domain upgrades at once, and each later domain after all earlier domains have soaked', () => {
     assert.ok(
       onlooker(ZONES, { zone: 'a' })
         .seeAll([inZone('a', 'failed')])
@@ -49,7 +49,7 @@ describe('domains (SPEC S41)', () => {
     assert.match(last.says(0), /zone=b\|c/)
   })
 
-  it('S41: without the label, or with another value, last of all', () => {
+  it('S41: peers without the label or with an unlisted value upgrade last', () => {
     for (const labels of [{}, { zone: 'z' }, { region: 'a' }] as Record<string, string>[]) {
       const peer = onlooker(ZONES, labels).seeAll([inZone('a'), inZone('b'), inZone('d', 'waits')])
       assert.deepEqual(peer.awaits(0), ['domains', 'peer-other2'])
@@ -58,7 +58,7 @@ describe('domains (SPEC S41)', () => {
     }
   })
 
-  it('S41: whoever has heard of the upgrade is waited for without limit, who has not for an hour where half run', () => {
+  it('S41: informed peers are awaited indefinitely, and uninformed peers for an hour once half of the domain has upgraded', () => {
     const peer = onlooker(domains({ by: 'zone', order: ['a', 'b'] }), { zone: 'b' })
     peer.seeAll([inZone('a'), inZone('a', 'waits')])
     for (let hour = 0; hour < 100; hour++) assert.ok(!peer.goes(HOUR_MS))
@@ -68,7 +68,7 @@ describe('domains (SPEC S41)', () => {
     assert.ok(!peer.goes(HOUR_MS), 'patience with one is none with the other')
   })
 
-  it('S41: `success` of a domain is enough; a domain of nobody is passed over; knowledge settles first', () => {
+  it('S41: the `success` fraction of a domain is enough, and an empty domain is skipped once the view has settled', () => {
     const most = onlooker(domains({ by: 'zone', order: ['a', 'b'], success: 0.5 }), { zone: 'b' })
     assert.ok(most.seeAll([inZone('a'), inZone('a', 'failed')]).goes(0))
     assert.ok(!most.seeAll([inZone('a'), inZone('a', 'failed'), inZone('a', 'failed')]).goes(0))
@@ -81,7 +81,7 @@ describe('domains (SPEC S41)', () => {
     assert.ok(alone.goes(0))
   })
 
-  it('S47: a domain of which nobody was ever known holds all later ones, also after time; one that lost its members does not', () => {
+  it('S47: a domain that never had a known member blocks all later domains, but a domain that lost its members does not', () => {
     const misspelt = canary({ where: { role: 'canaries' }, soak: '1h' })
     const peer = onlooker(misspelt)
     peer.wasKnown = false
@@ -97,7 +97,7 @@ describe('domains (SPEC S41)', () => {
     assert.ok(onlookerOf(ZONES, third, { zone: 'a' }).goes(0), 'the first domain waits for nobody')
   })
 
-  it('S47: who comes when most run the version does not wait for a domain that is no more', () => {
+  it('S47: a peer that joins after most have upgraded does not wait for a domain that no longer exists', () => {
     const peer = onlooker(canary({ where: { role: 'canary' }, soak: '1h' }))
     Object.assign(peer, { wasKnown: false, fellows: { known: 10, run: 5 } })
     assert.ok(!peer.goes(0))
@@ -105,14 +105,14 @@ describe('domains (SPEC S41)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S41: where more than half of the own domain run it, who comes later does not soak again', () => {
+  it('S41: a peer skips the soak if more than half of its own domain has upgraded', () => {
     const peer = onlooker(ZONES, { zone: 'd' }).seeAll([inZone('a'), inZone('b'), inZone('d')])
     assert.ok(peer.goes(0))
     assert.ok(!peer.seeAll([inZone('a'), inZone('b'), inZone('d'), inZone('d', 'waits')]).goes(0))
     assert.ok(!peer.seeAll([inZone('a', 'failed'), inZone('b'), inZone('d')]).goes(0))
   })
 
-  it('S1: no domain, an empty one, and a value that is named twice are refused', () => {
+  it('S1: an empty order, an empty domain and a duplicate value are rejected', () => {
     for (const order of [[], [[]], ['a', 'a'], [['a', 'b'], 'b'], ['']])
       assert.throws(() => domains({ by: 'zone', order }), { name: 'Malformed' }, JSON.stringify(order))
     assert.throws(() => domains({ by: '', order: ['a'] }), { name: 'Malformed' })
@@ -126,7 +126,7 @@ describe('domains (SPEC S41)', () => {
 describe('after a class (SPEC S42)', () => {
   const servers = (...states: VersionState[]) => states.map((state) => ({ class: 'Server', state }))
 
-  it('S42: when so large a share of those that host it run its version', () => {
+  it('S42: holds once the given fraction of the hosts of the class run its version', () => {
     const peer = onlooker(after({ class: 'Server', version: 7, fraction: 0.75 }))
     assert.match(peer.says(0), /^waits for class Server: no peer that hosts it is known$/)
     peer.seeAll(servers('runs', 'runs', 'waits', 'waits'))
@@ -138,7 +138,7 @@ describe('after a class (SPEC S42)', () => {
     assert.match(peer.seeAll(servers('runs', 'runs', 'failed', 'failed')).says(0), /…other2 rolled back$/)
   })
 
-  it('S42: all of them, where no share is named; once they do it stays so in a sequence', () => {
+  it('S42: requires all hosts by default, and stays met as a step of a sequence', () => {
     const peer = onlooker(sequence(after({ class: 'Server', version: 7 }), manual()))
     assert.match(peer.seeAll(servers('runs', 'waits')).says(0), /^step 1 of 2/)
     assert.deepEqual(peer.awaits(0), ['afterClass', 'peer-other1'])
@@ -146,7 +146,7 @@ describe('after a class (SPEC S42)', () => {
     assert.deepEqual(peer.seeAll(servers('failed')).awaits(0), ['manual'])
   })
 
-  it('S1: a share outside of 0 to 1, a version that is none and a name that is none are refused', () => {
+  it('S1: an invalid fraction, version or class name is rejected', () => {
     for (const fraction of [0, -0.5, 1.1, Number.NaN])
       assert.throws(() => after({ class: 'Server', version: 2, fraction }), { name: 'Malformed' })
     for (const version of [0, 1.5, -1]) assert.throws(() => after({ class: 'Server', version }), { name: 'Malformed' })
@@ -155,7 +155,7 @@ describe('after a class (SPEC S42)', () => {
 })
 
 describe('signals (SPEC S43)', () => {
-  it('S43: when so many hold it ready; met once it stays met, through restarts', () => {
+  it('S43: holds once enough peers are ready, and keeps holding afterwards', () => {
     const peer = onlooker(signalled({ fraction: 0.75, of: 'neighbours' }))
     peer.signals = { known: 10, ready: 7 }
     assert.equal(peer.says(0), 'waits until 8 of 10 peers are ready (its neighbours and itself): currently 7')
@@ -170,7 +170,7 @@ describe('signals (SPEC S43)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S43: what is not known for sure is neither yes nor no', () => {
+  it('S43: the negation does not hold until the view has settled', () => {
     const peer = onlooker(not(signalled({ fraction: 0.5 })))
     peer.signals = { known: 10, ready: 10 }
     peer.settledMs = 0
@@ -183,7 +183,7 @@ describe('signals (SPEC S43)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S21: a peer that knows nobody yet does not take its ignorance for an answer', () => {
+  it('S21: a peer whose view has not settled reports the result as unknown', () => {
     const conditions = [
       after({ class: 'Server', version: 2 }),
       domains({ by: 'zone', order: ['a'] }),
@@ -202,14 +202,14 @@ describe('signals (SPEC S43)', () => {
       }
   })
 
-  it('S1: a share outside of 0 to 1, or of nobody there is, is refused', () => {
+  it('S1: an invalid fraction or scope is rejected', () => {
     for (const fraction of [0, 2]) assert.throws(() => signalled({ fraction }), { name: 'Malformed' })
     assert.throws(() => signalled({ fraction: 0.5, of: 'friends' as 'group' }), { name: 'Malformed' })
   })
 })
 
 describe('random and by class (SPEC S44)', () => {
-  it('S44: a time is drawn once and kept', () => {
+  it('S44: the delay is drawn once and stored', () => {
     const peer = onlooker(random({ within: '1h' }))
     peer.drawn = 0.25
     assert.match(peer.says(0), /^waits until 1970-01-01T00:15:00Z, a time chosen at random within 60m$/)
@@ -220,7 +220,7 @@ describe('random and by class (SPEC S44)', () => {
     assert.throws(() => random({ within: 0 }), { name: 'Malformed' })
   })
 
-  it('S44: two of one schedule are drawn apart, and each upgrade anew', () => {
+  it('S44: each condition stores its own draw, and each upgrade draws again', () => {
     const two = onlooker({ kind: 'any', of: [random({ within: '1h' }), gradual({ over: '1h' })] })
     two.drawn = 0.5
     assert.ok(two.goes(0), 'gradual places this peer first')
@@ -231,7 +231,7 @@ describe('random and by class (SPEC S44)', () => {
     assert.equal(two.progress['/0/drawn'], HOUR_MS / 10)
   })
 
-  it('S44: each class has its own condition, by any of its names, with time of its own', () => {
+  it('S44: each class gets its own condition and timer, under any of its names', () => {
     const condition = byClass({ Server: immediately(), Client: after({ delay: '1h' }) }, manual())
     const asked = (...classes: string[]) => {
       const peer = onlooker(condition)

@@ -16,7 +16,7 @@ describe('the schedule of a rollback (SPEC U12)', () => {
     })
   })
 
-  it('U12: a written rollback gets the guard, unless its author has said how many peers may fail', () => {
+  it('U12: a hand-written rollback gets the guard, unless its author has set a limit on failures', () => {
     const [lenient, unhealthy] = [guard({ failedAbove: 0.05 }), guard({ unhealthyAbove: 0.5 })]
     const constraintsOf = (constraints: Constraint[], when = immediately()) =>
       rollbackSchedule({ when, constraints }, undefined).constraints
@@ -25,7 +25,7 @@ describe('the schedule of a rollback (SPEC U12)', () => {
     assert.deepEqual(constraintsOf([lenient], canary({ count: 1, soak: '1h' })), [ONE, lenient])
   })
 
-  it('U12: a rollback that an earlier release packed gets the guard, and is recognised without it', () => {
+  it('U12: a rollback that an earlier release packed gets the guard, and is still recognized without it', () => {
     const content = testManifest(testFleet().trust.fleet)
     const classes = content.classes.map((one) => ({ ...one, schedule: { when: immediately(), constraints: [ONE] } }))
     const packed = { ...content, version: content.version + 1, parent: THIS_UPGRADE, replaces: [THIS_UPGRADE], classes }

@@ -26,24 +26,24 @@ const added = (when: Condition, constraints: Constraint[] = [oneAtATime], name =
   withWaveGuard({ when, constraints }, [name]).constraints.slice(constraints.length)
 
 describe('schedule/wave-guards (SPEC S50)', () => {
-  it('a guard is as strict as the waves', () => {
+  it('the added guard is as strict as the waves', () => {
     assert.deepEqual(added(growing), [guard({ failedAbove: 0 })])
     assert.deepEqual(added(all(tolerant, sequence(immediately(), growing))), [guard({ failedAbove: 0 })])
     assert.deepEqual(added(sequence(after({ delay: '1h' }), tolerant)), [guard({ failedAbove: 0.02 })])
   })
 
-  it('a schedule with a guard, or without waves, stays as it is', () => {
+  it('a schedule that has a guard or has no waves is unchanged', () => {
     assert.deepEqual(added(growing, [guard({ unhealthyAbove: 0.1 })]), [])
     assert.deepEqual(added(canary({ count: 1, soak: '1h' })), [])
     assert.deepEqual(added(growing, Array(8).fill(oneAtATime)), [])
   })
 
-  it('only the class that has the waves gets it', () => {
+  it('only the class that has the waves gets the guard', () => {
     const shared = byClass({ Cart: growing }, immediately())
     assert.deepEqual([added(shared).length, added(shared, [], 'Stock').length], [1, 0])
   })
 
-  it('where something else lets peers go, the packer says what is not noticed', () => {
+  it('if the waves can be bypassed, `pack` reports the blind spot', () => {
     for (const when of [deadline(growing, { after: '1d' }), any(immediately(), growing), not(growing)]) {
       assert.deepEqual(added(when), [])
       assert.match(blindSpots({ when, constraints: [] }).join(), /\b64 of each wave/)

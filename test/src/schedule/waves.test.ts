@@ -11,13 +11,13 @@ const HOUR_MS = 3_600_000
 const tenth = (soak: '1h' | '0s' = '1h') => new Onlooker(canary({ fraction: 0.1, soak }))
 
 describe('canary schedules (SPEC S7 to S9)', () => {
-  it('S7: who lies below the fraction goes at once, whatever others show', () => {
+  it('S7: a peer whose place is below the fraction upgrades at once, regardless of the others', () => {
     const peer = tenth().see('failed', 'behind')
     peer.lowest.push({ peer: 'peer-self', place: 0.099, state: 'behind', reason: '' })
     assert.ok(peer.goes(0))
   })
 
-  it('S7: one of the lowest known goes when for a while it has heard of no other, and not while it is cut off', () => {
+  it('S7: a peer with one of the lowest known places upgrades once its view has settled, but not while it is disconnected', () => {
     for (const condition of [canary({ count: 2, soak: 0 }), canary({ fraction: 0.000001, soak: 0 })]) {
       const peer = new Onlooker(condition)
       peer.lowest = [
@@ -39,7 +39,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     }
   })
 
-  it('S8: the others wait until all judged run the version, and for the soak', () => {
+  it('S8: the other peers wait until all judged canaries run the version and the soak has passed', () => {
     const peer = tenth()
     assert.equal(peer.says(0), 'waits for canaries: no eligible peer is known')
     assert.match(
@@ -65,17 +65,17 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     assert.ok(peer.goes(0), 'it stays so')
   })
 
-  it('S8: time before the canaries ran, and time while the peer was off, is no soak', () => {
+  it('S8: the soak excludes the time before the canaries upgraded and the time while the peer was down', () => {
     const peer = tenth().see('behind')
     peer.after(0)
     assert.ok(!peer.see('runs').goes(2 * HOUR_MS))
     assert.ok(!peer.goes(HOUR_MS - 1))
-    // A restart: nothing is known to have passed.
+    // After a restart the elapsed time is unknown and counts as zero.
     assert.ok(!peer.goes(0))
     assert.ok(peer.goes(1))
   })
 
-  it('S8: knowledge that is new, or cut off, is not counted as a soak', () => {
+  it('S8: the soak does not run while the view is unsettled or the peer is disconnected', () => {
     const peer = tenth().see('runs')
     peer.settledMs = SETTLE_MS - 1
     assert.equal(peer.doubt(0), 'settling')
@@ -87,7 +87,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
   })
 
   for (const bad of ['failed', 'sick'] as const) {
-    it(`S8: a canary that is ${bad} holds the others up for as long as it is, and the soak begins anew`, () => {
+    it(`S8: a canary in the state ${bad} blocks the others until it recovers, and the soak then starts over`, () => {
       const peer = tenth().see('runs', 'runs')
       peer.after(0)
       peer.after(HOUR_MS - 1)
@@ -103,7 +103,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     })
   }
 
-  it('S8: a newcomer stops the clock and does not set it back; all of them together for an hour', () => {
+  it('S8: new canaries pause the soak without resetting it, for at most an hour in total', () => {
     const peer = tenth().see('runs', 'runs')
     peer.after(0)
     peer.after(HOUR_MS - 10)
@@ -116,20 +116,20 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     assert.ok(!peer.see('runs', 'runs', 'runs').goes(5))
     assert.ok(!peer.see('behind', 'runs', 'runs', 'runs').goes(9))
     assert.ok(!peer.goes(PATIENCE_MS / 2 - 1))
-    // Patience is spent; ten milliseconds of soak are left.
+    // The patience has run out; 10 ms of soak time remain.
     assert.ok(!peer.goes(1))
     assert.ok(!peer.see('behind', 'behind', 'runs', 'runs').goes(9))
     assert.ok(peer.goes(1))
   })
 
-  it('S8: where fewer than half of the judged run well there is no evidence, however long that lasts', () => {
+  it('S8: the wait never ends while fewer than half of the judged canaries run the version', () => {
     const peer = tenth('0s').see('behind', 'behind', 'runs')
     for (let hour = 0; hour < 100; hour++) assert.ok(!peer.goes(HOUR_MS))
     assert.ok(!peer.see('behind', 'runs').goes(0))
     assert.ok(peer.goes(PATIENCE_MS))
   })
 
-  it('S8: who comes when most others run the version does not soak again; a failure counts still', () => {
+  it('S8: a peer skips the soak if most others have upgraded, but a failure still blocks it', () => {
     const peer = tenth().see('runs')
     peer.fellows = { known: 10, run: 5 }
     assert.ok(!peer.goes(0))
@@ -138,7 +138,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     assert.ok(!peer.see('failed').goes(0))
   })
 
-  it('S8: at most 64 are judged, and with a count no more than that', () => {
+  it('S8: at most 64 canaries are judged, or fewer if a count is given', () => {
     const states = Array.from(
       { length: MAX_JUDGED + 1 },
       (_, at): VersionState => (at === MAX_JUDGED ? 'failed' : 'runs')
@@ -152,7 +152,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     assert.ok(!new Onlooker(canary({ count: 3, soak: 0 })).see('runs', 'runs', 'failed').goes(0))
   })
 
-  it('S7: so many canaries may fail as `success` leaves; canaries that a label names are a domain', () => {
+  it('S7: `success` determines how many canaries may fail, and labelled canaries form a domain', () => {
     const most = new Onlooker(canary({ count: 4, soak: 0, success: 0.75 }))
     assert.ok(most.see('runs', 'failed', 'runs', 'runs').goes(0))
     assert.ok(!most.see('runs', 'failed', 'failed', 'runs').goes(0))
@@ -162,7 +162,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
       assert.throws(() => canary({ where, soak: 0 } as Parameters<typeof canary>[0]), { name: 'Malformed' })
   })
 
-  it('S1: what is written is plain data without fractions; what makes no sense is refused', () => {
+  it('S1: the condition is plain data with only integers, and invalid options are rejected', () => {
     const condition = canary({ fraction: 0.05, soak: '1h' })
     assert.deepEqual(condition, { kind: 'canary', share: { perMillion: 50_000 }, soakMs: HOUR_MS })
     assert.doesNotThrow(() => encode(conditionSchema.parse(condition)))
@@ -189,7 +189,7 @@ describe('waves (SPEC S40)', () => {
   }
   const at = (place: number, state: VersionState = 'runs') => ({ place, state })
 
-  it('S40: the first goes at once; each later one when the one before has run the version for the time', () => {
+  it('S40: the first wave upgrades at once, and each later wave after the previous wave has soaked', () => {
     assert.ok(
       inWave(0.009)
         .seeAll([at(0.001, 'behind')])
@@ -206,7 +206,7 @@ describe('waves (SPEC S40)', () => {
     assert.ok(third.goes(HOUR_MS))
   })
 
-  it('S40: a failure in any wave before holds all later ones up; one in a later wave does not', () => {
+  it('S40: a failure blocks all later waves, but not earlier waves', () => {
     const last = inWave(0.9, '0s')
     for (const place of [0.001, 0.05, 0.4]) {
       last.seeAll([0.001, 0.05, 0.4].map((one) => at(one, one === place ? 'failed' : 'runs')))
@@ -219,7 +219,7 @@ describe('waves (SPEC S40)', () => {
     )
   })
 
-  it('S40: so many may fail as `success` leaves, and no more', () => {
+  it('S40: `success` determines how many peers of a wave may fail', () => {
     const states = (bad: number) =>
       Array.from({ length: 10 }, (_, index) => at(0.02 + index / 200, index < bad ? 'failed' : 'runs'))
     const peer = inWave(0.3, '0s', 0.8)
@@ -232,7 +232,7 @@ describe('waves (SPEC S40)', () => {
     )
   })
 
-  it('S40: where nobody lies in the first wave the lowest known is it; a wave of nobody is passed over', () => {
+  it('S40: the peer with the lowest known place fills an empty first wave, and other empty waves are skipped', () => {
     const lowest = inWave(0.7)
     lowest.lowest = [{ peer: 'peer-self', place: 0.7, state: 'behind', reason: '' }]
     assert.ok(lowest.goes(0))
@@ -245,7 +245,7 @@ describe('waves (SPEC S40)', () => {
     assert.ok(peer.goes(HOUR_MS))
   })
 
-  it('S40: the time goes on after a restart, and is not spent twice', () => {
+  it('S40: the soak continues after a restart without counting any time twice', () => {
     const peer = inWave(0.05).seeAll([at(0.001)])
     peer.after(0)
     peer.after(HOUR_MS / 2)
@@ -254,14 +254,14 @@ describe('waves (SPEC S40)', () => {
     assert.ok(peer.goes(1))
   })
 
-  it('S40: half of a wave that never shows anything holds the next one up for an hour, more than half for ever', () => {
+  it('S40: silent peers delay the next wave by an hour if they are half of a wave, and indefinitely if they are more', () => {
     const peer = inWave(0.3, '0s').seeAll([at(0.001), at(0.05), at(0.06, 'behind')])
     assert.ok(!peer.goes(0) && !peer.goes(PATIENCE_MS - 1) && peer.goes(1))
     peer.seeAll([at(0.001), at(0.05), at(0.06, 'behind'), at(0.07, 'behind')])
     for (let hour = 0; hour < 10; hour++) assert.ok(!peer.goes(HOUR_MS))
   })
 
-  it('S1: shares that do not ascend, do not end with all, are none, or no shares, are refused', () => {
+  it('S1: the fractions must be valid and ascending, and must end with 1', () => {
     for (const shares of [[], [0.5], [0.5, 0.5, 1], [0.5, 0.1, 1], [0, 1], [-0.1, 1], [0.5, 1.5], [0.5, Number.NaN, 1]])
       assert.throws(() => waves(shares, { every: '1h' }), { name: 'Malformed' }, JSON.stringify(shares))
     for (const success of [0, 1.1, -1]) assert.throws(() => waves([1], { every: 0, success }), { name: 'Malformed' })

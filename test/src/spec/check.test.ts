@@ -46,7 +46,7 @@ class OldLamp extends Kept {
 describe('the check of a class upgrade (SPEC Q)', function () {
   this.timeout(60_000)
 
-  it('the correct interceptor violates nothing and refuses nothing; every method was exercised in both phases', async () => {
+  it('the correct interceptor has no violations or refusals, and every method is exercised in both phases', async () => {
     const report = await run(sets())
     assert.equal(first(report), 'ok')
     assert.deepEqual([report.breaches, report.droppable, report.undecided, report.ok], [[], [], [], true])
@@ -58,7 +58,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.ok(!report.passes.some((pass) => pass.name.startsWith('stateless')), 'it claims nothing of the kind')
   })
 
-  it('Q6: a table that sees no deletions violates sequence, by the shortest history', async () => {
+  it('Q6: a table that misses deletions violates sequence, and the shortest history is reported', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -66,7 +66,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(found, 'sequence: insertColor(1, red)@2; delete(1)@1; insert(1)@1; getColor(1)@2 = "red"')
   })
 
-  it('Q7: a random history speaks of the first of alike values, so that one violation is not shown as two', async () => {
+  it('Q7: a random history is normalized to the first interchangeable value, so that a violation is not shown twice', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -77,12 +77,12 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     }
   })
 
-  it('Q6: a TF that maps anew violates sequence, only across the upgrade', async () => {
+  it('Q6: a migration that applies the mapping again violates sequence only across the upgrade', async () => {
     const code = sets({ transform: (context) => transform({ ...context, future: null }) })
     assert.equal(first(await run(code)), 'sequence: insertColor(1, red)@2; *upgrade*; getColor(1)@2 = "blue"')
   })
 
-  it('Q6: a volatile table is found by a restart', async () => {
+  it('Q6: a restart exposes a table that is kept only in memory', async () => {
     class Volatile extends FutureColorSet {
       readonly #colors = new Map<number, string>()
       override async insertColor(x: number, color: string) {
@@ -107,7 +107,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.ok(crashed.lines.some((line) => line.step.do === 'restart' || line.step.do === 'upgrade'))
   })
 
-  it('Q6: refusing what is not declared, and claiming to be a subtype, violate disallow', async () => {
+  it('Q6: an undeclared refusal and a false subtype claim both violate disallow', async () => {
     assert.equal(first(await run(sets({ past: 'subtype' }))), 'disallow: *upgrade*; insert(1)@1 = NoSuchMethod')
     class Refusing extends FutureColorSet {
       override async getColor(): Promise<never> {
@@ -117,7 +117,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await run(sets({ future: Refusing }))), 'disallow: getColor(1)@2 = refused')
   })
 
-  it('Q14: a true claim to be a subtype stands, on callers’ nodes too; one that means something else is found', async () => {
+  it('Q14: a true subtype claim passes, also on the caller’s node, and a claim with different behaviour fails', async () => {
     class Wide extends ColorSet {
       static override methods = { ...ColorSet.methods, insert: 'mutator' } as never
       insert(x: number): void {
@@ -141,7 +141,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await judged(Other)), found)
   })
 
-  it('Q8: a concurrent method that makes two delegate calls is found by two calls at once @long', async () => {
+  it('Q8: two concurrent calls expose a concurrent method that makes two delegate calls @long', async () => {
     class Racy extends PastIntSet {
       static override methods = { ...PastIntSet.methods, insert: { kind: 'mutator', concurrent: true } } as never
     }
@@ -149,7 +149,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(found, 'sequence: *upgrade*; insert(1)@1 || insertColor(1, red)@2; getColor(1)@2 = "blue"')
   })
 
-  it('Q6: a current object that refuses violates disallow', async () => {
+  it('Q6: a refusal by the current object violates disallow', async () => {
     class Refusing extends ColorSet {
       override getColor(): never {
         throw new CallError('Disallowed', 'not me')
@@ -158,7 +158,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await run(sets({ next: Refusing }))), 'disallow: *upgrade*; getColor(1)@2 = Disallowed')
   })
 
-  it('Q8: points lie around delegate calls and where a mutator or an interception ends; what is killed never goes on', async () => {
+  it('Q8: there are interruption points around delegate calls and after mutators and interceptions, and killed code never resumes', async () => {
     const zombies: string[] = []
     class Watched extends FutureColorSet {
       override async insertColor(x: number, color: string) {
@@ -188,7 +188,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(await cut(callStep({ side: 'old', method: 'insert', args: [1] })), 4)
   })
 
-  it('Q4: what both SOs refuse is reported as droppable; what a direct design needs is not @long', async () => {
+  it('Q4: a call that both adapters refuse is reported as droppable, unless a direct design needs the refusal @long', async () => {
     const all = () => true
     const refusing: Specification = {
       ...spec,
@@ -215,7 +215,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     for (const method of Object.keys(refusing.disallows.after)) assert.ok(named.includes(`after ${method}`), method)
   })
 
-  it('Q14: stateless methods come out the same on callers’ nodes; a false claim is found @long', async () => {
+  it('Q14: stateless methods give the same results on the caller’s node, and a false claim is detected @long', async () => {
     const claiming = (insert: object) => {
       class Claiming extends PastIntSet {
         static override methods = {
@@ -236,7 +236,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.match(false_.passes.find((one) => one.violation !== null)!.violation!.text, /is declared stateless, but/)
   })
 
-  it('Q15: suggests the weakest refusal that helps, or says that none does', async () => {
+  it('Q15: suggests the weakest refusal that helps, or reports that none does', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -251,7 +251,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.deepEqual(found, [{ phase: 'after', method: 'insert', args: [null] }])
   })
 
-  it('Q15: values that only help together, an end before all was tried, and what could be intercepted instead', async () => {
+  it('Q15: suggests sets of values, reports an incomplete search, and suggests interceptions', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -293,7 +293,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     ])
   })
 
-  it('Q7: random histories have only calls that are served, long ones too, whose states grow', async () => {
+  it('Q7: random histories contain only served calls, and include long histories in which the state grows', async () => {
     const setup = {
       spec,
       from: 1,
@@ -311,7 +311,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
       assert.equal(served + refused > 0, side === (phase === 'before' ? 'old' : 'new'), `${side} ${phase}`)
   })
 
-  it('Q18: effects that tell something else than the shadow are found, before and after the upgrade', async () => {
+  it('Q18: effects that contradict the shadow are detected, before and after the upgrade', async () => {
     const telling = (Code: any, effects: (so: any, method: string, x: number) => Promise<unknown>) => {
       class Telling extends Code {
         effects(method: string, [x]: [number]) {

@@ -23,7 +23,7 @@ const SLOW_WRONG = [
 const QUICK_RIGHT = ['an editor learns to redo', 'members in any order', 'orders ask another class for prices']
 const isLong = (what: string, isRight: boolean) => (isRight ? !QUICK_RIGHT.includes(what) : SLOW_WRONG.includes(what))
 
-describe('designs of other types than sets (SPEC Q17)', function () {
+describe('designs of types other than sets (SPEC Q17)', function () {
   this.timeout(60_000)
   for (const [what, design] of Object.entries({
     ...lists,
@@ -45,7 +45,7 @@ describe('designs of other types than sets (SPEC Q17)', function () {
       assert.equal(report.ok, design.wrong === null)
     })
 
-  it('what docs/check.md shows of shadows stands in a design, line for line', () => {
+  it('the shadows in docs/check.md match a design line for line', () => {
     const textOf = (path: string) => readFileSync(join(import.meta.dirname, path), 'utf8')
     const shown = blocksOf(textOf('../../../docs/check.md')).find(({ text }) => text.startsWith('  shadows:'))!
     assert.ok(textOf('designs/accounts.ts').includes(shown.text))

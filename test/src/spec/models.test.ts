@@ -30,11 +30,11 @@ function queue(changed: { push?: (jobs: string[], job: string) => any; shadow?: 
   })
 }
 
-describe('models that are none (SPEC Q29)', () => {
+describe('invalid models (SPEC Q29)', () => {
   const refused = (spec: Specification, message: RegExp) =>
     assert.throws(() => findBreaches(spec), { name: 'Malformed', message })
 
-  it('that change their state in place are named with function and state', () => {
+  it('a function that modifies its state in place is reported with its name and arguments', () => {
     const push = (jobs: string[], job: string) => {
       jobs.push(job)
       return jobs
@@ -50,7 +50,7 @@ describe('models that are none (SPEC Q29)', () => {
     refused(defineSpec({ ...same, shadows: { old: { add }, new: { add } } }), /the model of add modifies/)
   })
 
-  it('that return nothing, or throw where nothing can, are named, too', () => {
+  it('a function that returns nothing, or throws where that is not allowed, is reported', () => {
     refused(queue({ push: () => undefined }), /the effect of push returns nothing .* \[\], a;/)
     const fails = () => {
       throw new Error('oh')
@@ -60,7 +60,7 @@ describe('models that are none (SPEC Q29)', () => {
   })
 })
 
-describe('shadows that are hard to find (SPEC Q3)', () => {
+describe('shadows without known equivalent calls (SPEC Q3)', () => {
   const put = (_: number, value: number) => value
   const typeOf = (value: any) =>
     defineType({
@@ -76,7 +76,7 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
       shadows: { old: { put: shadow }, new: { put } }
     } as any)
 
-  it('are wrong where all states were visited, and else a note', () => {
+  it('are a breach if the search was exhaustive, and a note otherwise', () => {
     const whole = examine(spec(oneOf(1), oneOf(1, 2)))
     assert.partialDeepStrictEqual(whole.breaches[0], { kind: 'shadow-is-unreachable', method: 'put' })
     assert.match(whole.breaches[0]!.text, /from 0 to 2/)
@@ -85,7 +85,7 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
     assert.match(open.notes[0]!, /the shadow of put leads from 0 to 2, .* as its witness/)
   })
 
-  it('a witness that the author names is believed if it is true', () => {
+  it('the witness that the author gives is verified', () => {
     const next = oneOf(1, 2)
     const named = (witness: unknown[]) => ({
       effect: (_old: number, _next: number, value: number) => value,
@@ -109,10 +109,10 @@ describe('shadows that are hard to find (SPEC Q3)', () => {
   })
 })
 
-describe('any type (SPEC Q32)', function () {
+describe('a type with many arguments (SPEC Q32)', function () {
   this.timeout(60_000)
 
-  it('is checked with about the calls of the effort, however many arguments it has', async () => {
+  it('is checked with roughly the number of calls that the effort allows', async () => {
     const value = oneOf(1, 2, 3, 4, 5, 6, 7, 8)
     const names = Array.from({ length: 8 }, (_, at) => `put${at}`)
     const put =

@@ -15,8 +15,8 @@ import {
 
 const NONE = new Map<string, string>()
 
-describe('opaque texts (SPEC Q24)', () => {
-  it('what a call makes gets a name that the states do not have', () => {
+describe('generated values (SPEC Q24)', () => {
+  it('a generated value gets a name that does not occur in the states', () => {
     const state = { a: '◇1', b: new Map([['◇2', new Set(['◇3'])]]) }
     assert.equal(unusedIn(state), '4')
     assert.deepEqual(nameFresh({ a: [fresh(), fresh('b')], c: '◇1' }, '4'), { a: ['◇4', '◇4b'], c: '◇1' })
@@ -26,19 +26,19 @@ describe('opaque texts (SPEC Q24)', () => {
     )
   })
 
-  it('what has no names stays the same value', () => {
+  it('a value without placeholders is returned unchanged', () => {
     const plain = { a: ['x', 1, null], b: new Set(['y']) }
     assert.equal(nameFresh(plain, '1'), plain)
   })
 
-  it('states that differ in their names only are one; equal and unequal texts are not', () => {
+  it('states are equal if they differ only in their placeholder names, but not if different placeholders coincide', () => {
     const key = (a: string, b: string) => canonical(keyOf({ a, b }))
     assert.equal(key('◇7', '◇9'), key('◇1', '◇2'))
     assert.notEqual(key('◇7', '◇7'), key('◇1', '◇2'))
     assert.equal(eraseNames(keyOf(['◇7', 'x'])), eraseNames(keyOf(['◇1', 'x'])))
   })
 
-  it('an answer is right if its texts are equal where those of the model are, over the whole history', () => {
+  it('a result is correct if its generated values match those of the model one to one throughout the history', () => {
     const key = (...names: string[]) => keyOf(names)
     const names = matchNames(key('◇5', '◇6'), key('◇1', '◇2'), NONE)!
     assert.ok(names)
@@ -49,7 +49,7 @@ describe('opaque texts (SPEC Q24)', () => {
     assert.equal(translate(key('◇6', '◇9'), names), key('◇2', '◇new'))
   })
 
-  it('texts have names in the order in which they were answered; nobody can give what nobody was given', () => {
+  it('values are named in the order in which they were returned, and only returned values can be passed back', () => {
     const answered = new OpaqueTexts(/^id-/)
     assert.deepEqual(answered.named({ a: 'id-x', b: ['plain', 'id-y', 'id-x'], c: null }), {
       a: '◇1',

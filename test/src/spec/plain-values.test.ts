@@ -31,7 +31,7 @@ const outcomeOf = (run: () => unknown): unknown => {
 }
 
 describe('plain values (SPEC Q28)', () => {
-  it('come out of a copy as they come out of the codec of the wire, or are refused by both', () => {
+  it('a copy equals the result of the wire codec, or both reject the value', () => {
     fc.assert(
       fc.property(value, (one) => {
         const [wired, copied] = [() => Encoded.of(one).value, () => passed(one)].map(outcomeOf)
@@ -41,7 +41,7 @@ describe('plain values (SPEC Q28)', () => {
     )
   })
 
-  it('are told apart where the wire tells them apart', () => {
+  it('are distinguished wherever the wire codec distinguishes them', () => {
     const apart = [
       {},
       { a: undefined },
@@ -69,7 +69,7 @@ describe('plain values (SPEC Q28)', () => {
     ])
   })
 
-  it('the store in memory refuses what the real one refuses, and shares nothing', () => {
+  it('the in-memory store rejects the same values as the real store, and shares no objects with its callers', () => {
     const store = new MemoryStore()
     store.begin()
     const space = store.space('object')

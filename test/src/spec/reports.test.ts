@@ -55,7 +55,7 @@ const throwing =
     throw new Error(text)
   }
 
-/** What a caller of version 1 gets from version 2. */
+/** Judges a version 1 call made after the upgrade to version 2. */
 const afterUpgrade = (spec: Specification, old: Get, next: Get, before: readonly Step[] = []) =>
   judge(setupOf({ spec, old: answering(old), next: answering(next), past: 'subtype' }), [...before, UPGRADE, getOld])
 
@@ -86,7 +86,7 @@ describe('remedies (SPEC Q6)', () => {
       )
     )
 
-  it('an error of version 1', async () => {
+  it('a bug in version 1', async () => {
     const setup = setupOf({ spec: specOf((last) => last), old: answering(() => 0), next: answering((last) => last) })
     assert.match((await judge(setup, [set, getOld]))!.remedy!, /^version 1 .* "corrects"/)
   })
@@ -109,7 +109,7 @@ describe('remedies (SPEC Q6)', () => {
     assert.match(found!.remedy!, /"corrects"/)
   })
 
-  it('what expires in a specification without time', async () => {
+  it('data that expires although the specification has no durations', async () => {
     const setup = setupOf(times['minutes are passed on as seconds, and the specification has no time']!)
     const put = callStep({ side: 'old', method: 'put', args: ['a', 'one', 10] })
     const found = await judge(setup, [UPGRADE, put, { do: 'elapse', ms: 60_000 }, { ...getOld, args: ['a'] }])
@@ -117,10 +117,10 @@ describe('remedies (SPEC Q6)', () => {
   })
 })
 
-describe('names of exceptions in a specification without "errors" (SPEC Q6)', () => {
+describe('error names in a specification without "errors" (SPEC Q6)', () => {
   const [named, renamed] = [throwing('NotFound: atlas'), throwing('Unknown: atlas')]
 
-  it('count where version 1 throws that of the model', async () => {
+  it('are compared if version 1 throws the name that the model expects', async () => {
     const found = await afterUpgrade(specOf(named), named, renamed, [set])
     assert.equal(found?.text, 'get()@1 throws Unknown: atlas, but must throw NotFound: atlas')
     assert.match(found.remedy!, /errors: 'any'/)
@@ -128,7 +128,7 @@ describe('names of exceptions in a specification without "errors" (SPEC Q6)', ()
     assert.equal(await afterUpgrade(specOf(named, { errors: 'any' }), named, renamed), undefined)
   })
 
-  it('do not count where the model has none, or one of its own', async () => {
+  it('are not compared if the model has no name, or a name that the code never throws', async () => {
     assert.equal(await afterUpgrade(specOf(throwing('no atlas')), named, renamed), undefined)
     assert.equal(await afterUpgrade(specOf(throwing('Missing: atlas')), named, renamed), undefined)
     const byOtherVersion = [UPGRADE, { ...set, side: 'new' } as const, getOld]
@@ -136,7 +136,7 @@ describe('names of exceptions in a specification without "errors" (SPEC Q6)', ()
     assert.equal(await judge(setupOf({ ...design, spec: specOf(named) }), byOtherVersion), undefined)
   })
 
-  it('that do not count hide nothing that follows', async () => {
+  it('do not hide a later violation if they are not compared', async () => {
     const model: Get = (last) => (last === 0 ? named(last) : last)
     const setup = setupOf({
       spec: specOf(model),
@@ -147,7 +147,7 @@ describe('names of exceptions in a specification without "errors" (SPEC Q6)', ()
   })
 })
 
-describe('steps of a shortened history (SPEC Q7)', () => {
+describe('steps of a shrunk history (SPEC Q7)', () => {
   const stepsOf = async (design: Omit<Design, 'wrong' | 'spec'>, steps: readonly Step[]) => {
     const setup = setupOf({ ...design, spec: specOf((last) => last) })
     const { lines } = await shortened(setup, (await judge(setup, steps)) as Violation)
@@ -155,7 +155,7 @@ describe('steps of a shortened history (SPEC Q7)', () => {
   }
   const Right = answering((last) => last)
 
-  it('a future SO starts with its first call, unless the violation needs an earlier start', async () => {
+  it('a future adapter starts with its first call, unless the violation needs an earlier start', async () => {
     const steps: Step[] = [{ do: 'simulate' }, set, getNew]
     const future = passing(methods, { get: () => 0 })
     assert.deepEqual(await stepsOf({ old: Right, next: Right, future }, steps), [set, { do: 'simulate' }, getNew])
@@ -170,14 +170,14 @@ describe('steps of a shortened history (SPEC Q7)', () => {
     assert.deepEqual(await stepsOf({ old: Right, next: Right, future: Copying }, steps), steps)
   })
 
-  it('a TF that fails at once is not run twice', async () => {
+  it('a migration that fails at once is not run twice', async () => {
     const design = { old: Right, next: Right, transform: () => throwing('no')(0) as undefined }
     assert.deepEqual(await stepsOf(design, [set, { do: 'upgrade', interruptedAfter: 1 }]), [UPGRADE])
   })
 })
 
-describe('calls whose outcome no observer shows (SPEC Q32)', () => {
-  it('do not double the work without end', async () => {
+describe('calls whose outcome no observer reveals (SPEC Q32)', () => {
+  it('do not make the work grow exponentially', async () => {
     let evaluations = 0
     const Log = defineType({
       initial: [] as readonly number[],
@@ -207,7 +207,7 @@ describe('histories of a group (SPEC Q7)', () => {
     assert.ok(!isPossible(setup, [upgrade, { ...getOld, member: 1 }]))
   })
 
-  it('one member is away at most, and is not called', () => {
+  it('at most one member is disconnected, and that member is not called', () => {
     assert.ok(isPossible(setup, [away, { ...getOld, member: 1 }, { do: 'back', member: 0 }, { do: 'away', member: 1 }]))
     assert.ok(!isPossible(setup, [away, { do: 'away', member: 1 }]))
     assert.ok(!isPossible(setup, [away, { ...getOld, member: 0 }]))

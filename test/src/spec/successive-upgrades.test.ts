@@ -48,7 +48,7 @@ const call = (version: number, method: string, ...args: string[]): TowerStep => 
 describe('a chain of five versions (SPEC Q13, V14)', function () {
   this.timeout(60_000)
 
-  it('is right pair by pair: knowing only two versions @long', async () => {
+  it('is correct for each pair of adjacent versions @long', async () => {
     for (const version of steps) {
       const code = codeTo(version)
       const report = await check(
@@ -66,18 +66,18 @@ describe('a chain of five versions (SPEC Q13, V14)', function () {
     }
   })
 
-  it('is right as a whole: calls at five versions, upgrades and crashes in between', async () => {
+  it('is correct as a whole, with calls at five versions mixed with upgrades and crashes', async () => {
     const result = await checkWhole(tower(), { mutators: 2, seed: 5, histories: 150, calls: 20 })
     assert.deepEqual([result.violation, result.unreachable], [undefined, []])
     assert.ok(result.histories > 1000)
   })
 
-  it('the history that needs effects: what is written at the top, gone and back at the bottom, has its default', async () => {
+  it('an element that is written at a newer version, then deleted and re-added at the oldest, has its default value', async () => {
     const history = [call(3, 'put', 'a', 'v3'), call(1, 'delete', 'a'), call(1, 'put', 'a', 'd1'), call(3, 'get', 'a')]
     assert.equal(await runTower(tower(), history), undefined)
   })
 
-  it('an outer interceptor that no effect can reach is reported, and a history shows it', async () => {
+  it('an outer interceptor that no effect can reach is reported, and fails a history', async () => {
     class Silent extends futureOf(3) {}
     Object.defineProperty(Silent.prototype, 'effects', { value: undefined })
     const silent = tower({ 3: { future: Silent } })
@@ -88,7 +88,7 @@ describe('a chain of five versions (SPEC Q13, V14)', function () {
     assert.match(violation!.text, /emits no effects/)
   })
 
-  it('effects that tell too little are found, by a short history @long', async () => {
+  it('a short history exposes incomplete effects @long', async () => {
     class Forgetful extends futureOf(2) {
       override async effects(): Promise<any> {
         return []

@@ -20,7 +20,7 @@ const sealed = (said: unknown, domain = DOMAIN): Uint8Array =>
   seal(encode(said), signerOf(privateKeyFromSeed(seed)), domain)
 
 describe('sealed annexes', () => {
-  it('O29: what a peer says of itself others open, byte for byte as it was signed', () => {
+  it('O29: other peers can open an annex, and get exactly the bytes that were signed', () => {
     const bytes = one.sealAnnex(annex)
     const opened = two.openAnnex(bytes)
     assert.deepEqual(opened.annex, annex)
@@ -28,7 +28,7 @@ describe('sealed annexes', () => {
     assert.deepEqual(sealed(annex), bytes)
   })
 
-  it('O29: fields of later releases are no fault, and of those known here only what has the known form counts', () => {
+  it('O29: fields of later releases are tolerated, and known fields are used only if they have the expected format', () => {
     const later = sealed({ ...annex, host: { name: 'a', deep: [[1.5]] } })
     assert.deepEqual(two.openAnnex(later).annex, annex)
     const { relays, ...plain } = annex
@@ -37,7 +37,7 @@ describe('sealed annexes', () => {
     assert.equal(two.openAnnex(sealed(plain)).annex.counter, 4)
   })
 
-  it('O31: a name is one word, and health and faults never make an annex too large', () => {
+  it('O31: a name must be a single word, and health and faults never make an annex too large', () => {
     for (const name of ['', '-a', 'a b', 'a\n', 'a\u202eb', 'x'.repeat(65), 7])
       assert.equal(two.openAnnex(sealed({ ...annex, name })).annex.name, undefined)
     assert.equal(two.openAnnex(sealed({ ...annex, name: 'web-1.eu' })).annex.name, 'web-1.eu')
@@ -57,13 +57,13 @@ describe('sealed annexes', () => {
     assert.ok(Object.keys(opened.annex.health ?? {}).length > 0)
   })
 
-  it('O31: what to do about a fault is not for the peer to say that has it', () => {
+  it('O31: a peer cannot dictate the advice for its own fault', () => {
     const fault = { kind: 'disk', grade: 'bad', text: 'the disk is full' }
     const { faults } = two.openAnnex(sealed({ ...annex, faults: [{ ...fault, fix: 'upstart abort 2' }] })).annex
     assert.deepEqual(faults, [fault])
   })
 
-  it('O29: nobody speaks for another, and what was signed as a record is no annex', () => {
+  it('O29: a peer cannot sign an annex for another peer, and a signed record is not accepted as an annex', () => {
     assert.throws(() => one.sealAnnex({ ...annex, peer: two.peer }), { name: 'Error' })
     assert.throws(() => two.openAnnex(sealed({ ...annex, peer: two.peer })), { name: 'WrongSignature' })
     assert.throws(() => two.openAnnex(sealed(annex, 'upstart-peer record 1\n')), { name: 'WrongSignature' })
@@ -77,7 +77,7 @@ describe('sealed annexes', () => {
     )
   })
 
-  it('O29: oversize, short and nameless ones are refused', () => {
+  it('O29: oversized, truncated and anonymous annexes are rejected', () => {
     assert.throws(() => two.openAnnex(new Uint8Array(MAX_ANNEX_BYTES + 1)), { name: 'Oversize' })
     assert.throws(() => two.openAnnex(new Uint8Array(64)), { name: 'Malformed' })
     for (const lacking of ['peer', 'incarnation', 'counter'])

@@ -8,7 +8,7 @@ import { scheduleSchema } from '../../../src/schedule/schedule.ts'
 const malformed = { name: 'Malformed' }
 
 describe('defineUpgrade', () => {
-  it('U1: fills in what is left out', () => {
+  it('U1: fills in the defaults', () => {
     const { classes } = defineUpgrade({
       version: 2,
       description: 'colours',
@@ -35,7 +35,7 @@ describe('defineUpgrade', () => {
     assert.deepEqual(classes[1]!.schedule, { when: { kind: 'immediately' }, constraints: [] })
   })
 
-  it('U1: the schedule that is filled in is one that peers of every release read; a repair has no canaries', () => {
+  it('U1: peers of every release can read the default schedule, and a repair has no canaries', () => {
     const scheduleOf = (replaces: number[]) =>
       defineUpgrade({ version: 3, description: '', replaces, classes: { A: { object: './a.ts' } } }).classes[0]!
         .schedule
@@ -72,7 +72,7 @@ describe('defineUpgrade', () => {
     assert.equal(upgrade.classes[0]!.from, null)
   })
 
-  it('U1: refuses what cannot be meant', () => {
+  it('U1: rejects invalid definitions', () => {
     const define = (upgrade: any) => () => defineUpgrade({ description: '', ...upgrade })
     const object = './a.ts'
     assert.throws(define({ version: 1, classes: { A: { object, transform: './t.ts' } } }), malformed)
@@ -97,7 +97,7 @@ describe('defineUpgrade', () => {
 })
 
 describe('combinators', () => {
-  it('S: give data that a peer accepts', () => {
+  it('S: return data that a peer accepts', () => {
     const schedule = {
       when: sequence(immediately(), all(after({ delay: '10m' }), after({ delay: 5 }))),
       constraints: [rolling({ by: 'group', unavailable: 2 })]
@@ -106,7 +106,7 @@ describe('combinators', () => {
     assert.deepEqual(after({ delay: '10m' }), { kind: 'after', delayMs: 600_000 })
   })
 
-  it('S: durations are strict', () => {
+  it('S: durations are parsed strictly', () => {
     for (const [text, ms] of [
       ['0ms', 0],
       ['90s', 90_000],
@@ -141,7 +141,7 @@ describe('combinators', () => {
 })
 
 describe('paths', () => {
-  it('U2: no path leaves the directory, whatever it is made of', () => {
+  it('U2: no path can escape the directory', () => {
     const segment = fc.constantFrom('a', '..', '.', '', 'b.js', '...', '..a', '\\', 'C:', '\0', 'é', '@x', '%2e%2e')
     fc.assert(
       fc.property(fc.array(segment, { maxLength: 6 }), (segments) => {

@@ -30,21 +30,21 @@ const logOf = (entries: readonly Entry[]): UpgradeLog => {
   return log
 }
 
-describe('the log (SPEC T)', () => {
-  it('an entry whose parent is not known is an orphan, and is not kept', () => {
+describe('the upgrade log (SPEC T)', () => {
+  it('an entry whose parent is unknown is an orphan, and is not kept', () => {
     const [, second] = chain(2)
     const log = new UpgradeLog(FLEET)
     assert.equal(log.add(second!), 'orphan')
     assert.equal(log.size, 0)
   })
 
-  it('a version is its parent plus one', () => {
+  it('the version of an entry must be one higher than that of its parent', () => {
     const [first] = chain(1)
     const log = logOf([first!])
     assert.throws(() => log.add({ ...entry(first!), version: 3 }), { name: 'StaleParent' })
   })
 
-  it('U7: an upgrade names a class that exists, and a new class has a new name', () => {
+  it('U7: an upgraded class must exist, and a new class must have an unused name', () => {
     const [first] = chain(1)
     const log = logOf([first!])
     assert.throws(() => log.add(entry(first!, { from: 'Nobody' })), { name: 'UnknownClass' })
@@ -52,7 +52,7 @@ describe('the log (SPEC T)', () => {
     assert.equal(log.add(entry(first!, { from: null, to: 'Other' })), 'added')
   })
 
-  it('a class keeps its lineage through a new name', () => {
+  it('a class keeps its lineage when it is renamed', () => {
     const [first] = chain(1)
     const log = logOf([first!, entry(first!, { to: 'ColorSet' })])
     assert.equal(log.schema.find('IntSet', 1)?.object, 'IntSet')
@@ -60,7 +60,7 @@ describe('the log (SPEC T)', () => {
     assert.equal(log.schema.find('IntSet', 2), undefined)
   })
 
-  it('a fork ends the chain before it, on whatever side one stood, and both branches are kept as evidence', () => {
+  it('the chain stops before a fork, whichever branch arrived first, and both branches are kept as evidence', () => {
     const entries = chain(4)
     const rival = entry(entries[1]!)
     const log = logOf(entries)
@@ -78,7 +78,7 @@ describe('the log (SPEC T)', () => {
     assert.equal(log.head.version, 2)
   })
 
-  it('property: any order of arrival, repeated until all are known, gives the same log', () => {
+  it('property: entries give the same upgrade log in any order of arrival', () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(), { minLength: 1, maxLength: 12 }),
@@ -104,7 +104,7 @@ describe('the log (SPEC T)', () => {
     )
   })
 
-  it('property: what is missing from a holder, parents first, makes its log the same', () => {
+  it('property: sending a peer its missing entries, parents first, makes both upgrade logs equal', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 10 }), fc.nat(), fc.nat(), (length, share, branch) => {
         const entries = chain(length)
@@ -117,7 +117,7 @@ describe('the log (SPEC T)', () => {
     )
   })
 
-  it('past versions are served as far down as each upgrade brings a past SO', () => {
+  it('past versions are served back to the last upgrade that has no past adapter', () => {
     const past = { module: 'past.js', interface: { methods: {}, calls: {} }, intercepts: [] }
     const [first] = chain(1)
     const second = entry(first!, { past: 'subtype' })

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { filePathSchema, grantedNeeds, missingPermissions, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { LonePeer } from '../overlay/lone-peer.ts'
 
-describe('what code needs beyond its state (SPEC H11)', () => {
-  it('H11: it gets what its entry says and the operator allows, and nothing else', () => {
+describe('permissions of code (SPEC H11)', () => {
+  it('H11: code gets only the permissions that its entry lists and the operator allows', () => {
     const needs = needsSchema.parse({ network: true, files: ['/srv/model', '/etc/app.conf'] })
     assert.deepEqual(grantedNeeds(needs, []), { network: false, files: [] })
     assert.deepEqual(grantedNeeds(needs, ['network', '/srv', '/etc/app']), { network: true, files: ['/srv/model'] })
@@ -15,7 +15,7 @@ describe('what code needs beyond its state (SPEC H11)', () => {
     assert.deepEqual(missingPermissions(needs, ['network', '/srv/model', '/etc/app.conf']), [])
   })
 
-  it('H11: a path is absolute and has no turns, so that what lies below another is told by its text', () => {
+  it('H11: a path must be absolute and normalized, so that paths can be compared as strings', () => {
     for (const path of ['/', '', 'etc', './etc', '/etc/', '/etc/../root', '/./etc', '/etc//app', '/..', '/a\0b'])
       assert.equal(filePathSchema.safeParse(path).success, false, path)
     for (const path of ['/etc', '/etc/app.conf', '/srv/..data', '/srv/.hidden'])
@@ -24,7 +24,7 @@ describe('what code needs beyond its state (SPEC H11)', () => {
     assert.equal(needsSchema.safeParse({ devices: ['/dev/kvm'] }).success, false)
   })
 
-  it('H11: a peer whose operator does not allow it does not begin the upgrade, and says how it would', () => {
+  it('H11: a peer that lacks a permission does not start the upgrade, and says how to grant it', () => {
     const lone = new LonePeer({ allowed: [] })
     lone.installed()
     lone.inject(undefined, undefined, { network: true })
@@ -38,7 +38,7 @@ describe('what code needs beyond its state (SPEC H11)', () => {
     )
   })
 
-  it('H11: allowed, or where nothing is confined, it begins', () => {
+  it('H11: the upgrade starts if the permission is granted or there is no sandbox', () => {
     for (const init of [{ allowed: ['network'] }, {}]) {
       const lone = new LonePeer(init)
       lone.installed()

@@ -8,7 +8,7 @@ import { cutByContent, PieceHasher, pieceLengthFor, pieceTable } from '../../../
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
 
 describe('piece tables', () => {
-  it('U3: at most 512 pieces of a power of two, no longer than they need to be', () => {
+  it('U3: the piece length is the smallest power of two that gives at most 512 pieces', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: MAX_BUNDLE_BYTES }), (length) => {
         const pieceLength = pieceLengthFor(length)
@@ -22,7 +22,7 @@ describe('piece tables', () => {
     for (const length of [0, MAX_BUNDLE_BYTES + 1]) assert.throws(() => pieceLengthFor(length), { name: 'Oversize' })
   })
 
-  it('U3: the same table however the bundle is cut into chunks; its ranges tile the bundle', () => {
+  it('U3: the table does not depend on the chunk sizes, and its ranges cover the bundle exactly', () => {
     const length = fc.constantFrom(1, MIN_PIECE_BYTES - 1, MIN_PIECE_BYTES, MIN_PIECE_BYTES + 1, 3 * MIN_PIECE_BYTES)
     fc.assert(
       fc.property(length, fc.integer({ min: 1000, max: 700_000 }), (size, chunk) => {
@@ -47,7 +47,7 @@ describe('piece tables', () => {
     )
   })
 
-  it('U3: tables of equal pieces, as they were cut before, stay valid, and say where each lies', () => {
+  it('U3: older tables with pieces of equal length stay valid, and give the right ranges', () => {
     const bundle = randomBytes(3 * MIN_PIECE_BYTES + 1)
     const hasher = new PieceHasher(bundle.length)
     hasher.update(bundle)
@@ -58,7 +58,7 @@ describe('piece tables', () => {
     assert.equal(sha256(bundle.subarray(offset, offset + length)), table.pieces[1])
   })
 
-  it('U3: lengths that do not tile the bundle, or exceed the longest, are refused', () => {
+  it('U3: lengths are rejected if they do not add up to the bundle or exceed the maximum', () => {
     const table = pieceTable(randomBytes(4 * MIN_PIECE_BYTES))
     const lengths = table.lengths!
     const moved = [lengths[0]! - 1, lengths[1]! + 1, ...lengths.slice(2)]
@@ -68,7 +68,7 @@ describe('piece tables', () => {
     assert.equal(bundleSchema.safeParse({ ...table, pieceLength: Math.max(...lengths) - 1 }).success, false)
   })
 
-  it('U11: what is put in, taken out or changed costs the pieces there; all others are the same', () => {
+  it('U11: an insertion, deletion or edit changes only the pieces around it', () => {
     const before = randomBytes(60 * MIN_PIECE_BYTES)
     const at = 20 * MIN_PIECE_BYTES + 7
     const [head, tail] = [before.subarray(0, at), before.subarray(at + 1000)]
@@ -82,7 +82,7 @@ describe('piece tables', () => {
     }
   })
 
-  it('U3: the largest bundles are cut into at most 512 pieces, too, whatever they hold @long', () => {
+  it('U3: even the largest bundles are split into at most 512 pieces, regardless of their content @long', () => {
     for (const bundle of [new Uint8Array(200 * 2 ** 20), Buffer.alloc(200 * 2 ** 20, 'same ')]) {
       const { lengths, most } = cutByContent(bundle)
       assert.ok(lengths.length <= MAX_PIECES && lengths.every((one) => one <= most))
@@ -93,7 +93,7 @@ describe('piece tables', () => {
     }
   })
 
-  it('U3: a bundle of another length than announced is refused', () => {
+  it('U3: a bundle whose length differs from the announced length is rejected', () => {
     const hasher = new PieceHasher(10)
     hasher.update(new Uint8Array(9))
     assert.throws(() => hasher.finish(), { name: 'Malformed' })

@@ -35,7 +35,7 @@ describe('upgrades that replace others (SPEC R)', () => {
   const first = entry(null)
   const second = entry(first)
 
-  it('R4: nodes before the replaced version skip it, nodes at it go on, each with its way', () => {
+  it('R4: older nodes skip the replaced version, and nodes that run it continue, each by its own upgrade path', () => {
     const third = replacing(second, [second], [first])
     const { schema } = logOf(first, second, third)
     const step = schema.stepFrom('IntSet', at(first))
@@ -45,14 +45,14 @@ describe('upgrades that replace others (SPEC R)', () => {
     assert.deepEqual(schema.between('IntSet', 1, 3), [2])
   })
 
-  it('R2: a way that is lacking is refused, by name', () => {
+  it('R2: a missing upgrade path is rejected, and the error names the version', () => {
     const log = logOf(first, second)
     const text = new RegExp(`from version 1 .IntSet, entry ${first.hash.slice(0, 12)}`)
     assert.throws(() => log.add(replacing(second, [second], [])), { name: 'Malformed', message: text })
     assert.equal(log.head.version, 2)
   })
 
-  it('R2: a class that the replaced upgrade named must be upgraded, too', () => {
+  it('R2: every class of the replaced upgrade must be upgraded too', () => {
     const other = { from: null, to: 'Other', schedule: first.manifest.classes[0]!.schedule }
     const base = first.manifest.classes[0]!
     const log = logOf(
@@ -71,7 +71,7 @@ describe('upgrades that replace others (SPEC R)', () => {
     })
   })
 
-  it('R1: what is chained on a replaced entry must be named with it', () => {
+  it('R1: the descendants of a replaced entry must be replaced too', () => {
     const third = entry(second)
     const log = logOf(first, second, third)
     assert.throws(() => log.add(replacing(third, [second], [first, second])), {
@@ -82,7 +82,7 @@ describe('upgrades that replace others (SPEC R)', () => {
     assert.equal(log.schema.stepFrom('IntSet', at(first))?.target.version, 4)
   })
 
-  it('R2: an upgrade that replaces one that replaced brings ways from all that nodes may hold', () => {
+  it('R2: replacing a replacement requires upgrade paths from all versions that nodes may run', () => {
     const third = replacing(second, [second], [first])
     const log = logOf(first, second, third)
     assert.throws(() => log.add(replacing(third, [third], [first])), {
@@ -93,26 +93,26 @@ describe('upgrades that replace others (SPEC R)', () => {
     for (const one of [first, second, third]) assert.equal(log.schema.stepFrom('IntSet', at(one))?.target.version, 4)
   })
 
-  it('R2: ways without anything replaced are refused', () => {
+  it('R2: "ways" is rejected if nothing is replaced', () => {
     assert.throws(() => logOf(first).add(entry(first, {}, ways(first))), {
       name: 'Malformed',
       fix: /"ways".*"replaces"/
     })
   })
 
-  it('an entry that replaces what is not known waits for it', () => {
+  it('an entry that replaces an unknown entry is an orphan until that entry arrives', () => {
     const third = replacing(second, [second, entry(first)], [first])
     assert.equal(logOf(first, second).add(third), 'orphan')
   })
 })
 
-describe('the end of a fork (SPEC R3)', () => {
+describe('resolving a fork (SPEC R3)', () => {
   const first = entry(null)
   const left = entry(first)
   const right = entry(first)
   const end = replacing(left, [left, right], [first, right])
 
-  it('R3: an entry that replaces both branches ends the fork; nodes of either branch have a way', () => {
+  it('R3: an entry that replaces both branches resolves the fork, and nodes on either branch have an upgrade path', () => {
     const log = logOf(first, left, right)
     assert.deepEqual([log.head.version, log.fork.length], [1, 2])
     assert.equal(log.wouldBecomeHead(end), true)
@@ -124,7 +124,7 @@ describe('the end of a fork (SPEC R3)', () => {
     assert.equal(log.head.version, 4)
   })
 
-  it('R3: it may replace versions later than its own, and the log goes on', () => {
+  it('R3: the entry may replace versions later than its own, and the upgrade log then continues', () => {
     const deep = entry(left)
     const deeper = entry(deep)
     const last = replacing(right, [left, right, deep, deeper], [first, left, deep, deeper])
@@ -135,12 +135,12 @@ describe('the end of a fork (SPEC R3)', () => {
     assert.deepEqual([missing.length, logOf(...missing).head.hash], [6, last.hash])
   })
 
-  it('R3: one that replaces only its own branch does not; nor does one that no branch leads to', () => {
+  it('R3: an entry does not resolve the fork if it replaces only its own branch, or descends from neither branch', () => {
     const log = logOf(first, left, right, replacing(left, [left], [first]))
     assert.equal(log.head.version, 1)
   })
 
-  it('R3: two ends are a fork again, until one replaces them, too', () => {
+  it('R3: two resolutions form another fork, until a third entry replaces both', () => {
     const other = replacing(right, [left, right], [first, left])
     const log = logOf(first, left, right, end, other)
     assert.equal(log.head.version, 1)
@@ -149,7 +149,7 @@ describe('the end of a fork (SPEC R3)', () => {
     assert.equal(log.head.version, 4)
   })
 
-  it('R2: a way from the other branch is needed', () => {
+  it('R2: an upgrade path from the other branch is required', () => {
     const log = logOf(first, left, right)
     assert.throws(() => log.add(replacing(left, [left, right], [first])), {
       name: 'Malformed',

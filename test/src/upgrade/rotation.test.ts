@@ -57,7 +57,7 @@ describe('trust: rotation', () => {
   const newcomer = testSigner(20)
   const handedOver = next(trust.root, [holder, newcomer], { roles: { root: held(newcomer) } })
 
-  it('T13: the thresholds of both roots must sign the next', () => {
+  it('T13: the next root must meet the signature thresholds of both roots', () => {
     const rotated = trust.withRoot(handedOver)
     assert.equal(rotated.fleet, trust.fleet)
     assert.deepEqual([trust.root.version, rotated.root.version], [1, 2])
@@ -73,12 +73,12 @@ describe('trust: rotation', () => {
     refuses('WrongSignature', () => trust.withRoot(forged))
   })
 
-  it('T13: people sign one after another, in any order, with one result', () => {
+  it('T13: signatures can be added one at a time, in any order, with the same result', () => {
     const first = next(trust.root, [newcomer], { roles: { root: held(newcomer) } })
     assert.deepEqual(addRootSignatures(first, [holder]), handedOver)
   })
 
-  it('T13: a skipped version, another parent, and another fleet are refused', () => {
+  it('T13: a skipped version, a wrong parent and a wrong fleet are rejected', () => {
     const two = trust.withRoot(handedOver)
     const three = next(two.root, [newcomer])
     refuses('StaleParent', () => trust.withRoot(three))
@@ -101,7 +101,7 @@ describe('trust: rotation', () => {
     )
   })
 
-  it('T13: who was off for five rotations catches up through the chain, and only through it', () => {
+  it('T13: a peer that missed five rotations catches up only through the chain of roots', () => {
     let ahead: Trust = trust
     const keys = [holder, ...[1, 2, 3, 4, 5].map((n) => testSigner(30 + n))]
     for (let n = 1; n <= 5; n++)
@@ -121,7 +121,7 @@ describe('trust: rotation', () => {
     refuses('Malformed', () => openTrust(new TextEncoder().encode('[]')))
   })
 
-  it('T15: a second next root is a fork, and the one seen first stays', () => {
+  it('T15: a second successor of a root is a fork, and the first successor is kept', () => {
     const two = trust.withRoot(handedOver)
     const rival = next(trust.root, [holder])
     refuses('Fork', () => two.withRoot(rival))
@@ -142,20 +142,20 @@ describe('trust: rotation', () => {
   })
 })
 
-describe('trust: what a rotation does to what was signed', () => {
+describe('trust: the effect of a rotation on earlier signatures', () => {
   const fresh = [testSigner(40), testSigner(41)] as [Signer, Signer]
   const manifest = testManifest(trust.fleet)
   const old = signEntry(manifest, FAR, [a, b])
   const { hash } = trust.openEntry(old)
   const body: StatementBody = { format: 1, fleet: trust.fleet, sequence: 7, note: '', what: 'pause', target: null }
 
-  it('T14: what the new root covers by itself goes on', () => {
+  it('T14: signatures that satisfy the new root stay valid', () => {
     const rotated = trust.withRoot(next(trust.root, [holder]))
     assert.equal(rotated.covers('entry', old), true)
     assert.equal(rotated.openEntry(old).hash, hash)
   })
 
-  it('T14: keys that were rotated away sign nothing new; what they signed before lapses', () => {
+  it('T14: removed keys cannot sign anything new, and their earlier signatures lapse', () => {
     const rotated = trust.withRoot(next(trust.root, [holder], { roles: { targets: held(...fresh) } }))
     assert.equal(rotated.openEntry(old).hash, hash, 'who holds it can read it still')
     assert.equal(rotated.covers('entry', old), false)
@@ -166,7 +166,7 @@ describe('trust: what a rotation does to what was signed', () => {
     refuses('UnknownKey', () => rotated.openEntry(signEntry(manifest, FAR, [a])))
   })
 
-  it('T14: what a root vouches for stays, whichever root it is', () => {
+  it('T14: anything that any root vouches for stays valid', () => {
     const gone = trust.withRoot(next(trust.root, [holder], { roles: { targets: held(...fresh) } }))
     const later = gone.withRoot(next(gone.root, [holder], { entries: [hash] }))
     assert.equal(later.covers('entry', old), true)
@@ -176,14 +176,14 @@ describe('trust: what a rotation does to what was signed', () => {
     refuses('UnknownKey', () => later.openEntry(signEntry(manifest, FAR, [a, b, outsider])))
   })
 
-  it('T14: a root vouches for a bounded list', () => {
+  it('T14: a root can vouch only for a bounded list', () => {
     const hashes = Array.from({ length: MAX_VOUCHED + 1 }, (_, n) => n.toString(16).padStart(64, '0'))
     refuses('Oversize', () => next(trust.root, [holder], { entries: hashes }))
     const [entries, statements] = [hashes.slice(1), hashes.slice(1)]
     assert.equal(parseRoot(next(trust.root, [holder], { entries, statements })).rotation!.entries.length, MAX_VOUCHED)
   })
 
-  it('T14: statements alike', () => {
+  it('T14: the same rules apply to statements', () => {
     const pause = signStatement(body, FAR, [operator])
     const roles = { operator: held(outsider) }
     const rotated = trust.withRoot(next(trust.root, [holder], { roles }))
@@ -193,7 +193,7 @@ describe('trust: what a rotation does to what was signed', () => {
     assert.equal(vouched.covers('statement', signStatement({ ...body, sequence: 8 }, FAR, [outsider])), true)
   })
 
-  it('T17: control may pause, resume and approve, and say nothing else', () => {
+  it('T17: the control role can only pause, resume and approve', () => {
     const warden = testSigner(50)
     const rotated = trust.withRoot(next(trust.root, [holder], { roles: { control: held(warden) } }))
     const say = (said: object): Uint8Array => signStatement({ ...body, ...said } as StatementBody, FAR, [warden])
@@ -210,7 +210,7 @@ describe('trust: what a rotation does to what was signed', () => {
   })
 })
 
-describe('trust: rotations at random', () => {
+describe('trust: random rotations', () => {
   const pool = Array.from({ length: 6 }, (_, n) => testSigner(60 + n))
   const group = fc
     .uniqueArray(fc.nat(pool.length - 1), { minLength: 1, maxLength: 4 })
@@ -222,7 +222,7 @@ describe('trust: rotations at random', () => {
     threshold
   })
 
-  it('T13: a next root is taken exactly if both thresholds, and nobody else, signed it', () => {
+  it('T13: a new root is accepted if and only if it meets both thresholds and has no other signers', () => {
     fc.assert(
       fc.property(group, group, fc.uniqueArray(fc.nat(pool.length - 1)), (before, after, signed) => {
         const others = { targets: held(a), operator: held(b) }
@@ -246,7 +246,7 @@ describe('trust: rotations at random', () => {
     )
   })
 
-  it('T14: after any rotations a statement counts exactly if the newest operators, or a root that lists it, stand for it', () => {
+  it('T14: after any rotations, a statement is valid if and only if the latest operators signed it or a root lists it', () => {
     type Step = { operators: { members: number[]; threshold: number }; vouches: boolean }
     const step: fc.Arbitrary<Step> = fc.record({ operators: group, vouches: fc.boolean() })
     const signers = fc.uniqueArray(fc.nat(pool.length - 1), { minLength: 1, maxLength: 3 })
@@ -295,7 +295,7 @@ describe('trust: rotations at random', () => {
     )
   })
 
-  it('T13: any flipped bit is refused or leaves the same root', () => {
+  it('T13: a root with a flipped bit is either rejected or parsed as the same root', () => {
     const bytes = next(trust.root, [holder])
     const { hash } = parseRoot(bytes)
     fc.assert(

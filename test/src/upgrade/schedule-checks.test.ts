@@ -37,7 +37,7 @@ function signedLater(schedule: unknown): Uint8Array {
 const TIDE = { kind: 'tide', low: { metres: 2 }, of: [{ kind: 'immediately' }] }
 const freely = (when: unknown) => ({ when, constraints: [] })
 
-describe('schedules of a later release (SPEC S45)', () => {
+describe('schedules from a later release (SPEC S45)', () => {
   const later: [string, unknown][] = [
     ['a condition', freely(TIDE)],
     ['a condition within others', freely({ kind: 'all', of: [{ kind: 'not', of: TIDE }, { kind: 'immediately' }] })],
@@ -52,7 +52,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     ]
   ]
   for (const [title, schedule] of later) {
-    it(`${title}: the log takes the entry, byte for byte, under its own hash; nobody here signs it`, () => {
+    it(`${title}: the upgrade log accepts the entry unchanged and under its own hash, but this release does not sign it`, () => {
       const bytes = signedLater(schedule)
       const entry = trust.openEntry(bytes)
       assert.deepEqual(Buffer.from(entry.bytes), Buffer.from(bytes))
@@ -63,7 +63,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     })
   }
 
-  it('what is too deep, no plain data of integers, or no condition at all is refused', () => {
+  it('a value is rejected if it is too deep, contains fractions or is not a condition', () => {
     const deep = (levels: number): unknown => (levels === 0 ? 1 : { kind: 'tide', of: deep(levels - 1) })
     assert.doesNotThrow(() => parseEntry(signedLater(freely(deep(20)))))
     for (const when of [deep(40), { strategy: 'tide' }, 'tide', 7, null, [TIDE]])
@@ -90,7 +90,7 @@ describe('schedules of a later release (SPEC S45)', () => {
   }
   const reason = (peer: LonePeer) => peer.peer.objects.get(OBJECT)!.reason
 
-  it('a condition that is not known holds, names the strategy and the mend, within `not` and `any` too', () => {
+  it('an unknown condition blocks the upgrade, even inside `not` and `any`, and the reason names it and the fix', () => {
     for (const when of [TIDE, { kind: 'not', of: TIDE }, { kind: 'any', of: [TIDE, { kind: 'immediately' }] }]) {
       const peer = heard(freely(when))
       peer.passes(3_600_000)
@@ -100,7 +100,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     }
   })
 
-  it('`hasten` lets it go where a condition is not known, and never where a constraint is not', () => {
+  it('`hasten` overrides an unknown condition, but never an unknown constraint', () => {
     const freed = heard(freely(TIDE))
     freed.state({ what: 'hasten', target: freed.world.entries[1]!.hash })
     assert.equal(freed.commands[0]?.command, 'warm')
@@ -112,7 +112,7 @@ describe('schedules of a later release (SPEC S45)', () => {
     assert.deepEqual(held.commands, [])
   })
 
-  it('an operator cannot inject it here', () => {
+  it('an operator cannot inject the upgrade at a peer of this release', () => {
     const peer = new LonePeer()
     peer.installed()
     const { schedule } = trust.openEntry(signedLater(freely(TIDE))).manifest.classes[0]!
@@ -124,7 +124,7 @@ describe('schedules of a later release (SPEC S45)', () => {
   })
 })
 
-describe('what schedules name of others (SPEC S46)', () => {
+describe('references to other classes in schedules (SPEC S46)', () => {
   const base = testManifest(trust.fleet).classes[0]!
   const upgrade = (from: string | null, to: string, when: Condition = immediately()) => ({
     ...base,
@@ -140,7 +140,7 @@ describe('what schedules name of others (SPEC S46)', () => {
   const waitsFor = (name: string): Condition => after({ class: name, version: 3 })
   const servers = (number: number, name = 'Server') => after({ class: name, version: number, fraction: 0.9 })
 
-  it('a class by any name of its lineage, at a version that it has', () => {
+  it('a class can be referred to by any name in its lineage, at a version that it has', () => {
     check(
       upgrade('Hall', 'House'),
       upgrade('Client', 'Guest', all(servers(3), servers(3, 'Hall'), servers(3, 'House')))
@@ -149,7 +149,7 @@ describe('what schedules name of others (SPEC S46)', () => {
     check(upgrade('Hall', 'House', servers(2)))
   })
 
-  it('an unknown class or version is refused, and a version that is still to come', () => {
+  it('an unknown class, an unknown version and a future version are rejected', () => {
     for (const when of [
       servers(3, 'Nobody'),
       servers(3, 'Other'),
@@ -160,7 +160,7 @@ describe('what schedules name of others (SPEC S46)', () => {
     assert.throws(() => check(upgrade('Hall', 'House'), upgrade('Client', 'Guest', servers(4))), { name: 'Malformed' })
   })
 
-  it('a cycle is refused: of one class, of two, of three; `byClass` waits only for what it means', () => {
+  it('a cycle of one, two or three classes is rejected, and `byClass` counts only the branch that applies', () => {
     assert.throws(() => check(upgrade('Hall', 'House', servers(3, 'House'))), {
       name: 'Malformed',
       message: /House → House/
@@ -186,7 +186,7 @@ describe('what schedules name of others (SPEC S46)', () => {
     })
   })
 
-  it('two orders of the same peers are refused: by place and by label, or two of labels; not where one is enough', () => {
+  it('two conflicting orders of the same peers are rejected, unless they are alternatives', () => {
     const zones = domains({ by: 'zone', order: ['a', 'b'] })
     const few = canary({ count: 1, soak: 0 })
     const check = (when: Condition) => checkSchedules(version(1, upgrade(null, 'Server', when)), [])
@@ -211,7 +211,7 @@ describe('what schedules name of others (SPEC S46)', () => {
     for (const when of sound) assert.doesNotThrow(() => check(when), JSON.stringify(when))
   })
 
-  it('a cycle is refused where it is injected', () => {
+  it('a cycle is rejected when the upgrade is injected', () => {
     const peer = new LonePeer()
     peer.installed()
     const schedule = { when: after({ class: 'Av1', version: 2 }), constraints: [] }
@@ -222,7 +222,7 @@ describe('what schedules name of others (SPEC S46)', () => {
     assert.equal(answers[0]?.refusal, 'Malformed')
   })
 
-  it('more sets of others than views have room for are refused', () => {
+  it('a schedule that depends on too many sets of peers is rejected', () => {
     const many = Array.from({ length: 8 }, (_, at) => waves([0.01 * (at + 1), 0.1 + at * 0.1, 0.9, 1], { every: 0 }))
     const manifest = version(1, upgrade(null, 'Server', all(...many)))
     assert.throws(() => signEntry(manifest, FAR, []), { name: 'UnknownStrategy' })

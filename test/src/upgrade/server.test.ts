@@ -42,5 +42,5 @@ describe('the definition of a server (SPEC X1)', () => {
       /only "pack"/
     ]
   ] as const)
-    it(`is refused with ${what}`, () => assert.throws(() => define(fields), { name: 'Malformed', message }))
+    it(`is rejected with ${what}`, () => assert.throws(() => define(fields), { name: 'Malformed', message }))
 })

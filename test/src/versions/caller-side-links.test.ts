@@ -52,8 +52,8 @@ const doing = (kind: 'observer' | 'mutator', does: (context: SimulationContext<a
     }
   }
 
-describe("SOs on the caller's node (SPEC G3, G4)", () => {
-  it('G1: the same code over a remote delegate', async () => {
+describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
+  it('G1: the same code runs with a remote delegate', async () => {
     const { call, asked } = lodged([linkOf(DirectColorSet, 2)], ({ args }) => args[0] === 1)
     assert.equal(await call('getColor', 1), 'blue')
     assert.equal(await call('getColor', 2), null)
@@ -63,7 +63,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     assert.equal(asked.length, 3)
   })
 
-  it('G4: a second delegate call is refused before it is sent, and the call ends so, whatever its code says', async () => {
+  it('G4: a second delegate call is rejected before it is sent, and fails the call even if the code catches the error', async () => {
     const either = lodged([linkOf(DirectColorSet, 2)], () => false)
     await assert.rejects(either.call('either', 1, 2), { name: 'NotStateless' })
     assert.equal(either.asked.length, 1)
@@ -82,7 +82,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     assert.equal(await either.call('contains', 1), false, 'the next run has a call of its own')
   })
 
-  it('G4: state, calls of others and of itself are refused', async () => {
+  it('G4: the code cannot use its state, call other objects or call itself', async () => {
     const forbidden: Parameters<typeof doing>[1][] = [
       ({ state }) => state.get('x'),
       ({ state }) => state.put('x', 1),
@@ -108,7 +108,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     assert.equal(await kept.call('contains', 1), true)
   })
 
-  it('G4: observers call observers only; a timer that outlives its run calls nobody', async () => {
+  it('G4: observers can call only observers, and a timer that fires after the call cannot call the delegate', async () => {
     const { call, asked } = lodged([
       linkOf(
         doing('observer', ({ delegate }) => delegate.insert(1)),
@@ -136,7 +136,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     assert.deepEqual([...asked, ...lingerer.asked], [])
   })
 
-  it('G1: SOs stack, each with one delegate call; below the top only stateless methods are run', async () => {
+  it('G1: simulation objects can be stacked, each with one delegate call, and all called methods must be stateless', async () => {
     const middle = class {
       static methods = { m: { kind: 'observer', stateless: true } as const, plain: 'observer' as const }
       context: SimulationContext<any>
@@ -174,7 +174,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     assert.deepEqual([asked.length, odd.asked.length, passing.asked[0]?.args], [1, 0, [7]])
   })
 
-  it('V6: whoever holds an object is not let in; what the code throws is the application’s, the delegate’s refusals pass', async () => {
+  it('V6: a caller that holds a lock is rejected, exceptions become ApplicationError, and refusals by the delegate are passed on', async () => {
     const refusing = (name: 'Disallowed' | 'Unavailable') => () => {
       throw new CallError(name, 'no')
     }
@@ -190,7 +190,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
     await assert.rejects(guest.call({ ...held, method: 'none', held: false }), { name: 'NoSuchMethod' })
   })
 
-  it('G8: it is constructed, not started', async () => {
+  it('G8: the simulation object is constructed but not started', async () => {
     const started: string[] = []
     const code = class {
       static methods = { m: { kind: 'observer', stateless: true } as const }
@@ -220,7 +220,7 @@ describe("SOs on the caller's node (SPEC G3, G4)", () => {
   })
 })
 
-describe('delegate calls of guests at a chain (SPEC G5)', () => {
+describe('delegate calls from simulation objects on other nodes (SPEC G5)', () => {
   const asGuest = (version: number, simulates: number, method: string, ...args: Value[]) => ({
     version,
     simulates,
@@ -230,7 +230,7 @@ describe('delegate calls of guests at a chain (SPEC G5)', () => {
     held: false
   })
 
-  it('G5: what simulates a version that is not served is executed; once it is served, it is not', async () => {
+  it('G5: a call that simulates a version is executed only until the chain serves that version itself', async () => {
     const { chain, call } = await world([link(IntSet, 1, 'current')])
     await chain.call(asGuest(1, 2, 'insert', 1))
     await chain.add(link(FutureColorSet, 2, 'future'))
@@ -241,7 +241,7 @@ describe('delegate calls of guests at a chain (SPEC G5)', () => {
     assert.equal(await call(2, 'getColor', 3), 'red')
   })
 
-  it('G5: a concurrent observer, which holds no section, is looked at again when it has run', async () => {
+  it('G5: a concurrent observer holds no lock, so its placement is checked again after it has run', async () => {
     const slow = gate()
     class Free extends IntSet {
       static override methods = { ...IntSet.methods, look: { kind: 'observer', concurrent: true } } as any
@@ -259,7 +259,7 @@ describe('delegate calls of guests at a chain (SPEC G5)', () => {
     await assert.rejects(looking, { name: 'Misplaced', serves: [1, 2] })
   })
 
-  it('G5: it is decided where the chain cannot change: a call that waits for the section sees what was added meanwhile', async () => {
+  it('G5: the placement is checked under the lock, so a waiting call sees links that were added in the meantime', async () => {
     const slow = gate()
     class Slow extends FutureColorSet {
       async initial() {

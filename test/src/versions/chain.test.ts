@@ -18,7 +18,7 @@ describe('chain: dispatch', () => {
     assert.deepEqual(await call(1, 'all'), [7])
   })
 
-  it('V2 above the highest link: Unavailable with a hint; below the lowest: Retired; no such method: NoSuchMethod', async () => {
+  it('V2 a version that is too new is Unavailable, a version that is too old is Retired, and an unknown method is NoSuchMethod', async () => {
     const { call } = await world([link(PastIntSet, 3, 'past'), link(ColorSet, 4, 'current')])
     await assert.rejects(call(5, 'all'), (error: any) => error.name === 'Unavailable' && error.retryAfterMs > 0)
     await assert.rejects(call(2, 'all'), (error: any) => error.name === 'Retired' && /PastIntSet@3/.test(error.message))
@@ -27,13 +27,13 @@ describe('chain: dispatch', () => {
     await assert.rejects(call(4, 'context'), { name: 'NoSuchMethod' })
   })
 
-  it('V2 a version between two links is that of the link below it', async () => {
+  it('V2 a version between two links is served by the lower link', async () => {
     const { call } = await world([link(PastIntSet, 3, 'past'), link(ColorSet, 9, 'current')])
     await call(8, 'insert', 1)
     assert.equal(await call(9, 'contains', 1), true)
   })
 
-  it('V1 a subtype link passes calls on; a method that the next link lacks is refused', async () => {
+  it('V1 a subtype link forwards calls, and a method that the next link lacks is rejected', async () => {
     const { call } = await world([subtype(IntSet, 1), link(ColorSet, 2, 'current')])
     await call(2, 'insertColor', 1, 'red')
     assert.equal(await call(1, 'contains', 1), true)
@@ -42,7 +42,7 @@ describe('chain: dispatch', () => {
     await assert.rejects(call(1, 'insert', 2), { name: 'ApplicationError', message: /NoSuchMethod/ })
   })
 
-  it('V11 no call is taken before serve', async () => {
+  it('V11 no call is accepted before `serve`', async () => {
     const { chain, call } = await world(future(), { serve: false })
     await assert.rejects(call(1, 'all'), { name: 'Unavailable' })
     await chain.health()
@@ -50,7 +50,7 @@ describe('chain: dispatch', () => {
     assert.deepEqual(await call(1, 'all'), [])
   })
 
-  it('V1 refuses chains without one current link, or out of order, and code that lacks a declared method', async () => {
+  it('V1 rejects a chain without exactly one current link, links in the wrong order, and code that lacks a declared method', async () => {
     await assert.rejects(world([link(FutureColorSet, 2, 'future')]))
     await assert.rejects(world([link(PastIntSet, 3, 'past'), link(ColorSet, 2, 'current')]))
     class Lacking {
@@ -62,7 +62,7 @@ describe('chain: dispatch', () => {
 })
 
 describe('chain: interceptors', () => {
-  it('V7 the history that a direct SO with a table gets wrong', async () => {
+  it('V7 an interceptor handles the history that a direct simulation object with a table gets wrong', async () => {
     const { call } = await world(future())
     await call(2, 'insertColor', 1, 'red')
     assert.equal(await call(2, 'getColor', 1), 'red')
@@ -96,7 +96,7 @@ describe('chain: interceptors', () => {
     ['future', future],
     ['past', past]
   ] as const) {
-    it(`V3 V7 ${name}: calls issued together at both versions end as if one at a time, in order`, async () => {
+    it(`V3 V7 ${name}: concurrent calls at both versions take effect one at a time, in order`, async () => {
       await fc.assert(
         fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
           const { call } = await world(links())
@@ -156,7 +156,7 @@ describe('chain: interceptors', () => {
     assert.deepEqual(await call(1, 'last'), { x: 1 })
   })
 
-  it('V10 an interceptor that throws does not fail the call: it is quarantined, durably before the reply', async () => {
+  it('V10 an interceptor that throws is quarantined durably before the response, and the call succeeds', async () => {
     class Broken extends FutureColorSet {
       override async intercept(): Promise<[]> {
         throw new Error('broken')
@@ -173,7 +173,7 @@ describe('chain: interceptors', () => {
     await assert.rejects(again.chain.add(link(FutureColorSet, 2, 'future')), { name: 'Unavailable' })
   })
 
-  it('V10 an interception that never ends does not hold the object: its SO is quarantined, the call goes on', async () => {
+  it('V10 an interception that never finishes gets its simulation object quarantined, and the call proceeds', async () => {
     let late: (() => Promise<unknown>) | undefined
     class Hanging extends FutureColorSet {
       override intercept(): Promise<[]> {
@@ -196,7 +196,7 @@ describe('chain: interceptors', () => {
     await assert.rejects(late!(), /only while/)
   })
 
-  it('V10 what an SO missed is not committed where its mark cannot be written', async () => {
+  it('V10 a call that a simulation object missed is not committed if the quarantine mark cannot be written', async () => {
     class Broken extends FutureColorSet {
       override async intercept(): Promise<[]> {
         throw new Error('broken')
@@ -217,7 +217,7 @@ describe('chain: interceptors', () => {
     assert.deepEqual([...store.crash().space('object').entries()], [])
   })
 
-  it('V10 the mark stays when the intercepted call itself fails', async () => {
+  it('V10 the quarantine mark is kept if the intercepted call itself fails', async () => {
     class Broken extends FutureColorSet {
       override async intercept(): Promise<[]> {
         throw new Error('broken')
@@ -235,7 +235,7 @@ describe('chain: interceptors', () => {
 })
 
 describe('chain: delegates', () => {
-  it('V7 a refusal inside an operation leaves no partial effect, caught or not', async () => {
+  it('V7 a refusal inside an operation leaves no partial effect, whether or not it is caught', async () => {
     class Base {
       static methods = { put: 'mutator', get: 'observer' } as const
       context: any
@@ -273,7 +273,7 @@ describe('chain: delegates', () => {
     assert.deepEqual(await call(2, 'get'), [5, 2])
   })
 
-  it('V5 observers may call only observers of the delegate, existing ones, and only while they run', async () => {
+  it('V5 observers may call only existing observers of the delegate, and only while they are running', async () => {
     let background: Promise<unknown> | undefined
     class Odd {
       static methods = { sneak: 'observer', absent: 'observer', leave: 'observer' } as const
@@ -300,7 +300,7 @@ describe('chain: delegates', () => {
     assert.equal(await call(1, 'contains', 1), false)
   })
 
-  it('V1 stacks: each link knows only its neighbour toward the current object', async () => {
+  it('V1 in a stack, each link knows only the adjacent link in the direction of the current object', async () => {
     class Outer {
       static methods = { insertColor: 'mutator', getColor: 'observer' } as const
       context: any
@@ -322,7 +322,7 @@ describe('chain: delegates', () => {
     assert.equal(await call(3, 'getColor', 1), 'BLUE')
   })
 
-  it('V7 Disallowed of an SO reaches the caller; of a current object it is an ApplicationError', async () => {
+  it('V7 Disallowed reaches the caller from a simulation object, but becomes ApplicationError from the current object', async () => {
     class Refuses {
       static methods = { refuse: 'mutator' } as const
       refuse() {
@@ -336,8 +336,8 @@ describe('chain: delegates', () => {
   })
 })
 
-describe('chain: life of future SOs', () => {
-  it('V9 add runs initial once, in one transaction with its mark; restarts do not run it again', async () => {
+describe('chain: lifecycle of future simulation objects', () => {
+  it('V9 `add` runs `initial` once, in the same transaction as its mark, and restarts do not run it again', async () => {
     let initials = 0
     class Counting extends FutureColorSet {
       async initial() {
@@ -357,7 +357,7 @@ describe('chain: life of future SOs', () => {
     assert.equal(initials, 1)
   })
 
-  it('V9 an SO whose initial throws is not added, leaves nothing, and may be tried again', async () => {
+  it('V9 a simulation object whose `initial` throws is not added, leaves no state, and can be added again', async () => {
     let fails = true
     class Failing extends FutureColorSet {
       async initial() {
@@ -375,7 +375,7 @@ describe('chain: life of future SOs', () => {
     assert.equal(await call(2, 'getColor', 1), 'green')
   })
 
-  it('V10 a started future SO that fails at a restart is quarantined, the object serves', async () => {
+  it('V10 a future simulation object that fails at a restart is quarantined, and the object keeps serving', async () => {
     class Failing extends FutureColorSet {
       start() {
         throw new Error('cannot')
@@ -389,7 +389,7 @@ describe('chain: life of future SOs', () => {
     assert.match(String(second.store.crash().space('chain').get('quarantined/2')), /cannot/)
   })
 
-  it('V1 a current object that does not start fails the start', async () => {
+  it('V1 the chain fails to start if the current object does', async () => {
     class Failing extends IntSet {
       start() {
         throw new Error('cannot')

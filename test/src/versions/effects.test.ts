@@ -43,8 +43,8 @@ const three = (color: typeof FutureColorSet = FutureColorSet) => [
   link(FutureFlavorSet, 3, 'future')
 ]
 
-describe('effects: what an SO on an SO learns (SPEC V14)', () => {
-  it('three versions: a deletion and an insertion below forget the flavour', async () => {
+describe('effects between stacked simulation objects (SPEC V14)', () => {
+  it('with three versions, deleting and re-inserting an element at the lowest version resets its flavour', async () => {
     const { call } = await world(three())
     await call(3, 'insertFlavor', 1, 'mint')
     await call(1, 'delete', 1)
@@ -52,7 +52,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     assert.equal(await call(3, 'getFlavor', 1), 'plain')
   })
 
-  it('an insertion of what is there changes no flavour; one through the middle is offered as it is', async () => {
+  it('inserting an existing element keeps its flavour, and a call to the middle version is offered unchanged', async () => {
     const { call } = await world(three())
     await call(3, 'insertFlavor', 1, 'mint')
     await call(1, 'insert', 1)
@@ -63,13 +63,13 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     assert.equal(await call(3, 'getFlavor', 1), 'plain')
   })
 
-  it('what comes through the link is no effect for it: a flavour is not forgotten by its own insertion', async () => {
+  it('a link receives no effects for its own calls, so its own insertion does not reset a flavour', async () => {
     const { call } = await world(three())
     await call(3, 'insertFlavor', 1, 'mint')
     assert.equal(await call(3, 'getFlavor', 1), 'mint')
   })
 
-  it('effects pass through a link that intercepts nothing, and down a stack of past SOs', async () => {
+  it('effects pass through a link that intercepts nothing, and down a stack of past simulation objects', async () => {
     const told: string[] = []
     class Middle {
       static methods = { insert: 'mutator', delete: 'mutator', contains: 'observer' } as const
@@ -104,7 +104,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     assert.deepEqual(told, ['insert 1', 'delete 1'])
   })
 
-  it('a link that intercepts on one that emits no effects does not start: it would miss calls', async () => {
+  it('an interceptor does not start on a link that emits no effects, because it would miss calls', async () => {
     const { call } = await world(three(SilentColorSet))
     await call(1, 'insert', 1)
     await assert.rejects(call(3, 'getFlavor', 1), {
@@ -114,7 +114,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     assert.equal(await call(2, 'getColor', 1), 'blue')
   })
 
-  it('an SO that says what is no mutator of its version is quarantined, with what rests on it; the call goes on', async () => {
+  it('a simulation object that emits an invalid effect is quarantined with its dependents, and the call proceeds', async () => {
     class Lying extends FutureColorSet {
       override async effects(): Promise<Effect[]> {
         return [['getColor', 1]]
@@ -128,7 +128,7 @@ describe('effects: what an SO on an SO learns (SPEC V14)', () => {
     await assert.rejects(call(3, 'getFlavor', 1), { name: 'Unavailable' })
   })
 
-  it('a subtype link tells what its type has; where the newer type can do more, nothing may intercept on it', async () => {
+  it('a subtype link emits the mutators of its own type, and cannot be intercepted if the newer type has more', async () => {
     const told: string[] = []
     class Outer {
       static methods = { contains: 'observer' } as const

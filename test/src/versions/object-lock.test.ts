@@ -3,8 +3,8 @@ import fc from 'fast-check'
 import { type Hold, ObjectLock } from '../../../src/versions/object-lock.ts'
 import { gate, link, settle, world } from './chain-fixture.ts'
 
-describe('section', () => {
-  it('V3 never a mutator beside anyone; everybody gets a turn, in order of arrival among those that exclude each other', async () => {
+describe('the object lock', () => {
+  it('V3 a mutator always runs alone, and conflicting waiters are admitted in order of arrival', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(fc.record({ hold: fc.constantFrom<Hold>('shared', 'exclusive'), turns: fc.nat(3) }), {
@@ -37,7 +37,7 @@ describe('section', () => {
     )
   })
 
-  it('V3 a seal goes before waiting mutators, and beside running observers', async () => {
+  it('V3 a seal takes priority over waiting mutators, and does not wait for running observers', async () => {
     const lock = new ObjectLock()
     assert.equal(lock.acquire('shared'), undefined)
     assert.equal(lock.seal(), undefined)
@@ -51,7 +51,7 @@ describe('section', () => {
     await waiting
   })
 
-  it('V3 a closed section refuses whoever waits', async () => {
+  it('V3 a closed lock rejects all waiters', async () => {
     const lock = new ObjectLock()
     lock.acquire('exclusive')
     const waiting = lock.acquire('shared')!
@@ -133,10 +133,10 @@ class PastRegister {
   }
 }
 
-describe('chain: section', () => {
+describe('chain: locking', () => {
   const register = () => world([link(Register, 1, 'current')])
 
-  it('R6 a call that waits while its SO is taken out is not executed there', async () => {
+  it('R6 a waiting call is not executed if its simulation object is removed in the meantime', async () => {
     const { call, chain } = await world([link(PastRegister, 1, 'past'), link(Register, 2, 'current')])
     const slow = call(2, 'slowSet', 5)
     const removal = chain.remove([1], () => undefined)
@@ -146,7 +146,7 @@ describe('chain: section', () => {
     await assert.rejects(call(1, 'get'), { name: 'Retired' })
   })
 
-  it('V3 observers beside each other, mutators alone, concurrent methods beside everything', async () => {
+  it('V3 observers run concurrently with each other, mutators run alone, and concurrent methods run at any time', async () => {
     const { call, chain } = await register()
     const slow = call(1, 'slowSet', 5)
     const read = call(1, 'get')
@@ -162,7 +162,7 @@ describe('chain: section', () => {
     await slowRead
   })
 
-  it('V6 a held call of a method that is not concurrent is WouldBlock at once', async () => {
+  it('V6 a caller that holds a lock gets WouldBlock at once for a method that is not concurrent', async () => {
     const { chain } = await register()
     const held = (method: string) => chain.call({ version: 1, method, args: [], callId: 'c', held: true })
     await assert.rejects(held('get'), { name: 'WouldBlock' })
@@ -170,7 +170,7 @@ describe('chain: section', () => {
     await assert.rejects(held('put'), { name: 'WouldBlock' })
   })
 
-  it('V6 self from inside the section is WouldBlock unless concurrent; from a concurrent method it enters as from outside', async () => {
+  it('V6 under the lock, `self` can call only concurrent methods, but from a concurrent method it acts like an external caller', async () => {
     const { call } = await register()
     await assert.rejects(call(1, 'again', 'get'), { name: 'WouldBlock' })
     await assert.rejects(call(1, 'again', 'set'), { name: 'WouldBlock' })
@@ -178,7 +178,7 @@ describe('chain: section', () => {
     assert.equal(await call(1, 'put', 3), 3)
   })
 
-  it('V6 outward calls carry the declared version, whether the code holds the object, and an id that a retry repeats', async () => {
+  it('V6 an outgoing call carries the declared version, whether a lock is held, and an id that stays the same on a retry', async () => {
     const { call, chain, outward } = await register()
     await call(1, 'ask', 'look')
     await chain.call({ version: 1, method: 'askFree', args: ['look'], callId: 'abc', held: false })
@@ -204,7 +204,7 @@ describe('chain: section', () => {
     )
   })
 
-  it('V6 an outward call has no more time than the call that makes it', async () => {
+  it('V6 the timeout of an outgoing call is limited by that of the enclosing call', async () => {
     const { chain, outward } = await register()
     let left = 300
     const call = () =>
@@ -227,7 +227,7 @@ describe('chain: section', () => {
     assert.equal(outward.length, 2)
   })
 
-  it('V11 before the commit outward calls are for observers only', async () => {
+  it('V11 before the commit, outgoing calls may go only to observers', async () => {
     class Early extends Register {
       async start() {
         await this.context.call('Other', 'look', [])
@@ -241,13 +241,13 @@ describe('chain: section', () => {
     )
   })
 
-  it('V8 state is written only by code that holds the object', async () => {
+  it('V8 only code that holds the lock can write the state', async () => {
     const { call } = await register()
     await assert.rejects(call(1, 'sneak'), { name: 'ApplicationError', message: /may not write/ })
     assert.equal(await call(1, 'get'), undefined)
   })
 
-  it('V5 the id of the call is visible, and nothing is after it', async () => {
+  it('V5 the call id is visible during the call, but not afterwards', async () => {
     const { chain } = await register()
     assert.equal(await chain.call({ version: 1, method: 'id', args: [], callId: 'mine', held: false }), 'mine')
     assert.equal(instance.context.callId, undefined)
@@ -255,7 +255,7 @@ describe('chain: section', () => {
 })
 
 describe('chain: group commit', () => {
-  it('V8 many mutators share one commit, and none is answered before it', async () => {
+  it('V8 many mutators share one commit, and none responds before it', async () => {
     const { call, store } = await world([link(Register, 1, 'current')])
     const before = store.commits
     let answered = 0
@@ -276,7 +276,7 @@ describe('chain: group commit', () => {
     assert.equal(store.commits, before + 1)
   })
 
-  it('V8 a slow mutator does not share its commit with what ended before it for longer than itself', async () => {
+  it('V8 a slow mutator delays the commit of earlier mutators only until it has finished', async () => {
     const { call, store } = await world([link(Register, 1, 'current')])
     const quick = call(1, 'set', 1)
     await quick
@@ -290,7 +290,7 @@ describe('chain: group commit', () => {
     assert.equal(store.crash().space('object').get('x'), 3)
   })
 
-  it('V8 a failed commit is OutcomeUnknown for its mutators and ends the object', async () => {
+  it('V8 a failed commit fails its mutators with OutcomeUnknown and stops the object', async () => {
     const { call, store, fatal } = await world([link(Register, 1, 'current')])
     store.failing = true
     await assert.rejects(call(1, 'set', 1), { name: 'OutcomeUnknown' })
@@ -298,7 +298,7 @@ describe('chain: group commit', () => {
     await assert.rejects(call(1, 'get'), { name: 'Unavailable' })
   })
 
-  it('V8 flush is called once for a group, before its replies', async () => {
+  it('V8 `flush` is called once per group commit, before the responses', async () => {
     let flushes = 0
     class Flushing extends Register {
       flush() {
@@ -313,7 +313,7 @@ describe('chain: group commit', () => {
 })
 
 describe('chain: stopping', () => {
-  it('V12 drain lets running calls end and takes no new ones', async () => {
+  it('V12 `drain` lets running calls finish and accepts no new calls', async () => {
     const { call, chain } = await world([link(Register, 1, 'current')])
     const slow = call(1, 'slowSet', 1)
     const drained = chain.drain()
@@ -324,7 +324,7 @@ describe('chain: stopping', () => {
     await chain.stop()
   })
 
-  it('V12 cut undoes what runs, refuses what waits, commits what had ended', async () => {
+  it('V12 `cut` rolls back running calls, rejects waiting calls, and commits finished calls', async () => {
     const { call, chain, store } = await world([link(Register, 1, 'current')])
     const ended = call(1, 'set', 1)
     const slow = call(1, 'slowSet', 2)
@@ -345,7 +345,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('x'), 1)
   })
 
-  it('V8 V12 what had ended when others were cut is flushed before it is answered', async () => {
+  it('V8 V12 a call that finished before `cut` is flushed before it responds', async () => {
     const flushing = gate()
     class Flushing extends Register {
       flush() {
@@ -372,7 +372,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('x'), 1)
   })
 
-  it('V12 drain waits for a future SO that was just added, its commit included', async () => {
+  it('V12 `drain` waits for a future simulation object that was just added, including its commit', async () => {
     const { chain, store } = await world([link(Register, 1, 'current')])
     class Later extends Register {
       async initial() {
@@ -386,7 +386,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('so-2').get('x'), 7)
   })
 
-  it('V9 V12 drain waits for an SO that is being started; cut leaves nothing of it', async () => {
+  it('V9 V12 `drain` waits for a simulation object that is starting, and `cut` discards its state', async () => {
     const { chain, store } = await world([link(Register, 1, 'current')])
     const initial = gate()
     class Slow extends Register {
@@ -413,7 +413,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('chain').get('started/2'), undefined)
   })
 
-  it('V12 stop may write, in one transaction', async () => {
+  it('V12 `stop` may write, in one transaction', async () => {
     class Leaving extends Register {
       stop() {
         this.context.state.put('left', true)
@@ -425,7 +425,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('left'), true)
   })
 
-  it('V12 a call given up while it waits is not executed', async () => {
+  it('V12 a call that is cancelled while it waits is not executed', async () => {
     const { call, chain, store } = await world([link(Register, 1, 'current')])
     const slow = call(1, 'slowSet', 1)
     const ticket = { cancelled: false }

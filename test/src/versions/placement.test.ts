@@ -27,15 +27,15 @@ const all = (step: Step, versions: number[]) =>
   lineage(versions.map((version) => ({ version, future: step, past: step })))
 const anywhere = () => true
 
-describe('placement of SOs (SPEC G1, G2)', () => {
-  it('G1: what the callee serves runs there', () => {
+describe('placement of simulation objects (SPEC G1, G2)', () => {
+  it('G1: a version that the callee serves runs on the callee', () => {
     for (const version of [2, 3])
       assert.deepEqual(place(all('stateless', [1, 2, 3]), { version, method: 'm' }, [2, 3], anywhere), {
         where: 'callee'
       })
   })
 
-  it('G1: up from the highest version served, future SOs, each brought by its own entry', () => {
+  it('G1: versions above the served range use future simulation objects, each from its own entry', () => {
     const placed = place(all('stateless', [1, 2, 5]), { version: 5, method: 'm' }, [1, 1], anywhere)
     assert.ok(placed.where === 'caller')
     assert.equal(placed.delegate.className, 'C1')
@@ -48,7 +48,7 @@ describe('placement of SOs (SPEC G1, G2)', () => {
     )
   })
 
-  it('G1: down from the lowest version served, past SOs, each brought by the entry after it', () => {
+  it('G1: versions below the served range use past simulation objects, each from the following entry', () => {
     const placed = place(all('stateless', [1, 2, 5]), { version: 1, method: 'm' }, [5, 7], anywhere)
     assert.ok(placed.where === 'caller')
     assert.equal(placed.delegate.className, 'C5')
@@ -61,7 +61,7 @@ describe('placement of SOs (SPEC G1, G2)', () => {
     )
   })
 
-  it('G2: not a method that is not stateless, nor over a missing SO, nor a retired one, nor an unknown version', () => {
+  it('G2: there is no placement for a stateful method, a missing or retired simulation object, or an unknown version', () => {
     const called = { version: 3, method: 'm' }
     const versions = all('stateless', [1, 2, 3])
     const reasonOf = (...placing: Parameters<typeof place>) => {
@@ -79,7 +79,7 @@ describe('placement of SOs (SPEC G1, G2)', () => {
     assert.match(reasonOf(versions, { ...called, version: 7 }, [1, 1], anywhere), /version 7 is not known/)
   })
 
-  it('G2: a subtype passes everything on, an SO between only what it is asked by the SO above', () => {
+  it('G2: a subtype forwards every method, and an intermediate simulation object handles only the calls from the link above it', () => {
     const [one, two, three] = lineage([
       { version: 1, future: 'none', past: 'none' },
       { version: 2, future: 'stateful', past: 'subtype' },
@@ -91,7 +91,7 @@ describe('placement of SOs (SPEC G1, G2)', () => {
     assert.equal(place(versions, { version: 2, method: 'm' }, [3, 3], anywhere).where, 'nowhere')
   })
 
-  it('G1, G2: over all lineages and ranges: in the callee exactly if served, else an unbroken run from its edge, or nowhere', () => {
+  it('G1, G2: a call runs on the callee if and only if the version is served, and otherwise on an unbroken run of links or nowhere', () => {
     const step = fc.constantFrom<Step>('none', 'stateless', 'stateful', 'subtype')
     const future = fc.constantFrom<Step>('none', 'stateless', 'stateful')
     const steps = fc.array(fc.record({ gap: fc.integer({ min: 1, max: 3 }), future, past: step }), {
@@ -135,7 +135,7 @@ describe('placement of SOs (SPEC G1, G2)', () => {
     )
   })
 
-  it('G5: a version between the delegate, exclusive, and the one simulated calls for a direct call', () => {
+  it('G5: a direct call is required if a served version is closer to the simulated version than the delegate is', () => {
     const links = [1, 2, 4].map((version) => ({ version, fault: version === 4 ? 'quarantined' : null }))
     checkPlacement(links, 2, 5)
     checkPlacement(links, 2, 4)

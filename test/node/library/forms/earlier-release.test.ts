@@ -11,7 +11,7 @@ import { releasedModule } from './packed-histories.ts'
 import { PackedNode } from './packed-node.ts'
 import { envelopeOf, packVersions, rollbackOf } from './packed-versions.ts'
 
-describe('a class of an earlier release', function () {
+describe('a class that an earlier release packed', function () {
   this.timeout(60_000)
   let directory: string
   before(async () => {
@@ -19,7 +19,7 @@ describe('a class of an earlier release', function () {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('is upgraded by a form and rolled back; new callers wait for the upgrade, and `pack` says so', async () => {
+  it('can be upgraded with a form and rolled back, and `pack` warns that new callers must wait for the upgrade', async () => {
     const { pack } = await releasedModule(directory, '0.1.0-a584021c', 'authoring/pack/pack.js')
     const source = await writeSources(join(directory, 'v1'), EUROS)
     const first = join(directory, 'v1.upgrade')
@@ -41,7 +41,7 @@ describe('a class of an earlier release', function () {
   })
 
   for (const release of releases)
-    it(`${release} packs the next version of a class of this one, with simulation objects written by hand`, async () => {
+    it(`${release} can pack the next version, with hand-written adapters, of a class that this release packed`, async () => {
       const own = join(directory, release, 'own')
       const { pack } = await releasedModule(
         directory,

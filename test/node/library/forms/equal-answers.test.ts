@@ -87,7 +87,7 @@ const CASES: Record<string, Compared> = {
 describe('derived and hand-written simulation objects', () => {
   for (const [what, { object, written, formed, calls }] of Object.entries(CASES))
     for (const seed of [1, 2, 3])
-      it(`${what}: equal answers to the same history, seed ${seed}`, async () => {
+      it(`${what}: both return the same results for the same history (seed ${seed})`, async () => {
         const draw = new Generator(seed)
         await using byHand = await createTestGroup({ classes: { One: { object, upgrades: [written] } } })
         await using derived = await createTestGroup({ classes: { One: { object, upgrades: [formed] } } })

@@ -47,7 +47,7 @@ describe('forms', () => {
         assert.equal(await old.get('price/b'), 2.5)
       })
 
-      test('what the other version cannot express stays, and is kept up to date', async (old, next) => {
+      test('data that the other version cannot represent is preserved and kept up to date', async (old, next) => {
         await next.put('cents/a', { cents: 100, in: 'CHF' })
         assert.deepEqual(await next.get('cents/a'), { cents: 100, in: 'CHF' })
         await old.put('price/a', 2)
@@ -58,7 +58,7 @@ describe('forms', () => {
         assert.equal(await old.get('price/b'), 0.31)
       })
 
-      test('a change that the other version does not see leaves its value exactly as it was', async (old, next) => {
+      test('a change that the other version cannot see leaves its value exactly the same', async (old, next) => {
         await old.put('price/a', 0.1 + 0.2)
         await next.put('cents/a', { cents: 30, in: 'CHF' })
         assert.equal(await old.get('price/a'), 0.1 + 0.2)
@@ -66,13 +66,13 @@ describe('forms', () => {
         assert.deepEqual(await next.get('cents/a'), { cents: 30, in: 'CHF' })
       })
 
-      test('an entry that is written again as it was stays as it was for the other version', async (old, next) => {
+      test('rewriting an entry with the same value does not change it for the other version', async (old, next) => {
         await old.put('price/a', 0.1 + 0.2)
         await next.put('cents/a', await next.get('cents/a'))
         assert.equal(await old.get('price/a'), 0.1 + 0.2)
       })
 
-      test('nothing comes back with a key that comes again', async (old, next) => {
+      test('a key that is deleted and added again does not regain its old data', async (old, next) => {
         await next.put('cents/a', { cents: 100, in: 'CHF' })
         await old.remove('price/a')
         assert.equal(await next.get('cents/a'), null)
@@ -80,14 +80,14 @@ describe('forms', () => {
         assert.deepEqual(await next.get('cents/a'), { cents: 100, in: 'EUR' })
       })
 
-      test('a mutator that throws changes nothing, and its error is that of its version', async (old, next) => {
+      test('a mutator that throws changes nothing, and its error names its own version', async (old, next) => {
         await next.put('cents/a', { cents: 100, in: 'CHF' })
         const message = 'Prices@1.replace: told to'
         await assert.rejects(old.replace('price/a', 3, true), { name: 'ApplicationError', message })
         assert.deepEqual(await next.all(), [['cents/a', { cents: 100, in: 'CHF' }]])
       })
 
-      test('entries come in the order of their new keys', async (old, next) => {
+      test('entries are listed in the order of their new keys', async (old, next) => {
         for (const key of ['a', 'd', 'price/1', 'price/2', 'z']) await old.put(key, 1)
         const keys = async (options?: object) => (await next.all(options)).map(([key]: [string]) => key)
         assert.deepEqual(await keys(), ['a', 'cents/1', 'cents/2', 'd', 'z'])
@@ -97,7 +97,7 @@ describe('forms', () => {
         assert.deepEqual(await keys({ prefix: 'price/' }), [])
       })
 
-      test('neither version can take the place of the entries of the other', async (old, next) => {
+      test('neither version can overwrite the entries of the other through a colliding key', async (old, next) => {
         await old.put('price/a', 1)
         const written = next.put('price/a', { cents: 5, in: 'EUR' })
         if (isUpgraded) await written.then(() => assert.rejects(old.all(), /the entry price\/a/))
@@ -106,7 +106,7 @@ describe('forms', () => {
       })
     })
 
-  it('values of both versions outlive the upgrade, and a restart', () =>
+  it('the values of both versions survive the upgrade and a restart', () =>
     withPrices([{ object: Cents }], async (old, next, peer) => {
       await old.put('price/a', 0.1 + 0.2)
       await next.put('cents/b', { cents: 100, in: 'CHF' })
@@ -117,13 +117,13 @@ describe('forms', () => {
       assert.deepEqual(Object.keys(peer.stored('Prices')), ['cents/a', 'cents/b'])
     }))
 
-  it('an old entry in the place of a new one stops the upgrade, and is named', () =>
+  it('an old entry that collides with a renamed key fails the upgrade, and the error names the entry', () =>
     withPrices([{ object: Cents }], async (old, _next, peer) => {
       await old.put('cents/a', 1)
       await assert.rejects(peer.upgrade('Prices'), /the entry cents\/a/)
     }))
 
-  it('the new version refuses what old callers may not write there', () =>
+  it('the new version rejects invalid entries that old callers write', () =>
     withPrices([{ object: Cents }], async (old, next, peer) => {
       await old.put('price/a', -1)
       await peer.upgrade('Prices')
@@ -132,7 +132,7 @@ describe('forms', () => {
       assert.equal(await old.get('price/a'), -1)
     }))
 
-  it('the new version refuses nothing that a call leaves as it was there', () =>
+  it('the new version does not validate an entry that the call leaves unchanged in its own format', () =>
     withPrices([{ object: Cents }], async (old, _next, peer) => {
       await old.put('price/a', -1)
       await peer.upgrade('Prices')
@@ -140,7 +140,7 @@ describe('forms', () => {
       assert.equal(await old.get('price/a'), -1.001)
     }))
 
-  it('an old method can be answered by the new class', async () => {
+  it('`through` routes an old method to the new class', async () => {
     class Bounded extends StoredEntries {
       static form = nextForm(Euros, {}, { through: { put: 'putPositive' } })
       static override methods = { ...StoredEntries.methods, putPositive: 'mutator' as const }
@@ -155,7 +155,7 @@ describe('forms', () => {
     })
   })
 
-  it('what a class changes while it starts leaves what the other version knows', async () => {
+  it('changes that a class makes in `start` preserve data that only the other version has', async () => {
     class Rising extends Euros {
       start(): void {
         const price = this.get('price/a') as number | null
@@ -179,7 +179,7 @@ describe('forms', () => {
     assert.deepEqual(await next.get('cents/a'), { cents: 600, in: 'CHF' })
   })
 
-  describe('changes that the neighbour does not see leave versions behind it as they are', () => {
+  describe('a change that the adjacent version cannot see does not affect older versions', () => {
     class Zoned extends StoredEntries {
       static form = nextForm(Cents, {
         'cents/': {
@@ -190,7 +190,7 @@ describe('forms', () => {
     }
     const next = (price: any) => ({ ...price, zone: `${price.zone}!` })
 
-    it('in "start" and "stop" of a class', async () => {
+    it('if it is made in "start" or "stop"', async () => {
       class Changing extends Zoned {
         start(): void {
           this.changeAll(next)
@@ -212,7 +212,7 @@ describe('forms', () => {
       })
     })
 
-    it('in a transform function that is written by hand', async () => {
+    it('if it is made in a hand-written migration', async () => {
       class Same extends Zoned {}
       const transform = linkedTransform(({ old, new: { state } }) => {
         for (const [key, price] of old.state.entries()) state.put(key, next(price))
@@ -227,7 +227,7 @@ describe('forms', () => {
     })
   })
 
-  it('keys of any length have values that the other version cannot express', () =>
+  it('side rows work for keys of the maximum length', () =>
     withPrices([{ object: Cents }], async (old, next, peer) => {
       const name = 'é'.repeat(1018)
       for (const step of [undefined, 'restart', 'upgrade', 'restart']) {
@@ -240,7 +240,7 @@ describe('forms', () => {
       assert.equal(await old.get(`price/${name}`), 0.1 + 0.2)
     }))
 
-  it('a key that a form makes too long is named, with the way out', () => {
+  it('a key that becomes too long fails the upgrade, and the error shows the key and the limit', () => {
     class Longer extends StoredEntries {
       static form = nextForm(Euros, { 'price in euros/': { was: 'price/' } })
     }
@@ -250,7 +250,7 @@ describe('forms', () => {
     })
   })
 
-  it('a class reaches its private statics by its constructor', async () => {
+  it('a class can access its private static members through its constructor', async () => {
     class Counting extends StoredEntries {
       static #step = 2
       static override methods = { ...StoredEntries.methods, step: 'observer' as const }
@@ -262,7 +262,7 @@ describe('forms', () => {
     assert.equal(await group.peers[0]!.object('Prices')['step'](), 2)
   })
 
-  it('files stay as they are', async () => {
+  it('files are preserved', async () => {
     class Noted extends Euros {
       static override methods = { ...StoredEntries.methods, note: 'mutator' as const, noted: 'observer' as const }
       note(text: string): void {
@@ -286,7 +286,7 @@ describe('forms', () => {
     }
   })
 
-  it('a form can be about all keys', async () => {
+  it('a form can apply to all keys', async () => {
     class Named extends StoredEntries {
       static form = nextForm(Euros, { 'price/': { was: '', from: (euros) => [euros], to: ([euros]) => euros } })
     }
@@ -307,7 +307,7 @@ describe('forms', () => {
     })
   })
 
-  it('"valid" gets a copy, and one that returns a promise accepts nothing', async () => {
+  it('"valid" receives a copy, and the write fails if "valid" returns a promise', async () => {
     class Waiting extends StoredEntries {
       static form = nextForm(Euros)
       valid(key: string, value: any): unknown {
@@ -323,7 +323,7 @@ describe('forms', () => {
     })
   })
 
-  it('neither a form nor a transform function can make a reserved key', async () => {
+  it('neither a form nor a migration can produce a reserved key', async () => {
     assert.throws(() => nextForm(Euros, { [RESERVED]: { was: 'a/' } }), { name: 'Malformed' })
     class Stripped extends StoredEntries {
       static form = nextForm(Euros, { '': { was: 'price/' } })
@@ -336,14 +336,14 @@ describe('forms', () => {
       })
   })
 
-  it('callers from outside cannot reach the state', () =>
+  it('external callers cannot access the state through the form methods', () =>
     withPrices([{ object: Cents }], async (old, next) => {
       for (const method of ['formRead', 'formChange'])
         for (const version of [old, next])
           await assert.rejects(version[method]('x'), { name: 'ApplicationError', message: /only adapters/ })
     }))
 
-  it('beginnings of keys exclude each other', () => {
+  it('overlapping prefixes and incomplete rules are rejected', () => {
     assert.throws(() => nextForm(Euros, { 'a/': {}, 'a/b/': {} }), { name: 'Malformed' })
     assert.throws(() => nextForm(Euros, { 'a/': { was: 'c/' }, 'b/': { was: 'c/d/' } }), { name: 'Malformed' })
     assert.throws(() => nextForm(Euros, { 'a/': { from: (value) => value } }), { name: 'Malformed' })

@@ -89,5 +89,5 @@ const [from, to] = (process.env['UPSTART_SEEDS'] ?? '1-12').split('-').map(Numbe
 
 describe('histories of forms', () => {
   for (const seed of Array.from({ length: to - from + 1 }, (_, at) => from + at))
-    it(`seed ${seed}: every version answers like one sequential object`, () => play(seed))
+    it(`seed ${seed}: all versions together behave like one sequential object`, () => play(seed))
 })

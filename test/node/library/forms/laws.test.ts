@@ -6,7 +6,7 @@ import { tryForm } from '../../../../node/library/forms/laws.ts'
 const tried = (entry: EntryForm) => tryForm(nextForm(class {}, { 'price/': entry }))
 
 describe('laws of forms', () => {
-  it('a form that keeps them is not reported', () => {
+  it('a form that obeys the laws has no findings', () => {
     const report = tried({
       from: (euros, last) => ({ cents: Math.round(euros * 100), in: last?.in ?? 'EUR' }),
       to: ({ cents }) => cents / 100,
@@ -15,7 +15,7 @@ describe('laws of forms', () => {
     assert.deepEqual(report, { tried: 3, broken: [], changed: [], untried: [] })
   })
 
-  it('a value that does not come back is shown', () => {
+  it('a value that changes in a round trip is reported', () => {
     const { broken, changed } = tried({
       from: (euros) => Math.round(euros * 100),
       to: (cents) => cents / 100,
@@ -29,24 +29,24 @@ describe('laws of forms', () => {
   let calls = 0
   for (const [what, entry, text] of [
     [
-      'loses what the newer version has',
+      'loses data of the newer version',
       { from: (n) => n, to: (n) => Math.floor(n / 60) },
       /from\(to\(n\), n\) must be n/
     ],
-    ['takes a default for knowledge', { from: (n, last) => last ?? n, to: (n) => n }, /from\(v, from\(u\)\) must be/],
     [
-      'answers differently each time',
-      { from: (n) => n + calls++ / 1e9, to: (n) => n },
-      /"from" returns different values/
+      'prefers the last value to the new one',
+      { from: (n, last) => last ?? n, to: (n) => n },
+      /from\(v, from\(u\)\) must be/
     ],
+    ['is not deterministic', { from: (n) => n + calls++ / 1e9, to: (n) => n }, /"from" returns different values/],
     ['throws', { from: (n) => n.price.value, to: (n) => n }, /"from" throws for 1/],
     ['is asynchronous, even without examples,', { from: (n) => n, to: async (n) => n, examples: {} }, /"to" .* promise/]
   ] as [string, EntryForm, RegExp][])
-    it(`one that ${what} is named`, () => {
+    it(`a form that ${what} is reported`, () => {
       assert.match(tried({ examples, ...entry }).broken.join('\n'), text)
     })
 
-  it('a form without known values is not checked, and that is said', () => {
+  it('a form without sample values is reported as untested', () => {
     assert.deepEqual(tried({ from: (n) => n, to: (n) => n }).untried, ['price/'])
   })
 })

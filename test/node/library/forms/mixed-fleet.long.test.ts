@@ -13,7 +13,7 @@ describe('a fleet of two releases', function () {
   this.timeout(240_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('every peer answers both versions, before and after its upgrade', async () => {
+  it('every peer serves both versions, before and after its upgrade', async () => {
     const unpacked = join(fleet.directory, 'released')
     mkdirSync(unpacked)
     execFileSync('tar', ['xzf', PACKAGE, '-C', unpacked])

@@ -14,12 +14,12 @@ describe('histories of packed forms', function () {
   })
   after(() => removeDirectory(directory))
 
-  it('every version answers like one sequential object, through rollbacks and versions that come again @long', async () => {
+  it('all versions behave like one sequential object across rollbacks and reintroduced versions @long', async () => {
     const given = ['form', 'undo', 'again', 'undo', 'again'] as const
     assert.ok((await playPacked(join(directory, 'again'), { seed: 1, histories: 2, given })) > 0)
   })
 
-  it('the same through a change of keys that is written by hand, on peers of release a584021c @long', async () => {
+  it('all versions behave like one sequential object across a hand-written change of keys, on peers of release a584021c @long', async () => {
     const runtimes = await releasedRuntimes(directory, '0.1.0-a584021c')
     await playPacked(join(directory, 'released'), {
       seed: 2,

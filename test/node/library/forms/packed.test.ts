@@ -60,7 +60,7 @@ describe('packed forms', function () {
       }
     }))
 
-  it('a rehearsal counts the entries of each rule, and fails for a value that does not come back', () =>
+  it('a rehearsal counts the entries of each rule, and fails if a round trip changes a value', () =>
     withNode(async (node) => {
       await node.call(1, 'put', 'order/a', { price: THIRD })
       await node.call(1, 'put', 'order/b', { price: 5 })
@@ -81,7 +81,7 @@ describe('packed forms', function () {
       assert.equal(accepted!.failure, null)
     }))
 
-  it('a version that replaces another one goes on with what callers of that one wrote', async () => {
+  it('a replacing version keeps what callers of the replaced version wrote', async () => {
     const source = await writeSources(join(directory, 'v3'), CORRECTED)
     const [third] = await packVersions(directory, [source], files.slice(0, 2))
     assert.deepEqual(third!.warnings, [])
@@ -124,7 +124,7 @@ export default class extends ${role}Of(BoxOffice) {
   })
 
   for (const way of ['that ran the version', 'that skips the version'])
-    it(`the rollback gives everybody what was there, on a peer ${way}`, () =>
+    it(`the rollback preserves the values of every version on a peer ${way}`, () =>
       withNode(async (node) => {
         await node.call(1, 'put', 'order/a', { price: THIRD })
         await node.call(2, 'put', 'order/b', { price: 500, zone: 'box' })

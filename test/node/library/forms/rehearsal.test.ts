@@ -17,18 +17,18 @@ describe('rehearsal of a form', () => {
     ['an entry', nextForm(Older, { 'a/': { from: fails, to: (value) => value } }), { 'a/1': 5 }],
     ['a replicated value', nextReplicatedForm(firstForm, { from: fails, to: (value) => value }), replicated]
   ] as const)
-    it(`${what} that it cannot convert is named`, async () => {
+    it(`reports ${what} that it cannot convert`, async () => {
       const Newer = withForm(form)
       await assert.rejects(runTransform(rehearsalOf(Newer, Older), { old: state }), /the entry (a\/1|a): a bug/)
     })
 
-  it('an entry that changes on the way there and back again is named', async () => {
+  it('reports an entry that changes in a round trip', async () => {
     const wrong = { from: (minutes: number) => minutes * 60, to: (seconds: number) => Math.floor(seconds / 3600) }
     const Newer = withForm(nextForm(Older, { 'a/': wrong }))
     await assert.rejects(runTransform(rehearsalOf(Newer, Older), { old: { 'a/1': 5 } }), /a\/1: .* 300, .* 0;/)
   })
 
-  it('a class that keeps the form of the version before has nothing to convert', async () => {
+  it('converts nothing if the class keeps the form of the previous version', async () => {
     const Newer = withForm(nextForm(Older, { 'a/': { from: fails, to: fails } }))
     await runTransform(rehearsalOf(Newer, Newer), { old: { 'a/1': 5 } })
   })

@@ -119,14 +119,14 @@ describe('the files of an object after an upgrade', function () {
     await upgrade(node, 3)
   })
 
-  it('H8 the migration of the scaffold keeps the tree', async () => {
+  it('H8 the migration that the scaffold generates keeps the tree', async () => {
     const node = await start(byHand)
     grow(node, 5)
     await upgrade(node, 2)
   })
 
   for (const release of releases)
-    it(`H8 a bundle that is packed now keeps the tree on a peer of ${release}`, async () => {
+    it(`H8 a bundle from this release keeps the tree on a peer of ${release}`, async () => {
       const runtimes = await releasedRuntimes(directory, release)
       // The copier of the first release also resets all times.
       const keepsTimes = release !== releases[0]

@@ -4,7 +4,7 @@ import { SideRows } from '../../../../node/library/forms/side-rows.ts'
 import { MemoryStore } from '../../../../src/spec/memory-store.ts'
 
 describe('side rows', () => {
-  it('disappear with further calls once no version can need them', () => {
+  it('are gradually deleted once no version can need them', () => {
     const store = new MemoryStore()
     store.begin()
     const state = store.space('object')
@@ -26,7 +26,7 @@ describe('side rows', () => {
     assert.deepEqual(rows.spaces(), ['3/0'])
   })
 
-  it('are known also if the call that wrote the first one was undone', () => {
+  it('are still detected after the call that wrote the first row was rolled back', () => {
     const store = new MemoryStore()
     store.begin()
     const rows = new SideRows(store.space('object'), 2)

@@ -26,7 +26,7 @@ export default class extends futureOf(Shop) {
   mark(text) { const store = this.context.state; store.put('~mark', text) }
 }`
 
-describe('successions of forms', function () {
+describe('sequences of forms', function () {
   this.timeout(300_000)
   let directory: string
   let count = 0
@@ -58,7 +58,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('C45 a corrected form converts anew, and keeps what only its version can express', async () => {
+  it('C45 a corrected form converts the entries again, and keeps the data that only its version can represent', async () => {
     const files = await next(await undone(second), { 'shop.ts': inCents(100) }, '', 'again: 2,')
     for (const isRetired of [false, true])
       await withNode(files, async (node) => {
@@ -81,7 +81,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
       })
   })
 
-  it('V18 a hand-written migration back restores the fields that only the older version has', async () => {
+  it('V18 a hand-written reverse migration restores the fields that only the older version has', async () => {
     const sources = {
       'shop.ts': inCents(100),
       'transform.ts': mapping("{ cents: value.price * 100, zone: 'hall' }"),
@@ -95,7 +95,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
     })
   })
 
-  it('C45 values also survive where both migrations are written by hand', async () => {
+  it('C45 values also survive if both migrations are written by hand', async () => {
     const sources = {
       'shop.ts': inCents(100),
       'transform.ts': mapping("{ cents: value.price * 100, zone: 'hall' }"),
@@ -114,7 +114,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
     })
   })
 
-  it('U13 a derived migration stops only where the future adapter has stored something', async () => {
+  it('U13 a derived migration fails only if the future adapter has stored something', async () => {
     const files = await next([first], { 'shop.ts': inCents(100), 'future.ts': STORING }, "future: './future.ts'")
     await withNode(files, async (node) => {
       await node.call(2, 'put', 'order/a', { cents: 100, zone: 'box' })
@@ -126,7 +126,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
     })
   })
 
-  it('U14 peers that skip a version keep what its future adapter has stored, by way of its own migration', async () => {
+  it('U14 peers that skip a version run its migration to keep what its future adapter has stored', async () => {
     const transform = `import Shop from './shop.ts'
 export default (context) => {
   transformOf(Shop)(context)
@@ -144,7 +144,7 @@ export default (context) => {
     })
   })
 
-  it('U14 without a form they keep it as well, on peers of this release and of an earlier one', async () => {
+  it('U14 peers of this and of an earlier release keep the data of a skipped future adapter even without a form', async () => {
     const sources = {
       'shop.ts': 'export default class Shop extends MarkedEntries {}',
       'future.ts': 'export default futureAdapter([])'
@@ -174,7 +174,7 @@ export default (context) => {
     })
   })
 
-  it('U13 a subtype with a migration of its own is refused while older classes run on the entries', async () => {
+  it('U13 a subtype with its own migration is rejected while older classes still read the entries', async () => {
     const sources = {
       'shop.ts': 'export default class Shop extends MarkedEntries {}',
       'transform.ts': mapping('value')
@@ -183,7 +183,7 @@ export default (context) => {
     await assert.rejects(next(second, sources, "past: 'subtype', transform: './transform.ts'"), refused)
   })
 
-  it('U13 an adapter for an older version needs all its methods', async () => {
+  it('U13 an adapter for an older version must implement all methods of that version', async () => {
     const past = 'export default withOlderAdapters(futureAdapter([]), { 1: class { get() {} } })'
     const sources = { 'shop.ts': 'export default class Shop extends MarkedEntries {}', 'past.ts': past }
     await assert.rejects(next(second, sources, "past: './past.ts'"), { name: 'Malformed', message: /lacks all, put/ })

@@ -59,7 +59,7 @@ function change(draw: Generator, state: KeyValueStore, first: string): string[] 
 }
 
 describe('transform functions of forms', () => {
-  it('H15 give the same in parts', () => {
+  it('H15 produce the same state incrementally as all at once', () => {
     for (let seed = 1; seed <= STATES; seed++) {
       const draw = new Generator(seed)
       const { first, to, steps } = PLANS[draw.below(PLANS.length)]!

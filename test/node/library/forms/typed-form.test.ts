@@ -110,7 +110,7 @@ export const wrongForms = () => [
 ]
 
 describe('typed state', () => {
-  it('V23: typed classes and forms run like any others', async () => {
+  it('V23: typed classes and forms behave like untyped ones at run time', async () => {
     await using group = await createTestGroup({ classes: { Till: { object: Till, upgrades: [{ object: Cents }] } } })
     const [peer] = group.peers
     await peer!.object<typeof Till>('Till', 1).sell('A1', 2)

@@ -19,10 +19,10 @@ require('node:http').createServer((request, response) => {
   'service/node_modules/one more/index.js': 'module.exports = 1'
 }
 
-describe('archives at earlier releases (real processes)', function () {
+describe('archives on peers of earlier releases (real processes)', function () {
   this.timeout(120_000)
   for (const name of releases)
-    it(`Y20: ${name} unpacks and runs a service, and goes on with its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
+    it(`Y20: ${name} unpacks and runs a service, which keeps its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
       const fleet = await LiveFleet.create()
       const release = new FrozenRelease(name, {})
       try {

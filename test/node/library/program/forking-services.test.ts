@@ -90,7 +90,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
           return basename(linkTo('exe')) === name && linkTo('cwd').startsWith(place.directory)
         })
 
-      it('D34 all of it stands still for a backup', async () => {
+      it('D34 a backup pauses all of its processes', async () => {
         const pause = await pauseObjects(place.directory)
         assert.deepEqual(
           running().filter((pid) => !isStopped(pid)),
@@ -101,7 +101,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
         await until('it goes on', () => running().every((pid) => !isStopped(pid)))
       })
 
-      it('H6 all of it counts', async () => {
+      it('H6 all of its processes count towards the resource limits', async () => {
         const directory = join(place.directory, 'host')
         const [leader] = await new ProcessRecords(join(directory, 'processes')).running()
         const family = new ProcessFamily(leader!, markOfHost(directory))
@@ -113,7 +113,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
         )
       })
 
-      it('H6 all of it ends with the object', async () => {
+      it('H6 all of its processes exit when the object stops', async () => {
         daemon.stdin!.write('stop')
         await once(daemon.stdout!, 'data')
         assert.deepEqual(running(), [])

@@ -15,7 +15,7 @@ import { linkOf, METHODS } from './fixture.ts'
 
 const COMMAND = ['sh', '-c', 'node ./hidden.js start $UPSTART_STATE/written; exec node ./server.js']
 
-describe('processes that hide', function () {
+describe('processes that are hard to attribute to an object', function () {
   this.timeout(60_000)
   let place: Place
   beforeEach(function () {
@@ -59,7 +59,7 @@ describe('processes that hide', function () {
       })
       afterEach(() => host.close())
 
-      it('H6 end with their object', async () => {
+      it('H6 are terminated when their object stops', async () => {
         const object = await host.warm(await plan(), new World())
         await object.start()
         await growsOn()
@@ -68,7 +68,7 @@ describe('processes that hide', function () {
         assert.equal(stateOfWriter(), undefined)
       })
 
-      it('D34 stand still for a backup', async () => {
+      it('D34 are paused for a backup', async () => {
         const object = await host.warm(await plan(), new World())
         await object.start()
         await growsOn()
@@ -79,7 +79,7 @@ describe('processes that hide', function () {
         await growsOn()
       })
 
-      it('H5 are ended by the next daemon', async () => {
+      it('H5 are terminated by the next daemon', async () => {
         const argument = JSON.stringify({ options: options(), plan: await plan() })
         const daemon = spawn(process.execPath, [moduleOf('program/host'), argument], {
           stdio: ['ignore', 'pipe', 'inherit']
@@ -96,7 +96,7 @@ describe('processes that hide', function () {
       })
     })
 
-  it('H5 a writer that an older release has missed is ended, a reader is not', async () => {
+  it('H5 a leftover process of an earlier release is terminated if it writes to the state, but not if it only reads', async () => {
     const [directory, state] = [join(data(), 'host'), join(data(), 'objects')]
     for (const one of [directory, state]) mkdirSync(one, { recursive: true })
     const opened = join(state, 'file')

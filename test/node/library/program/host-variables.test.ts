@@ -30,23 +30,23 @@ const READ: Record<string, string> = {
   "P='x'y z": 'xy z'
 }
 
-describe('variables of hosts', function () {
+describe('host-specific environment variables', function () {
   this.timeout(60_000)
 
-  it('a file is read as systemd reads it', () => {
+  it('the file is parsed as systemd parses it', () => {
     const text = ['# comment', '; another', '#X=1', ...Object.keys(READ)].join('\n')
     const expected = Object.entries(READ).map(([line, value]) => [line.trim()[0], value])
     assert.deepEqual(parseVariables(text), Object.fromEntries(expected))
     assert.deepEqual(parseVariables('A=1\r\nB="2"\r\n'), { A: '1', B: '2' })
   })
 
-  it('a line with "export" counts for peers, as in all releases, and not for systemd', () => {
+  it('peers accept a line with "export", as in all releases, although systemd ignores it', () => {
     const text = 'A=1\nexport A=2\nno assignment\nnot-a-name="x\nB=inside"\nC=space\\ \n'
     assert.deepEqual(parseVariables(text, 'systemd'), { A: '1', C: 'space ' })
     assert.deepEqual(parseVariables(text), { A: '2', C: 'space ' })
   })
 
-  it('a program gets them; without them it does not start, and says why', async () => {
+  it('a program receives the variables, and fails to start with a clear error if they are missing', async () => {
     const place = new Place()
     const file = join(place.directory, 'till.env')
     const host = new ProcessHost({

@@ -32,7 +32,7 @@ describe('connections to programs', () => {
   }
   const times = <T>(count: number, make: () => Promise<T>) => Promise.all(Array.from({ length: count }, make))
 
-  it('Y8 requests that may be repeated use them again, others do not', async () => {
+  it('Y8 only requests that are safe to retry reuse a connection', async () => {
     let connections = 0
     const service = createServer((request, response) => request.resume().once('end', () => response.end('done')))
     const ask = await open(service.on('connection', () => (connections += 1)))
@@ -47,7 +47,7 @@ describe('connections to programs', () => {
     assert.equal(connections, before + 5)
   })
 
-  it('Y8 a service that reads one connection until its end is not left waiting', async () => {
+  it('Y8 a service that serves one connection at a time is not blocked by an idle connection', async () => {
     const waiting: Socket[] = []
     const answer = (): void => {
       const [socket] = waiting
@@ -68,7 +68,7 @@ describe('connections to programs', () => {
     assert.equal(await ask('POST'), 'done')
   })
 
-  it('Y8 a request on a connection that the service closes meanwhile is sent again', async () => {
+  it('Y8 a request is retried if the service has closed the reused connection', async () => {
     let refused = 0
     const ask = await open(
       createRawServer((socket) => {
@@ -87,7 +87,7 @@ describe('connections to programs', () => {
     while (refused < 3) assert.equal(await ask('GET'), 'done')
   })
 
-  it('Y8 answers of every form are read, in whatever pieces they arrive', async () => {
+  it('Y8 responses with any framing are read correctly, however they are split into packets', async () => {
     const answers: [text: string, body: string][] = [
       ['HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone', 'done'],
       ['HTTP/1.1 200\r\nContent-Length: 0\r\n\r\n', ''],
@@ -116,7 +116,7 @@ describe('connections to programs', () => {
       for (next = 0; next < answers.length; next++) assert.equal(await ask('GET'), answers[next]![1])
   })
 
-  it('Y4 a program that listens on the other address of localhost is found', async () => {
+  it('Y4 a program that listens only on the IPv6 loopback address is reached', async () => {
     server = createServer((request, response) => response.end(request.method)).listen(0, '::1')
     await once(server, 'listening')
     const { port } = server.address() as AddressInfo
@@ -126,7 +126,7 @@ describe('connections to programs', () => {
     }
   })
 
-  it('Y8 an answer that only the end of the connection ends is whole; others are not', async () => {
+  it('Y8 closing the connection completes a response without framing, but fails a truncated or malformed response', async () => {
     let answer = 'HTTP/1.0 200 OK\r\n\r\nall of it'
     const ask = await open(
       createRawServer((socket) => {

@@ -27,7 +27,7 @@ require('node:http').createServer((request, response) => {
 })`
 const PACKAGE = 'service/node_modules/adder'
 
-describe('files that travel as one archive', function () {
+describe('files that are bundled as one archive', function () {
   this.timeout(60_000)
   let place: Place
   let world: World
@@ -95,13 +95,13 @@ describe('files that travel as one archive', function () {
   const service = { directory: './service', listen: 3456 } as const
   const state = (attempt: number, path = '') => join(place.attempt(attempt), 'files/object', path)
 
-  it('Y21: in a sandbox a service has the port, and the name of its host, that are fixed in its code', async function () {
+  it('Y21: in a sandbox, a service can listen on its hard-coded port and host name', async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     await write('service/counter.js', `${COUNTER}.listen(3456, 'localhost')`)
     assert.equal(await (await start(await build(service))).call(1, 'add'), 6)
   })
 
-  it('Y21: elsewhere a listener for its clients may have that port, and the failure says what helps', async () => {
+  it('Y21: without a sandbox, the hard-coded port may be taken, and the error suggests a fix', async () => {
     await host.close()
     host = new ProcessHost({ directory: join(place.directory, 'host'), sandbox: 'none' })
     const listener = createServer().listen(0, '127.0.0.1')
@@ -112,7 +112,7 @@ describe('files that travel as one archive', function () {
     await assert.rejects(started, { message: /port \d+ .* PORT, .*bubblewrap/ }).finally(() => listener.close())
   })
 
-  it('Y21: a service writes beside its code, and its next version goes on with the data', async () => {
+  it('Y21: a service writes next to its code, and its next version keeps the data', async () => {
     await symlink('counter.js', join(source, 'service/newest'))
     const first = await build(service)
     const { object, call } = await start(first)
@@ -154,7 +154,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     return await readFile(state(1, 'count.json'), 'utf8')
   }
 
-  it('Y3: a service that writes after its answer is stopped when it is idle, with its children', async () => {
+  it('Y3: a service that writes after responding is stopped only once it and its children are idle', async () => {
     const work = `for (const end = Date.now() + 100; Date.now() < end; ); save()`
     assert.equal(
       await storedBy(`{ ${work} }`, { command: ['sh', '-c', 'node counter.js & trap "kill $!" TERM; wait'] }),
@@ -162,14 +162,14 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     )
   })
 
-  it('Y3: one that stays busy is stopped all the same, and its log says so', async () => {
+  it('Y3: a service that stays busy is stopped anyway, with a log message', async () => {
     const said: string[] = []
     world.log = (message: string) => void said.push(message)
     assert.equal(await storedBy('for (;;);'), '5')
     assert.match(said.join(), /still busy/)
   })
 
-  it('Y3: one that writes by a timer gets the time that its author names', async () => {
+  it('Y3: a service that writes on a timer gets the time that `writesWithin` specifies', async () => {
     assert.equal(await storedBy('setTimeout(save, 200)', { writesWithin: '1s' }), '6')
     await assert.rejects(build({ ...service, writesWithin: '1m' }), {
       name: 'Malformed',
@@ -177,7 +177,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     })
   })
 
-  it('Y21: files of the old version go, those of the service stay, and what both changed is not guessed', async () => {
+  it('Y21: obsolete files are removed, files of the service are kept, and a file that both changed is an error', async () => {
     await write('service/old.js', '')
     await write('service/settings.json', 'first')
     const { object } = await start(await build(service))
@@ -197,7 +197,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     assert.equal(await readFile(state(1, 'settings.json'), 'utf8'), 'of the service')
   })
 
-  it('Y20: they are unpacked once, with modes and links, and again after a crash in the middle', async () => {
+  it('Y20: the archive is unpacked once, with modes and symlinks, and again after an interrupted unpacking', async () => {
     const link = await build(service)
     const first = await start(link)
     const [unpacked, complete] = ['files', 'complete'].map((name) => join(`${state(1)}`, `../object.packed/${name}`))
@@ -217,7 +217,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     assert.equal(await third.call(1, 'add'), 6)
   })
 
-  it('Y20: packages of any program; its own files are copied for each start', async () => {
+  it('Y20: any program can have packages, and its own files are copied for each start', async () => {
     await cp(join(source, 'service'), source, { recursive: true })
     await write('count.ts', 'export const step: number = 1')
     const typed = COUNTER.replace(/const (\{.*?\}) = require\((.*?)\)/g, 'import $1 from $2').replace('1)', 'step)')

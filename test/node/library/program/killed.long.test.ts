@@ -17,7 +17,7 @@ describe('killed programs of a real peer', function () {
   })
   afterEach(async () => await fleet.close())
 
-  it('L20 what callers of the next version wrote survives, and so does its transform', async () => {
+  it('L20 the writes of callers of the next version survive, and a killed migration is retried', async () => {
     const daemon = await fleet.spawn('p0')
     const client = await fleet.client()
     const call = (version: number, method: string, ...args: Value[]) =>

@@ -53,7 +53,7 @@ describe('programs as objects', function () {
     return object
   }
 
-  it('Y2 it is told where its state and its socket are, and nothing of the daemon', async () => {
+  it('Y2 the environment contains the paths of the state and the socket, but no variables of the daemon', async () => {
     const object = await start()
     const call = caller(object)
     const environment = await call(1, 'environment')
@@ -67,7 +67,7 @@ describe('programs as objects', function () {
     assert.ok(!existsSync(environment.HOME), 'its directory goes with it')
   })
 
-  it('Y2 a command may say whether it is healthy', async () => {
+  it('Y2 a command can serve as the health check', async () => {
     const health = [
       'sh',
       '-c',
@@ -79,13 +79,13 @@ describe('programs as objects', function () {
     await assert.rejects(object.health(), { message: /sh exited with 3: it is full/ })
   })
 
-  it('Y9 only its host may ask which requests are under way, and end them', async () => {
+  it('Y9 only the host can list and abort the requests in progress', async () => {
     const call = caller(await start({ http: true }))
     for (const step of ['drain', 'cut'])
       await assert.rejects(call(1, 'http', { step }), { name: 'Forbidden' }, `${step} by a caller`)
   })
 
-  it('Y4 an error is told in the words of the program, whatever its content type says', async () => {
+  it('Y4 the caller receives the error message of the program, regardless of the content type', async () => {
     const call = caller(await start())
     for (const [body, told] of [
       ['', /HTTP status 500/],
@@ -96,13 +96,13 @@ describe('programs as objects', function () {
       await assert.rejects(call(1, 'fail', body), { name: 'ApplicationError', message: told })
   })
 
-  it('Y2 it may listen on a port instead', async () => {
+  it('Y2 a program can listen on a port instead of a socket', async () => {
     const call = caller(await start({ listen: 'port' }))
     await call(1, 'set', 7)
     assert.equal(await call(1, 'get'), 7)
   })
 
-  it('Y22 it may be started before its state is complete', async () => {
+  it('Y22 a program can start before its state is ready', async () => {
     const made = await linkOf(place, { command: ['node', './early.ts'], methods: { get: 'observer' }, early: true })
     const link: LinkPlan = { ...made, interface: { methods: { get: { kind: 'observer' } }, calls: {} } }
     const plan = place.plan(1, link)
@@ -124,7 +124,7 @@ describe('programs as objects', function () {
     await assert.rejects(linkOf(place, directory), { name: 'Malformed', message: /"directory".*"early"/ })
   })
 
-  it('Y4 what goes wrong has a name and says what it is', async () => {
+  it('Y4 each failure has an error name and a specific message', async () => {
     const call = caller(await start())
     await assert.rejects(call(1, 'refuse'), { name: 'ApplicationError', message: /not today/ })
     await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /JSON: <html>/ })
@@ -135,7 +135,7 @@ describe('programs as objects', function () {
     await assert.rejects(call(1, 'latin'), { name: 'ApplicationError', message: /POST \/latin .* not valid utf-8/ })
   })
 
-  it('Y11 it calls others on behalf of the call that it serves', async () => {
+  it('Y11 a program calls other objects in the context of the call that it is serving', async () => {
     const call = caller(await start({ calls: { Other: 3 } }))
     for (const isNamed of [true, false]) {
       assert.equal(await call(1, 'ask', isNamed), null)
@@ -146,7 +146,7 @@ describe('programs as objects', function () {
     }
   })
 
-  it('Y1 what is wrong with a program is said where it is', async () => {
+  it('Y1 an invalid program definition is rejected, and the error names the field', async () => {
     const wrong: [object: object, message: RegExp][] = [
       [{ command: ['x'] }, /Value\.object: .*"methods"/],
       [{ command: 'x y', methods: METHODS }, /Value\.object\.command: /],
@@ -164,17 +164,17 @@ describe('programs as objects', function () {
     })
   })
 
-  it('Y3 its death is the death of the object, with its last words', async () => {
+  it('Y3 the object fails when its program exits, and reports the last output', async () => {
     const object = await start()
     await assert.rejects(caller(object)(1, 'die'), { name: 'OutcomeUnknown' })
     assert.match(await object.ended, /exited with code 3: the program has had enough/)
   })
 
-  it('Y3 one that cannot start says why', async () => {
+  it('Y3 a program that cannot start reports the reason', async () => {
     await assert.rejects(start({ command: ['node', './server.ts', 'fail'] }), /code 4: there is no way to start/)
   })
 
-  it('Y3 one that does not exist says so', async () => {
+  it('Y3 a missing executable is reported', async () => {
     await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program .*ENOENT/)
   })
 
@@ -200,7 +200,7 @@ describe('programs as objects', function () {
       const token = () => `${process.pid}-${Math.random()}`
 
       for (const signal of ['SIGKILL', 'SIGTERM'] as const)
-        it(`L20 while it serves, by ${signal}: the object was interrupted`, async () => {
+        it(`L20 ${signal} while the program is serving counts as an interruption`, async () => {
           const name = token()
           const object = await start({ command: ['node', './server.ts', name] })
           await kill(`./server.js ${name}`, signal)
@@ -209,7 +209,7 @@ describe('programs as objects', function () {
           await until('its directory is gone', () => workDirectories().length === 0)
         })
 
-      it('L20 while it serves, below a shell that outlives it', async () => {
+      it('L20 a kill also counts as an interruption if the program runs under a shell that survives', async () => {
         const name = token()
         const object = await start({
           command: ['sh', '-c', `node ./server.js ${name}; exit $?`],
@@ -220,7 +220,7 @@ describe('programs as objects', function () {
         assert.equal(object.interrupted, true)
       })
 
-      it('L20 while it starts: the start was interrupted', async () => {
+      it('L20 a kill during the start counts as an interruption', async () => {
         const name = token()
         const starting = assert.rejects(start({ command: ['node', './server.ts', 'sleep', name] }), Interrupted)
         await kill(`./server.js sleep ${name}`)
@@ -228,7 +228,7 @@ describe('programs as objects', function () {
         await until('its directory is gone', () => workDirectories().length === 0)
       })
 
-      it('L20 its health command: the check says nothing about the version', async () => {
+      it('L20 a killed health command does not count against the version', async () => {
         const name = token()
         const health = [
           'sh',
@@ -242,7 +242,7 @@ describe('programs as objects', function () {
         await checked
       })
 
-      it('L20 a transform: it was interrupted', async () => {
+      it('L20 a killed migration counts as interrupted', async () => {
         const old = await start()
         await old.stop(1000)
         const name = token()
@@ -261,7 +261,7 @@ describe('programs as objects', function () {
         await until('its directory is gone', () => workDirectories().length === 0)
       })
 
-      it('H5 what it has started in the background ends with it', async () => {
+      it('H5 the background processes of a program are terminated with it', async () => {
         const name = token().replace(/\D/g, '')
         const command = ['sh', '-c', `setsid sleep 600.${name} & exec node ./server.js`]
         const object = await start({ command, files: ['./server.ts'] })
@@ -273,7 +273,7 @@ describe('programs as objects', function () {
 
   const workDirectories = () => readdirSync(join(place.directory, 'host')).filter((one) => one.startsWith('work-'))
 
-  it('H5 a program whose host was killed with the daemon is ended by the next', async function () {
+  it('H5 the next daemon terminates a program whose host was killed together with the previous daemon', async function () {
     if (process.platform !== 'linux') this.skip() // lacks: proc, by which one without its leader is found
     const leader = spawn('sh', ['-c', 'sleep 1000 & echo $!; wait'], {
       detached: true,

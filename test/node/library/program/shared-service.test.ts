@@ -17,7 +17,7 @@ class Translating {
   }
 }
 
-describe('releases of a service that come back', () => {
+describe('restored and reintroduced versions of a service', () => {
   /** @param releases for each version, the earlier versions that have the same code */
   async function waysOf(...releases: number[][]): Promise<number[][]> {
     const links = releases.map((like, at) =>
@@ -27,11 +27,11 @@ describe('releases of a service that come back', () => {
     return await Promise.all(links.map(({ version }) => call(version, 'http', { step: 'answer' })))
   }
 
-  it('Y23: after a rollback clients of the first release reach it untranslated', async () => {
+  it('Y23: after a rollback, clients of version 1 reach the program without translation', async () => {
     assert.deepEqual(await waysOf([], [], [1]), [[3], [2, 3], [3]])
   })
 
-  it('Y23: after the correction those of the second do, and the others are translated once', async () => {
+  it('Y23: after the fix, clients of version 2 need no translation, and other clients are translated once', async () => {
     assert.deepEqual(await waysOf([], [], [1], [2]), [[3, 4], [4], [3, 4], [4]])
   })
 })

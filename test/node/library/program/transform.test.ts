@@ -5,14 +5,14 @@ import { join } from 'node:path'
 import { transformOf } from '../../../../node/library/program/transform.ts'
 import type { LinkState, TransformContext, Value } from '../../../../src/index.ts'
 
-describe('a TF that is a program', () => {
+describe('a migration that is a program', () => {
   let directory: string
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'transform-'))
   })
   afterEach(async () => await rm(directory, { recursive: true }))
 
-  /** The state of a link, of which only what an ES module keeps is made up. */
+  /** A link state with a real directory and a stubbed entry store. */
   async function link(name: string, entries: [string, Value][] = []): Promise<LinkState> {
     await mkdir(join(directory, name))
     const state = { entries: () => entries, put: (key: string, value: Value) => entries.push([key, value]) }
@@ -21,7 +21,7 @@ describe('a TF that is a program', () => {
   const around = { from: 1, peer: 'me', group: null, future: null, log: () => undefined, progress: () => undefined }
   const shell = (script: string) => transformOf({ command: ['sh', '-c', script], files: [] }, '')
 
-  it('Y6 a file that the program calls its entries stays a file of its state', async () => {
+  it('Y6 a file that the program itself uses for its entries remains part of its state', async () => {
     const [old, next, past] = [await link('old'), await link('new'), await link('past')]
     await writeFile(join(old.directory, 'entries.json'), '{"guest":"Ada"}')
     const context: TransformContext = { ...around, to: 2, old, new: next, past, skipped: [] }
@@ -30,7 +30,7 @@ describe('a TF that is a program', () => {
     assert.deepEqual([...next.state.entries()], [])
   })
 
-  it('Y6, R5: it finds what callers of a version that it skips wrote, and leaves what callers of that one will see', async () => {
+  it('Y6, R5: the program reads the future state and writes the past state of a skipped version', async () => {
     const [old, next, past] = [await link('old'), await link('new'), await link('past')]
     const kept: [string, Value][] = []
     const skipped = { version: 2, future: await link('future-2', [['guest', 'Ada']]), past: await link('past-2', kept) }

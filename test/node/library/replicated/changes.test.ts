@@ -75,8 +75,8 @@ async function followBusyKeys(seed: number): Promise<void> {
   await world.run(Promise.all([follow(), ...keys.map(count)]))
 }
 
-describe('changes of what a group keeps', () => {
-  it('E14: a copy that follows them is as good as reading each key, through faults, restarts, upgrades and rollbacks', async () => {
+describe('the change feed of a replicated group', () => {
+  it('E14: following the feed is equivalent to reading each key, across faults, restarts, upgrades and rollbacks', async () => {
     const earlier = await earlierCode()
     let [answers, listings] = [0, 0]
     for (let seed = 1; seed <= SCHEDULES; seed++) {
@@ -88,18 +88,18 @@ describe('changes of what a group keeps', () => {
     assert.ok(listings < answers / 2, `${listings} of ${answers} answers were no help`)
   })
 
-  it('E14: the check finds it if one member is asked', async () => {
+  it('E14: the test detects an implementation that asks only one member', async () => {
     for (let seed = 1; seed <= SCHEDULES * 4; seed++)
       if ((await runSchedule(seed, { followers, defect: 'changes are asked of one member' })).wrong !== undefined)
         return
     assert.fail('not found')
   })
 
-  it('E14: a reader that asks all the while has each change that was acknowledged before its question', async () => {
+  it('E14: a polling reader sees every change that was acknowledged before its request', async () => {
     for (let seed = 1; seed <= BUSY_SCHEDULES; seed++) await followBusyKeys(seed)
   })
 
-  it('E14: nobody has to list again while members restart one after the other', async () => {
+  it('E14: a reader does not have to list all keys again while members restart one after another', async () => {
     const world = await startGroup(3)
     const { nodes } = world
     await world.run(
@@ -126,7 +126,7 @@ describe('changes of what a group keeps', () => {
     )
   })
 
-  it('E14: an answer without changes reads no key, however many there are', async () => {
+  it('E14: a response without changes reads no keys, however many there are', async () => {
     const world = await startGroup(3)
     const [a] = world.nodes as [Node]
     let reads = 0
@@ -160,7 +160,7 @@ describe('changes of what a group keeps', () => {
     )
   })
 
-  it('E14: an answer with large values fits into the result of a call, and the next ones have the rest', async () => {
+  it('E14: large values are split over several responses, each of which fits into a call', async () => {
     const world = await startGroup(1)
     const [a] = world.nodes as [Node]
     await world.run(
@@ -180,7 +180,7 @@ describe('changes of what a group keeps', () => {
     )
   })
 
-  it('E14: a position of another prefix, of a member that has restarted, or of nobody, asks to list again', async () => {
+  it('E14: a position for another prefix, for a restarted member or for no member requires a new listing', async () => {
     const world = await startGroup(1)
     const [a] = world.nodes as [Node]
     await world.run(
@@ -206,7 +206,7 @@ describe('changes of what a group keeps', () => {
     )
   })
 
-  it('E14: positions of a log that a member began meanwhile say nothing of what the reader knows', async () => {
+  it('E14: positions in a log that a member has started since the last request do not count as seen', async () => {
     const ballot = new Clock('a', 1).next()
     const entry = absentEntry(ballot)
     const members = ['a', 'b']
@@ -236,7 +236,7 @@ describe('changes of what a group keeps', () => {
     assert.deepEqual((await ask('another')).cells, [], 'the reader has it from this log')
   })
 
-  it('E14: what a reader has passed over at one member is not agreed on after that', async () => {
+  it('E14: a proposal that a reader has skipped at one member cannot be agreed on afterwards', async () => {
     const members = ['a', 'b', 'c'].map((peer) => new Acceptor<StoredEntry>(new MemoryCells(), new Clock(peer, 1)))
     const ballot = new Clock('writer', 1, () => Date.now() + 5_000).next()
     for (const member of members) member.prepare('k', ballot)

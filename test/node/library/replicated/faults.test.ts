@@ -22,7 +22,7 @@ const append = (node: Node, id: string, key = 'k') =>
   node.values!.change(id, key, (found = '') => [`${found}${id} `, found.length])
 
 describe('a replicated group', () => {
-  it('E11: a repetition is recognised on a key that changed often since', async () => {
+  it('E11: a retry is recognized even if the key has changed many times since', async () => {
     const world = await startGroup(3)
     const [a, b] = world.nodes as [Node, Node]
     await world.run(
@@ -36,7 +36,7 @@ describe('a replicated group', () => {
     )
   })
 
-  it('E11: a repetition is executed once, also where the results are too large to keep', async () => {
+  it('E11: a retried call is executed only once, even if the results are too large to keep', async () => {
     const world = await startGroup(3)
     const [a, b] = world.nodes as [Node, Node]
     const write = (node: Node, id: string, bytes: number, key = 'k') =>
@@ -59,7 +59,7 @@ describe('a replicated group', () => {
     )
   })
 
-  it('E11: calls without their answers are forgotten, and bounded, like the others', () => {
+  it('E11: calls whose results were dropped expire and are limited in number like other calls', () => {
     let known: RememberedCalls = { calls: [] }
     const ids = ({ calls, executed = [] }: RememberedCalls) => [
       ...executed.map(([id]) => id),
@@ -78,7 +78,7 @@ describe('a replicated group', () => {
     assert.equal(withoutExpired({ calls: [] }, 12 * 60_000), undefined)
   })
 
-  it('E11: of a key that nobody changes any more no results stay', async () => {
+  it('E11: the stored results expire even if the key is never changed again', async () => {
     const world = await startGroup(3)
     const [a] = world.nodes as [Node]
     const remembered = () => world.nodes.map(({ cells }) => cells.get('k')!.entry.calls.length)
@@ -95,7 +95,7 @@ describe('a replicated group', () => {
     )
   })
 
-  it('E5: what a node stored in another group, or without one, is not taken for state of this one', () => {
+  it('E5: state that a node stored in another group, or without a group, is not used in this group', () => {
     const state = new MemoryStore().space('object')
     const alone = new StateCells<StoredEntry>(state, null)
     const ballot = '000000000000001.000000.m0'
@@ -115,7 +115,7 @@ describe('a replicated group', () => {
     assert.deepEqual([again.stage, again.get('k')?.ballot, again.others()], ['joined', ballot, ['hall']])
   })
 
-  it('E9: a member catches up with those that answer while another one is away', async () => {
+  it('E9: a member catches up with the reachable members while another member is down', async () => {
     const world = await startGroup(4)
     const [first, late, other, another] = world.nodes as [Node, Node, Node, Node]
     await world.run(
@@ -123,7 +123,7 @@ describe('a replicated group', () => {
         world.isLost = (from, to) => [from, to].includes(late.peer)
         await append(other, 'missed')
         assert.equal(late.cells.get('k'), undefined)
-        // The first that the late one asks.
+        // Kill the member that the latecomer asks first.
         first.kill()
         world.isLost = () => false
         await world.pause(70_000)
@@ -132,7 +132,7 @@ describe('a replicated group', () => {
     )
   })
 
-  it('E1: nothing is lost by rosters that leave one member out after the other', async () => {
+  it('E1: no data is lost when successive rosters each remove one member', async () => {
     const world = await startGroup(3)
     const [last, second, third] = world.nodes as [Node, Node, Node]
     await world.run(
@@ -153,7 +153,7 @@ describe('a replicated group', () => {
     )
   })
 
-  it('E5: a first start names the member that does not answer', async () => {
+  it('E5: the error of a first start names the member that does not respond', async () => {
     const world = new World(1, 3)
     const [a, b, c] = world.nodes as [Node, Node, Node]
     a.start()

@@ -37,7 +37,7 @@ describe('replicated forms', () => {
     member = new OneMember()
   })
 
-  it('E10: fields survive any number of older writes in bounded space, and what was removed does not come back', async () => {
+  it('E10: fields survive any number of writes by older versions in bounded space, and removed data does not reappear', async () => {
     await write(keyed, { ann: 3, bob: 2, cy: 4 })
     let largest = 0
     for (let change = 0; change < 1_000; change++) {
@@ -48,7 +48,7 @@ describe('replicated forms', () => {
     assert.ok(largest < 5_000, `${largest} bytes`)
   })
 
-  it('E10: the space is bounded for large values of which every write removes another element', async () => {
+  it('E10: the space stays bounded if every write removes another element from a large value', async () => {
     const names = Array.from({ length: 60 }, (_, at) => `${at}`.padEnd(1_000, '.'))
     await write(keyed, Object.fromEntries(['ann', ...names].map((name) => [name, 2])))
     for (const gone of names) await write(firstForm, ['ann', ...names.filter((name) => name !== gone)])
@@ -57,7 +57,7 @@ describe('replicated forms', () => {
     assert.deepEqual([guests.ann, guests[names.at(-2)!]], [2, 1])
   })
 
-  it('E10: a value that "from" cannot convert does no harm once it is replaced', async () => {
+  it('E10: a value that "from" cannot convert is harmless once it has been overwritten', async () => {
     await write(keyed, { ann: 3 })
     await write(firstForm, 'no list')
     await assert.rejects(read(keyed), { name: 'TypeError' })
@@ -65,7 +65,7 @@ describe('replicated forms', () => {
     assert.deepEqual(await read(keyed), { ann: 3 })
   })
 
-  it('E10: a value that only a version further back cannot express is stored, and refused to that version', async () => {
+  it('E10: a value that only a much older version cannot represent is stored, and that version cannot read it', async () => {
     const strict = nextForm<number, number>(firstForm, { from: (count) => count, to: (count) => Number(BigInt(count)) })
     const third = nextForm<number, number>(strict, { from: (count) => count * 10, to: (tenths) => tenths / 10 })
     await write(third, 15)
@@ -75,18 +75,18 @@ describe('replicated forms', () => {
     assert.equal(await read(firstForm), 2)
   })
 
-  it('E10: an entry that only overrules an unfinished change has no value', async () => {
+  it('E10: an entry that only overrides an unfinished change has no value', async () => {
     member.entries.set('k', absentEntry('1'))
     assert.deepEqual([await read(firstForm), await read(keyed)], [undefined, undefined])
   })
 
-  it('E10: a change that returns what cannot be stored fails, and stores nothing', async () => {
+  it('E10: a change that returns an unstorable value fails and stores nothing', async () => {
     for (const value of [Promise.resolve(1), { set: new Set() }, { run: () => 1 }])
       await assert.rejects(write(firstForm, value), { name: 'TypeError' })
     assert.equal(member.entries.size, 0)
   })
 
-  it('E10: members that an earlier release packed keep the values of a keyed form, and read what it writes', async () => {
+  it('E10: members packed by an earlier release preserve the values of a keyed form, and can read its writes', async () => {
     await write(keyed, { ann: 3, bob: 2 })
     assert.deepEqual(await read(firstForm, Released), ['ann', 'bob'])
     await write(firstForm, ['bob'], Released)
@@ -100,7 +100,7 @@ describe('replicated forms', () => {
     assert.deepEqual(await read(keyed), { bob: 1 })
   })
 
-  it('E10: what an earlier release stored is read by its own form and by later ones, but not by another second form', async () => {
+  it('E10: values from an earlier release are read by their own form and later forms, but not by a different second form', async () => {
     await write(parties, { ann: 3, bob: 2 }, Released)
     await write(firstForm, ['bob'], Released)
     await write(firstForm, ['ann', 'bob'], Released)
@@ -113,7 +113,7 @@ describe('replicated forms', () => {
     assert.deepEqual(await read(third), { guests: { bob: 6 }, note: 'late' })
   })
 
-  it('E10: a member adds the forms that an earlier release left out, for callers two versions back', async () => {
+  it('E10: a member adds the forms that an earlier release omitted, for callers that are two versions behind', async () => {
     const third = wrapped(parties)
     await write(third, { guests: { ann: 3 }, note: '' }, Released)
     await assert.rejects(read(firstForm), { name: 'OutcomeUnknown' })
@@ -130,7 +130,7 @@ describe('replicated forms', () => {
     assert.deepEqual([await read(firstForm), await read(firstForm, Released)], [['ann'], ['ann']])
   })
 
-  it('E10: the code of a class cannot write the keys of its member or of side rows', async () => {
+  it('E10: a class cannot write the keys that are reserved for replication or side rows', async () => {
     class Raw extends Replicated {
       static override methods = {
         ...Replicated.methods,
@@ -168,7 +168,7 @@ describe('replicated forms', () => {
   })
 })
 
-describe('the keys that pack gives to replicated forms', () => {
+describe('the keys that pack assigns to replicated forms', () => {
   const first: FormFacts = { key: '1', since: undefined, code: '' }
   const form = (key: string, code: string, since?: number): FormFacts[] => [first, { key, code, since }]
   const cents = form('2002', '({ euros }) => euros * 100')
@@ -180,19 +180,19 @@ describe('the keys that pack gives to replicated forms', () => {
   }
   const replacing = { upgrade: { version: 3, replaces: ['2'] }, former: { version: 2 } }
 
-  it('E10: an unchanged form keeps its key, also the number that an earlier release used', async () => {
+  it('E10: an unchanged form keeps its key, even if that key is the number that an earlier release used', async () => {
     assert.deepEqual(await keysOf(form('2', '({ euros: euros2 }) => euros2 * 100'), cents), ['2002', 0])
     assert.deepEqual(await keysOf(form('2', 'same'), form('2', 'same')), ['2', 0])
   })
 
-  it('E10: after a rollback a form is new, unless "since" names the version that had it', async () => {
+  it('E10: after a rollback a form gets a new key, unless "since" names the version that introduced it', async () => {
     const undone = { former: { version: 3, replaces: ['hash'] } }
     assert.deepEqual(await keysOf(form('2', cents[1]!.code), [first], undone), ['4002', 1])
     assert.deepEqual(await keysOf(form('2', cents[1]!.code, 2), [first], undone), ['2002', 0])
     await assert.rejects(keysOf(form('2', '', 1), [first], undone), { name: 'Malformed' })
   })
 
-  it('E10: the author of a version that replaces another one has to say what edited conversions mean', async () => {
+  it('E10: a replacing version must say whether edited conversions are a fix or a new form', async () => {
     const mills = '({ euros }) => euros * 1000'
     await assert.rejects(keysOf(form('2', mills), cents, replacing), { name: 'Malformed' })
     assert.deepEqual(await keysOf(form('2', mills, 3), cents, replacing), ['3002', 0])

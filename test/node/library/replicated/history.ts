@@ -170,7 +170,7 @@ export interface Outcome {
   /** The history that is not linearizable, if there is one. */
   wrong: string | undefined
   calls: number
-  /** Answers to those who follow the changes, and how often they had to list all keys. */
+  /** How many answers change followers received, and how often they had to list all keys. */
   answers: number
   listings: number
 }
@@ -186,7 +186,7 @@ export async function runSchedule(
 ): Promise<Outcome> {
   const world = new World(seed, size, defect)
   const clients = new Clients(world)
-  // What it lacks it would soon fetch.
+  // Read on a new node at once, before it has fetched the keys it lacks.
   const first: Promise<void>[] = []
   world.joined = (node) => first.push(...KEYS.map((key) => clients.call(node, key, 'read')))
   const settled = async () => {

@@ -4,7 +4,7 @@ import { runSchedule } from './history.ts'
 
 const SCHEDULES = 1_500
 
-describe('state that a group keeps, at length', function () {
+describe('replicated state, in long runs', function () {
   this.timeout(600_000)
   for (const size of [2, 3, 4, 5])
     it(`E7: is linearizable in a group of ${size}`, async () => {

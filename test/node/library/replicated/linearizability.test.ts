@@ -5,8 +5,8 @@ import type { Defect } from './world.ts'
 
 const SCHEDULES = 30
 
-describe('state that a group keeps', () => {
-  it('E7: is linearizable while members are killed, cut off, emptied and restored from older copies', async () => {
+describe('replicated state', () => {
+  it('E7: is linearizable while members are killed, disconnected, wiped and restored from older copies', async () => {
     let calls = 0
     for (let seed = 1; seed <= SCHEDULES; seed++) {
       const outcome = await runSchedule(seed)
@@ -17,7 +17,7 @@ describe('state that a group keeps', () => {
   })
 
   for (const defect of ['a member votes before it filled itself', 'a read asks one member'] satisfies Defect[])
-    it(`E6, E7: the check finds it if ${defect}`, async () => {
+    it(`E6, E7: the test detects a violation if ${defect}`, async () => {
       for (let seed = 1; seed <= SCHEDULES * 4; seed++)
         if ((await runSchedule(seed, { defect })).wrong !== undefined) return
       assert.fail('not found')

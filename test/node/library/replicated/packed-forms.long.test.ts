@@ -79,7 +79,7 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
   })
 
   for (const forms of [1, 2])
-    it(`E10: a hand-written rollback to a class with ${forms} forms packs, and callers of the undone version keep their fields`, async () => {
+    it(`E10: a hand-written rollback to a class with ${forms} forms can be packed, and callers of the undone version keep their fields`, async () => {
       await release(0, null)
       if (forms === 2) await release(1, 'from: (euros) => euros, to: (euros) => euros')
       const version = forms + 1
@@ -103,7 +103,7 @@ export default defineUpgrade({ version: ${version + 1}, description: 'back', rep
       assert.equal(await node.call(version + 1, 'get', 'a'), 2)
     })
 
-  it('E10: a different form after a rollback does not read the values of the undone form, whose callers keep them', async () => {
+  it('E10: a different form after a rollback ignores the values of the undone form, and callers of the undone form keep them', async () => {
     await begin()
     await undo()
     assert.equal((await release(1, zoned(1000))).length, 1)
@@ -115,7 +115,7 @@ export default defineUpgrade({ version: ${version + 1}, description: 'back', rep
     assert.deepEqual([await node.call(1, 'get', 'a'), await node.call(3, 'get', 'a')], [4, 4])
   })
 
-  it('E10: values that an earlier release stored in three forms are read by every version', async () => {
+  it('E10: every version can read values that an earlier release stored in three forms', async () => {
     releasedPack = (await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')).pack
     await begin()
     await release(2, 'from: (order, last) => ({ order, note: last?.note ?? null }), to: ({ order }) => order')
@@ -130,7 +130,7 @@ export default defineUpgrade({ version: ${version + 1}, description: 'back', rep
     assert.deepEqual(await node.call(4, 'get', 'b'), [{ ...noted, order: { price: 600, zone: 'stalls' } }])
   })
 
-  it('E10: a version that comes again finds its fields, and so do the versions after it', async () => {
+  it('E10: a reintroduced version gets its fields back, and so do the versions after it', async () => {
     await begin()
     await undo()
     await node.call(3, 'put', 'a', 3)

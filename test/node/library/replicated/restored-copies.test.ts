@@ -32,7 +32,7 @@ async function copiedGroup(): Promise<{ world: World; copies: MemoryCells[] }> {
 }
 
 describe('restored copies of a replicated group', () => {
-  it('E13: two that are restored while the third one is away do not vote on what they have', async () => {
+  it('E13: two members that are restored while the third is down do not vote', async () => {
     for (const isTrusted of [false, true]) {
       const { world, copies } = await copiedGroup()
       const [first, second, third] = world.nodes as [Node, Node, Node]
@@ -53,7 +53,7 @@ describe('restored copies of a replicated group', () => {
     }
   })
 
-  it('E13: one that is restored is filled by the others, and has the newest values', async () => {
+  it('E13: a restored member recovers the latest values from the others', async () => {
     const { world, copies } = await copiedGroup()
     const [first] = world.nodes as [Node]
     first.kill()
@@ -64,7 +64,7 @@ describe('restored copies of a replicated group', () => {
     assert.equal(await world.run(first.values!.read('k')), 'newest')
   })
 
-  it('E13: a whole group votes on the sum of its copies, whatever their age', async () => {
+  it('E13: a fully restored group votes on the union of its backups, regardless of their age', async () => {
     const { world, copies } = await copiedGroup()
     for (const [at, node] of world.nodes.entries()) {
       node.kill()
@@ -86,7 +86,7 @@ describe('restored copies of a replicated group', () => {
     assert.equal(await world.run(world.nodes[1]!.values!.read('k')), 'after')
   })
 
-  it('E13: a member without a copy is filled by the others, if these are a majority', async () => {
+  it('E13: a member without a backup recovers from the others if they form a majority', async () => {
     const { world, copies } = await copiedGroup()
     const [first, second, third] = world.nodes as [Node, Node, Node]
     for (const node of world.nodes) node.kill()
@@ -101,7 +101,7 @@ describe('restored copies of a replicated group', () => {
     assert.equal(await world.run(third.values!.read('k')), '1')
   })
 
-  it('E13: a group that has not begun begins as such', () => {
+  it('E13: a restored group that was never founded starts as a new group', () => {
     const world = new World(1, 2)
     const [one, other] = world.nodes as [Node, Node]
     assert.equal(merge(one.cells, [other.cells]), 0)

@@ -78,7 +78,7 @@ class Editor extends OldEditor {
     this.keep('undone', '')
   }
 }
-/** Undoes twelve letters of the longest text only. */
+/** A faulty editor that limits its undo history to twelve letters. */
 class ForgetfulEditor extends Editor {
   override type(one: string) {
     super.type(one)

@@ -107,7 +107,7 @@ class PoliteLibrary extends OldLibrary {
   }
 }
 
-// Tickets that are random texts; a TF numbers its work.
+// A queue of random ticket strings; the TF numbers them.
 interface Queue {
   readonly tickets: readonly string[]
 }
