@@ -5,7 +5,15 @@ import { judge, type Observers, observersOf, someOf } from './judge.ts'
 import { type Side, smallCalls } from './model.ts'
 import { inOrder, shortened } from './shorten.ts'
 import type { Domain, Specification } from './specification.ts'
-import { type CallStep, type CheckSetup, callStep, isPossible, placesOf, type Step, type Violation } from './steps.ts'
+import {
+  argumentPositions,
+  type CallStep,
+  type CheckSetup,
+  callStep,
+  isPossible,
+  type Step,
+  type Violation
+} from './steps.ts'
 
 /** Generates histories by inserting events, such as the upgrade or a crash, into a sequence of calls in every possible way. */
 export type Weave = (calls: readonly CallStep[], setup: CheckSetup, alike?: number) => Weaving
@@ -288,7 +296,7 @@ export function mutatorSequences(spec: Specification, length: number): Generator
 
 /** Generates all sequences of a given length. Sequences that differ only by swapping interchangeable values are generated once. */
 function* sequences(spec: Specification, calls: readonly CallStep[], length: number): Generator<CallStep[]> {
-  const places = new Map(calls.map((call) => [call, placesOf(spec, call).filter(([domain]) => domain.alike)]))
+  const places = new Map(calls.map((call) => [call, argumentPositions(spec, call).filter(([domain]) => domain.alike)]))
   const used = new Map<Domain<any>, number>()
   const sequence: CallStep[] = []
   function* extend(): Generator<CallStep[]> {

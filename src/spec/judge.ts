@@ -27,16 +27,16 @@ import {
 } from './model.ts'
 import { matchNames, type Names, OpaqueTexts, renamed, translate } from './opaque.ts'
 import { LostCall } from './other-classes.ts'
-import { IN_GROUP, remedyOf } from './remedies.ts'
+import { IN_GROUP, suggestRemedy } from './remedies.ts'
 import { makesUp, type Specification } from './specification.ts'
 import { type Hooks, type Member, NeedsDirectory, type Subject } from './stage.ts'
 import {
   type Answer,
   answerKey,
-  answerOf,
   type CallStep,
   type CheckSetup,
   callStep,
+  callSubject,
   callsOf,
   formatCall,
   isElapse,
@@ -389,7 +389,7 @@ class Run {
   }
 
   #answer({ real }: PreparedCall): Promise<Answer> {
-    const answer = answerOf(this.#subjectOf(real), this.#setup, real)
+    const answer = callSubject(this.#subjectOf(real), this.#setup, real)
     const answered = this.#answered
     if (answered === undefined) return answer
     return answer.then((got) => ('value' in got ? { value: answered.named(got.value, real.side) } : got))
@@ -452,7 +452,7 @@ class Run {
 
   #violation(step: CallStep, outcome: Outcome, got: Answer): Violation {
     const steps = this.lines.map((line) => line.step)
-    const remedy = remedyOf(this.#setup, steps, step, outcome, got)
+    const remedy = suggestRemedy(this.#setup, steps, step, outcome, got)
     const names = this.#worlds[0]!.names
     const expected = 'throws' in outcome ? `an exception: ${outcome.throws}` : translate(outcomeKey(outcome), names)
     const called = formatCall(this.#setup, step)

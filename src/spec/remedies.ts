@@ -28,7 +28,7 @@ export const IN_GROUP =
   'a single peer responds correctly, but the group does not. Members share only the values that "change" stores, and convert them with "static form" instead of a migration. Every member must also serve the version in "calls", which is used for voting. If members are allowed to respond differently, write inGroup: false'
 
 /** Returns a suggestion for a violation, if there is one. @param steps the history, which ends with `call` */
-export function remedyOf(
+export function suggestRemedy(
   setup: CheckSetup,
   steps: readonly Step[],
   call: CallStep,

@@ -5,7 +5,15 @@ import type { Value } from '../versions/author-api.ts'
 import { judge } from './judge.ts'
 import { type Call, methodOf } from './model.ts'
 import type { Domain } from './specification.ts'
-import { type CallStep, type CheckSetup, callStep, isPossible, placesOf, type Step, type Violation } from './steps.ts'
+import {
+  argumentPositions,
+  type CallStep,
+  type CheckSetup,
+  callStep,
+  isPossible,
+  type Step,
+  type Violation
+} from './steps.ts'
 
 /** Histories up to this length are shrunk one step at a time. For longer histories, whole chunks of steps are removed first. */
 const MAX_SINGLY = 16
@@ -97,7 +105,7 @@ class Shortener {
     for (let at = 0; at < this.best.lines.length; at++) {
       const { step } = this.best.lines[at]!
       if (step.do !== 'call') continue
-      for (const [place, [domain, index]] of placesOf(this.#setup.spec, step).entries()) {
+      for (const [place, [domain, index]] of argumentPositions(this.#setup.spec, step).entries()) {
         if (index >= 0) continue
         for (const value of domain.small) {
           const simpler = callStep({ ...step, args: step.args.with(place, value as Value) })
@@ -133,7 +141,7 @@ export const shortened = (setup: CheckSetup, violation: Violation): Promise<Viol
 export async function inOrder(setup: CheckSetup, violation: Violation): Promise<Violation> {
   const renamed = new Map<Domain<any>, Map<unknown, unknown>>()
   const inCall = (call: Call): Call => {
-    const args = placesOf(setup.spec, call).map(([domain, index], at) => {
+    const args = argumentPositions(setup.spec, call).map(([domain, index], at) => {
       if (!domain.alike || index < 0) return call.args[at]
       const names = getOrInsert(renamed, domain, () => new Map())
       return getOrInsert(names, index, () => domain.small[names.size]) as Value

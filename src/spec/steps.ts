@@ -86,7 +86,7 @@ export const callStep = (call: Call): CallStep => ({ do: 'call', ...call })
 export const versionOf = ({ from, to }: Pick<CheckSetup, 'from' | 'to'>, side: Side): number =>
   side === 'old' ? from : to
 
-export async function answerOf(subject: Pick<Subject, 'call'>, setup: CheckSetup, call: Call): Promise<Answer> {
+export async function callSubject(subject: Pick<Subject, 'call'>, setup: CheckSetup, call: Call): Promise<Answer> {
   try {
     return { value: await subject.call(versionOf(setup, call.side), call.method, call.args) }
   } catch (error) {
@@ -137,7 +137,7 @@ export function callsOf(step: Step): Call[] {
 }
 
 /** Returns each argument's domain, and the argument's index among that domain's small values, or -1 if it is not one of them. */
-export function placesOf(spec: Specification, call: Call): [Domain<any>, number][] {
+export function argumentPositions(spec: Specification, call: Call): [Domain<any>, number][] {
   const domains = methodOf(spec, call).args as Domain<any>[]
   return domains.map((domain, at) => [domain, domain.small.indexOf(call.args[at])])
 }

@@ -8,7 +8,7 @@ import type { Interface } from '../upgrade/manifest.ts'
 import type { KeyValueStore, Value } from './author-api.ts'
 import { asCallError } from './execution.ts'
 import { Link, type LinkInit } from './link.ts'
-import { CallContext, currentContext, type Operation, operationOf, runInContext } from './nested-calls.ts'
+import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 
 /** A call to the remote delegate. The host looks up the target node and object by the `run` number. */
@@ -93,7 +93,7 @@ export class CallerSideLinks {
         `${link.title}.${method} is not concurrent and the caller holds an object's lock`
       )
     const run: Run = { number, sent: false, breach: undefined }
-    const operation = operationOf(callId, leftMs)
+    const operation = newOperation(callId, leftMs)
     this.#runs.set(operation, run)
     try {
       const value = await this.#execute(link, method, args, operation, held)

@@ -11,7 +11,7 @@ import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
 import { Link, type LinkInit } from './link.ts'
-import { CallContext, currentContext, type Operation, operationOf, runInContext } from './nested-calls.ts'
+import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 import { type Hold, ObjectLock } from './object-lock.ts'
 import { checkPlacement } from './placement.ts'
@@ -126,7 +126,7 @@ export class Chain {
     if (this.#failure !== null) throw this.#failure
     for (const link of this.#links) {
       if (link.fault !== null) continue
-      const frame = new CallContext(link, operationOf(), 'look', false, true)
+      const frame = new CallContext(link, newOperation(), 'look', false, true)
       try {
         await runInContext(frame, () => link.instance!.health?.())
       } catch (error) {
@@ -196,7 +196,7 @@ export class Chain {
   /** Like `call`, but returns the result synchronously if the method is synchronous and there is no commit to wait for. */
   answer(call: ChainCall): Promise<Value> | Value {
     if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
-    return this.#track(operationOf(call.callId, call.leftMs, call.method), (operation) =>
+    return this.#track(newOperation(call.callId, call.leftMs, call.method), (operation) =>
       this.#enter(
         this.#findLink(call.version),
         call.method,
@@ -247,7 +247,7 @@ export class Chain {
     if (!started || this.#failure !== null) return
     const { store } = this.#components
     store.begin()
-    for (const link of [...this.#links].reverse()) await this.#stopLink(link, { ...operationOf(), stage: 'running' })
+    for (const link of [...this.#links].reverse()) await this.#stopLink(link, { ...newOperation(), stage: 'running' })
     await this.#flush()
     store.commit()
   }
@@ -290,7 +290,7 @@ export class Chain {
    * treat it like a call.
    */
   async #setUp(code: (operation: Operation) => Promise<void>): Promise<void> {
-    await this.#track(operationOf(), (operation) =>
+    await this.#track(newOperation(), (operation) =>
       this.#withLock('exclusive', { operation, held: false }, () => {
         operation.stage = 'running'
         return code(operation)
@@ -503,7 +503,7 @@ export class Chain {
       return this.#enter(link, method, args, { operation: frame.operation, held: frame.held, origin: null })
     }
     if (this.#phase !== 'serving') throw this.#refusal()
-    return this.#track(operationOf(), (operation) =>
+    return this.#track(newOperation(), (operation) =>
       this.#enter(link, method, args, { operation, held: false, origin: null })
     )
   }

@@ -37,7 +37,7 @@ interface CodeOwner {
   readonly title: string
 }
 
-export function operationOf(callId?: string, leftMs = () => Number.POSITIVE_INFINITY, method?: string): Operation {
+export function newOperation(callId?: string, leftMs = () => Number.POSITIVE_INFINITY, method?: string): Operation {
   return { callId, method, leftMs, outward: 0, depth: 0, stage: 'waiting', cut: false }
 }
 

@@ -46,7 +46,7 @@ export function isAbandonedPromise(value: unknown): boolean {
 const MAX_TEXT = 200
 
 /** Formats a value for a message, truncating it if necessary. */
-export function textOf(value: unknown): string {
+export function formatValue(value: unknown): string {
   const text = JSON.stringify(value, (_, one) => (typeof one === 'bigint' ? `${one}n` : one)) ?? String(value)
   return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text
 }

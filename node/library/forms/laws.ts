@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { asynchronous, isAsync } from '../conversions/author-functions.ts'
-import { textOf } from '../conversions/plain-value.ts'
+import { formatValue } from '../conversions/plain-value.ts'
 import { Conversion, type StateForm } from './form.ts'
 
 export interface FormReport {
@@ -56,7 +56,7 @@ class Laws {
       const again = this.#from(key, back, value)
       if (differs(again, value))
         this.#reportBroken(
-          `from(to(n), n) must be n, but for n = ${textOf(value)} it is ${textOf(again)}; "from" must restore from "last" whatever "to" drops or changes`
+          `from(to(n), n) must be n, but for n = ${formatValue(value)} it is ${formatValue(again)}; "from" must restore from "last" whatever "to" drops or changes`
         )
     }
     for (const [at, [key, value]] of older.entries()) {
@@ -64,14 +64,14 @@ class Laws {
       const back = next === undefined ? undefined : this.#to(key, next)
       if (back !== undefined && !isDeepStrictEqual(back, value) && this.report.changed.length < MAX_REPORTED)
         this.report.changed.push(
-          `'${this.#name}': ${textOf(value)} becomes ${textOf(next)}, which converts back to ${textOf(back)}`
+          `'${this.#name}': ${formatValue(value)} becomes ${formatValue(next)}, which converts back to ${formatValue(back)}`
         )
       for (const [other] of older.slice(0, at + 1).entries()) {
         const last = made[other]![1]
         const updated = last === undefined ? undefined : this.#from(key, value, last)
         if (differs(updated, next))
           this.#reportBroken(
-            `from(v, from(u)) must be from(v), but for v = ${textOf(value)} it is ${textOf(updated)} instead of ${textOf(next)}; "from" may take from "last" only what the older version cannot represent`
+            `from(v, from(u)) must be from(v), but for v = ${formatValue(value)} it is ${formatValue(updated)} instead of ${formatValue(next)}; "from" may take from "last" only what the older version cannot represent`
           )
       }
     }
@@ -92,7 +92,7 @@ class Laws {
     } catch (error) {
       const message = errorMessage(error)
       const isBad = error instanceof Error && error.name === 'BadConversion'
-      this.#reportBroken(isBad ? message : `"${which}" throws for ${textOf(value)}: ${message}`)
+      this.#reportBroken(isBad ? message : `"${which}" throws for ${formatValue(value)}: ${message}`)
       return undefined
     }
   }

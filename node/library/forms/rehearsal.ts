@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { KeyValueStore, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { checkedConversion } from '../conversions/author-functions.ts'
-import { textOf } from '../conversions/plain-value.ts'
+import { formatValue } from '../conversions/plain-value.ts'
 import type { Form as ReplicatedForm } from '../replicated/form.ts'
 import { type FormedEntry, valueIn } from '../replicated/formed-entry.ts'
 import { filesIn } from './adapter-state.ts'
@@ -103,7 +103,7 @@ function roundTrip({ from, to }: Trial, key: string, value: Value): Value {
   try {
     const next = from(key, value)
     const again = from(key, to(key, next), next)
-    if (!isDeepStrictEqual(again, next)) throw new BrokenLaw(textOf(next), textOf(again))
+    if (!isDeepStrictEqual(again, next)) throw new BrokenLaw(formatValue(next), formatValue(again))
     return to(key, next, value)
   } catch (cause) {
     const message = `the entry ${key}: ${errorMessage(cause)}`
@@ -132,7 +132,7 @@ export function rehearsalOf(Newer: AnyClass, Older: AnyClass): TransformFunction
         tried.entries += 1
         if (isDeepStrictEqual(back, value)) continue
         tried.changed += 1
-        tried.example ??= `${key}: ${textOf(value)} comes back as ${textOf(back)}`
+        tried.example ??= `${key}: ${formatValue(value)} comes back as ${formatValue(back)}`
       }
     }
     next.state.put(REHEARSED, found as unknown as Value)

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
-import { fromJson, resultToJson, textOf } from './json-values.ts'
+import { decodeBody, fromJson, resultToJson } from './json-values.ts'
 
 export const MAX_BODY_BYTES = 8 * 1024 * 1024
 const CBOR = 'application/cbor'
@@ -137,7 +137,7 @@ function parseArguments(headers: IncomingHttpHeaders, body: Uint8Array, cbor?: C
   let args: unknown
   if (cbor !== undefined && headers['content-type']?.toLowerCase().startsWith(CBOR) === true) args = cbor.decode(body)
   else {
-    const text = textOf(body, headers['content-type'])
+    const text = decodeBody(body, headers['content-type'])
     try {
       args = fromJson(text)
     } catch (cause) {

@@ -118,7 +118,7 @@ const shortened = (source: string): string => (source.length > 40 ? `${source.sl
  * Decodes a body using the charset in its content type, or UTF-8 by default.
  * @throws Refusal Malformed if the bytes are not valid in that charset
  */
-export function textOf(body: Uint8Array, contentType = ''): string {
+export function decodeBody(body: Uint8Array, contentType = ''): string {
   const charset = /;[\t ]*charset=[\t ]*"?([^\s";]+)/i.exec(contentType)?.[1] ?? 'utf-8'
   try {
     return new TextDecoder(charset, { fatal: true }).decode(body)

@@ -19,7 +19,7 @@ import { probePort } from '../../os/listening-ports.ts'
 import { hostVariables } from './host-variables.ts'
 import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
-import { fromJson, textOf, toJson } from './json-values.ts'
+import { decodeBody, fromJson, toJson } from './json-values.ts'
 import { OutgoingCalls } from './outgoing-calls.ts'
 import { type Ending, endBy, hasOwnNetwork, ProgramProcess } from './process.ts'
 import type { ReusedConnections } from './reused-connections.ts'
@@ -284,7 +284,7 @@ async function exitWithProgram({ code, killer, reason }: Ending): Promise<void> 
 function parseResult(method: string, { status, type, body }: ProgramResponse): Value {
   if (status >= 200 && status < 300) {
     if (body.length === 0) return undefined
-    const text = withMethodName(method, () => textOf(body, type))
+    const text = withMethodName(method, () => decodeBody(body, type))
     try {
       return withMethodName(method, () => fromJson(text))
     } catch (cause) {

@@ -2,7 +2,7 @@
  * Identifies the forms of replicated classes (SPEC E10). `pack` uses this module to read a class's forms, and to assign each
  * form the key under which its values are stored.
  */
-import { type Form, keyOf, lineageOf } from './form.ts'
+import { type Form, formKey, lineageOf } from './form.ts'
 
 /** Marks classes that store values under form keys. Code packed by earlier releases uses form numbers instead. */
 export const USES_FORM_KEYS = Symbol.for('upstart-peer/replicated/uses-form-keys')
@@ -38,7 +38,7 @@ export function replicatedFactsOf(Class: WithForm): ReplicatedFacts | undefined 
   if (typeof form?.number !== 'number' || !Object.hasOwn(Object(methods), 'replicaVote')) return undefined
   const usesKeys = USES_FORM_KEYS in Class
   const forms = lineageOf(form).map((one) => ({
-    key: usesKeys ? keyOf(one) : String(one.number),
+    key: usesKeys ? formKey(one) : String(one.number),
     since: one.older?.since,
     code: one.older === undefined ? '' : `${one.older.from}\n${one.older.to}`
   }))
@@ -54,7 +54,7 @@ export function withFormKeys<Class extends WithForm>(Class: Class, keys: readonl
   if (!(USES_FORM_KEYS in Object(Class))) return Class
   const keyed = (form: Form): Form => ({
     ...form,
-    key: keys[form.number - 1] ?? keyOf(form),
+    key: keys[form.number - 1] ?? formKey(form),
     ...(form.older === undefined ? {} : { older: { ...form.older, form: keyed(form.older.form) } })
   })
   return Object.defineProperty(Class, 'form', { value: keyed(Class.form!), configurable: true, writable: true })

@@ -33,7 +33,7 @@ export function nextForm<State, Older>(older: Form<Older>, change: FormChange<St
   return { number: older.number + 1, older: { form: older, ...change } }
 }
 
-export const keyOf = ({ key, number }: Form): string => key ?? String(number)
+export const formKey = ({ key, number }: Form): string => key ?? String(number)
 
 /** Returns a form and all its predecessors, oldest first. */
 export const lineageOf = (form: Form): Form[] => [...(form.older === undefined ? [] : lineageOf(form.older.form)), form]

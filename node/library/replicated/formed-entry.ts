@@ -13,7 +13,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { checkedConversion, published } from '../conversions/author-functions.ts'
 import type { Entry } from './acceptor.ts'
 import type { Ballot } from './ballot.ts'
-import { type Form, keyOf, lineageOf } from './form.ts'
+import { type Form, formKey, lineageOf } from './form.ts'
 import { thinned } from './passed-values.ts'
 
 interface Slot {
@@ -66,13 +66,13 @@ function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }
  * form cannot read the entry.
  */
 function replayHistory(entry: FormedEntry, form: Form): Value[] | undefined {
-  const slot = entry.forms[keyOf(form)]
+  const slot = entry.forms[formKey(form)]
   if (slot?.stamp === entry.stamp) return [slot.value]
   const older = form.older && replayHistory(entry, form.older.form)
   if (older === undefined) return undefined
   if (slot === undefined) return [converted(form, 'from', older.at(-1))]
   const history = [slot.value]
-  const missed = missedBy(slot, keyOf(form.older!.form), older, entry)
+  const missed = missedBy(slot, formKey(form.older!.form), older, entry)
   for (const [at, value] of missed.entries())
     try {
       history.push(converted(form, 'from', value, history.at(-1)))
@@ -102,9 +102,9 @@ export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | u
 
 /** Builds the slots for a form and for all earlier forms. */
 function buildSlots(value: Value, stamp: Ballot, form: Form): Slots {
-  if (form.older === undefined) return { [keyOf(form)]: { stamp, value } }
-  const slot = { stamp, value, older: keyOf(form.older.form) }
-  return { [keyOf(form)]: slot, ...buildEarlierSlots(converted(form, 'to', value), stamp, form.older.form) }
+  if (form.older === undefined) return { [formKey(form)]: { stamp, value } }
+  const slot = { stamp, value, older: formKey(form.older.form) }
+  return { [formKey(form)]: slot, ...buildEarlierSlots(converted(form, 'to', value), stamp, form.older.form) }
 }
 
 /**
@@ -115,7 +115,7 @@ function buildEarlierSlots(value: Value, stamp: Ballot, form: Form): Slots {
   try {
     return buildSlots(value, stamp, form)
   } catch (error) {
-    return { [keyOf(form)]: { stamp, value, older: keyOf(form.older!.form), failure: String(error).slice(0, 300) } }
+    return { [formKey(form)]: { stamp, value, older: formKey(form.older!.form), failure: String(error).slice(0, 300) } }
   }
 }
 
@@ -123,7 +123,7 @@ function buildEarlierSlots(value: Value, stamp: Ballot, form: Form): Slots {
 export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: FormedEntry | null): Slots {
   const written = buildSlots(value, stamp, form)
   if (found === null || value === undefined) return written
-  const lineage = new Map(lineageOf(form).map((one) => [keyOf(one), one]))
+  const lineage = new Map(lineageOf(form).map((one) => [formKey(one), one]))
   const slots: Slots = {}
   for (const [key, slot] of Object.entries(found.forms)) {
     if (lineage.has(key) || slot.value === undefined) continue
@@ -142,8 +142,8 @@ export function slotsAfter(value: Value, stamp: Ballot, form: Form, found: Forme
  */
 export function withAllForms<E extends FormedEntry>(entry: E, form: Form): E {
   if (form.number <= 2 || entry.forms['1'] !== undefined) return entry
-  const oldest = lineageOf(form).find((one) => entry.forms[keyOf(one)]?.stamp === entry.stamp)
-  const slot = oldest && entry.forms[keyOf(oldest)]
+  const oldest = lineageOf(form).find((one) => entry.forms[formKey(one)]?.stamp === entry.stamp)
+  const slot = oldest && entry.forms[formKey(oldest)]
   if (slot === undefined || slot.failure !== undefined) return entry
   return { ...entry, forms: { ...entry.forms, ...buildEarlierSlots(slot.value, entry.stamp, oldest!) } }
 }

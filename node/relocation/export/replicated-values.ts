@@ -12,7 +12,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import type { Owner } from '../../files/owner-rights.ts'
-import { type Form, keyOf } from '../../library/replicated/form.ts'
+import { type Form, formKey } from '../../library/replicated/form.ts'
 import { type FormedEntry, valueIn } from '../../library/replicated/formed-entry.ts'
 
 const BOUND_MS = 300_000
@@ -70,7 +70,7 @@ async function respond(): Promise<void> {
       return { failure: errorMessage(error) }
     }
   })
-  writeFileSync(RESPONSE, serialize({ form: form && keyOf(form), values } satisfies Response))
+  writeFileSync(RESPONSE, serialize({ form: form && formKey(form), values } satisfies Response))
 }
 
 if (process.argv[1] === import.meta.filename) {

@@ -60,7 +60,7 @@ const afterUpgrade = (spec: Specification, old: Get, next: Get, before: readonly
   judge(setupOf({ spec, old: answering(old), next: answering(next), past: 'subtype' }), [...before, UPGRADE, getOld])
 
 describe('remedies (SPEC Q6)', () => {
-  const remedyOf = async (model: Get, code: Get, stated = {}) => {
+  const suggestRemedy = async (model: Get, code: Get, stated = {}) => {
     const found = await afterUpgrade(specOf(model, stated), model, code)
     assert.ok(found !== undefined)
     return found.remedy ?? 'none'
@@ -77,7 +77,7 @@ describe('remedies (SPEC Q6)', () => {
   for (const [what, model, code, remedy, stated] of cases)
     it(what, async () =>
       assert.match(
-        await remedyOf(
+        await suggestRemedy(
           () => model,
           () => code,
           stated

@@ -1,6 +1,6 @@
 /** SPEC Y4: which values are preserved between languages, and which are rejected. */
 import assert from 'node:assert/strict'
-import { fromJson, textOf, toJson } from '../../../../node/library/program/json-values.ts'
+import { decodeBody, fromJson, toJson } from '../../../../node/library/program/json-values.ts'
 import type { Value } from '../../../../src/index.ts'
 
 describe('JSON of plain values', () => {
@@ -42,12 +42,12 @@ describe('JSON of plain values', () => {
 
   it('Y4 a body is decoded with its declared charset, or as UTF-8 if it declares none', () => {
     const latin = new Uint8Array([0xe4])
-    assert.equal(textOf(latin, 'application/json; charset="ISO-8859-1"'), 'ä')
-    assert.throws(() => textOf(latin), {
+    assert.equal(decodeBody(latin, 'application/json; charset="ISO-8859-1"'), 'ä')
+    assert.throws(() => decodeBody(latin), {
       name: 'Malformed',
       problem: /utf-8/,
       fix: /charset/
     })
-    assert.throws(() => textOf(latin, 'text/plain; charset=klingon'), { name: 'Malformed', message: /klingon/ })
+    assert.throws(() => decodeBody(latin, 'text/plain; charset=klingon'), { name: 'Malformed', message: /klingon/ })
   })
 })

@@ -78,7 +78,7 @@ class Editor extends OldEditor {
     this.keep('undone', '')
   }
 }
-/** A faulty editor that limits its undo history to twelve letters. */
+/** A faulty editor that cannot undo more than twelve letters back from its longest text. */
 class ForgetfulEditor extends Editor {
   override type(one: string) {
     super.type(one)
