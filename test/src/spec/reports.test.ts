@@ -95,7 +95,7 @@ describe('remedies (SPEC Q6)', () => {
     class Calling extends answering((last) => last) {
       static calls = { Prices: 1 }
       override get(): any {
-        return this.context.call('Prices', 'price', [])
+        return (this.context as any).call('Prices', 'price', [])
       }
     }
     const found = await judge(setupOf({ spec: specOf((last) => last), old: Calling, next: Calling }), [getOld])
