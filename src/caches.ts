@@ -17,6 +17,23 @@ export function setAsNewest<K, V>(map: OrderedMap<K, V>, key: K, value: V, maxSi
   setBounded(map, key, value, maxSize)
 }
 
+interface Cache<Key, Value> {
+  get(key: Key): Value | undefined
+  set(key: Key, value: Value): unknown
+}
+
+/**
+ * Returns the value that a Map or WeakMap has for a key. If it has none, the value is computed and stored first. This stands in for
+ * `Map.prototype.getOrInsertComputed`, which Node 24 does not have.
+ */
+export function getOrInsert<Key, Value>(cache: Cache<Key, Value>, key: Key, compute: () => NoInfer<Value>): Value {
+  const known = cache.get(key)
+  if (known !== undefined) return known
+  const value = compute()
+  cache.set(key, value)
+  return value
+}
+
 /** Caches the results of `compute` by the identity of its argument, which must be immutable. A result lives as long as its argument. */
 export function memoize<K extends object, V extends object>(compute: (key: K) => V): (key: K) => V {
   const results = new WeakMap<K, V>()
@@ -27,4 +44,16 @@ export function memoize<K extends object, V extends object>(compute: (key: K) =>
     results.set(key, result)
     return result
   }
+}
+
+/** Returns the promise for `key`, and calls `start` if there is none. A rejected promise is forgotten, so the next call retries. */
+export function cached<K, V>(promises: Map<K, Promise<V>>, key: K, start: (key: K) => Promise<V>): Promise<V> {
+  const known = promises.get(key)
+  if (known !== undefined) return known
+  const started = start(key).catch((error: unknown) => {
+    promises.delete(key)
+    throw error
+  })
+  promises.set(key, started)
+  return started
 }

@@ -10,7 +10,7 @@
 
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import { cached } from '../../src/cached-promise.ts'
+import { cached } from '../../src/caches.ts'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'

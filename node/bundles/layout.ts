@@ -7,7 +7,7 @@ import { constants, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
-import { setNewest } from '../../src/bounded-map.ts'
+import { setAsNewest } from '../../src/caches.ts'
 import { errorCode, isSystemError } from '../../src/error-codes.ts'
 import { pathSchema } from '../../src/names.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'
@@ -83,7 +83,7 @@ function decodeLayout(text: string): Part[] {
 function partsOf(root: string, bundle: string): readonly Part[] {
   const file = join(root, layoutName(bundle))
   const parts = known.get(file) ?? decodeLayout(readFileSync(file, 'utf8'))
-  setNewest(known, file, parts, MAX_KNOWN)
+  setAsNewest(known, file, parts, MAX_KNOWN)
   return parts
 }
 

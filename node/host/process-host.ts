@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
-import { cached } from '../../src/cached-promise.ts'
+import { cached } from '../../src/caches.ts'
 import { CallError } from '../../src/errors.ts'
 import { type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'

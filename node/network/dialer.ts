@@ -5,7 +5,7 @@
  */
 import type { Connection, MultiaddrConnection } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
-import { setNewest } from '../../src/bounded-map.ts'
+import { setAsNewest } from '../../src/caches.ts'
 
 /** The delay between the starts of two attempts. It is short enough to try eight addresses within a second. */
 const STAGGER_MS = 125
@@ -79,7 +79,7 @@ export class Dialer {
     const ordered = [...addresses.filter(isLast), ...addresses.filter((address) => !isLast(address))]
     const dial = new PeerDial(ordered, this.#dial, (address) => {
       this.#dials.delete(peer)
-      if (address !== undefined) setNewest(this.#worked, peer, address.toString(), MAX_REMEMBERED)
+      if (address !== undefined) setAsNewest(this.#worked, peer, address.toString(), MAX_REMEMBERED)
     })
     for (const address of ordered) this.#attempts.set(address, dial)
     this.#dials.set(peer, dial)

@@ -13,7 +13,7 @@ import {
   TopicValidatorResult
 } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, Libp2pEvents, PeerId, TypedEventTarget } from '@libp2p/interface'
-import { setNewest } from '../../src/bounded-map.ts'
+import { setAsNewest } from '../../src/caches.ts'
 import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
 import { type Gossip, type GossipEvents, type GossipTopic, protocolOf, type Verdict } from './wire.ts'
@@ -225,7 +225,7 @@ export class GossipsubGossip implements Gossip {
   /** Gossipsub drops messages while no peer is subscribed, so messages are queued here until a peer subscribes. */
   publish(topic: GossipTopic, bytes: Uint8Array): void {
     const id = createHash('sha256').update(topic).update(bytes).digest('hex')
-    setNewest(this.#outbox, id, { topic, bytes }, MAX_OUTBOX)
+    setAsNewest(this.#outbox, id, { topic, bytes }, MAX_OUTBOX)
     this.#publishOutbox()
   }
 

@@ -8,7 +8,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { cached } from '../../src/cached-promise.ts'
+import { cached } from '../../src/caches.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
 import {
   FAILURE_STATUSES,

@@ -1,6 +1,6 @@
 /** Generates arguments for methods that have no specification (SPEC Q40). */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import type { Generator } from '../prng.ts'
 import type { Value } from '../versions/author-api.ts'
 import { type Field, isRecord, misfitOf, type ValueType } from './value-types.ts'

@@ -5,7 +5,7 @@
  * - No call returns a result that depends on an undetermined part of a state.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { keyOf } from './deep-equality.ts'
 import { isSameState } from './default-shadows.ts'
 import { differInCalls, differInType } from './equivalence.ts'

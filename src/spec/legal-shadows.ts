@@ -1,6 +1,6 @@
 /** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type (SPEC Q3). */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { differInType } from './equivalence.ts'
 import { type Call, effectOf, MAX_COMBINATIONS, methodOf, modelled, type Side, smallCalls, stateKey } from './model.ts'
 import { type Domain, mutatorsOf, type Specification, type TypeModel } from './specification.ts'

@@ -1,6 +1,6 @@
 /** An in-memory store for chains. Like the real store, it supports nested savepoints, and a crash discards uncommitted writes. */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import type { KeyValueStore, Value } from '../versions/author-api.ts'
 import { compareKeys, startOfListing } from '../versions/key-order.ts'
 import type { ChainStore } from '../versions/state-store.ts'

@@ -2,8 +2,9 @@
  * Evaluates the specification's model of a node (SPEC Q2). The model is a pair of states, one of the old type and one of the
  * new type. Each mutator changes both states. The pair determines a call's result and whether the call is refused.
  */
+
+import { getOrInsert } from '../caches.ts'
 import { Refusal } from '../errors.ts'
-import { getOrInsert } from '../get-or-insert.ts'
 import type { Value } from '../versions/author-api.ts'
 import { answerKeyOf, argumentText, keyOf } from './deep-equality.ts'
 import { frozen, thawed } from './frozen.ts'

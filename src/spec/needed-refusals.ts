@@ -6,7 +6,7 @@
  * the transform function must produce. A refusal is needed if it prevents such a case. All other refusals can be dropped.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { isAlike } from './accepted-answers.ts'
 import { keyOf } from './deep-equality.ts'
 import { differInType } from './equivalence.ts'

@@ -4,7 +4,7 @@
  * matches those names one to one with the values that the code returns.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { keyOf } from './deep-equality.ts'
 import type { MadeUpForm } from './specification.ts'
 

@@ -4,7 +4,7 @@
  * all methods are equally likely.
  */
 import fc from 'fast-check'
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { Generator as Draws } from '../prng.ts'
 import type { Value } from '../versions/author-api.ts'
 import type { Coverage } from './coverage.ts'

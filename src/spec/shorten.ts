@@ -1,6 +1,6 @@
 /** Shrinks a failing history to as few steps, and as simple arguments, as possible (SPEC Q7). */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import type { Value } from '../versions/author-api.ts'
 import { judge } from './judge.ts'
 import { type Call, methodOf } from './model.ts'

@@ -4,7 +4,7 @@
  * specification.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { keyOf } from './deep-equality.ts'
 import { type Call, elapsed, expect, type Outcome, outcomeKey, type Pair, resolveArgs } from './model.ts'
 import { canonical } from './opaque.ts'

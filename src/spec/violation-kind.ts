@@ -3,7 +3,7 @@
  * version's type, whatever other callers did in between. Any other violation is a *sequence* violation.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import { isAccepted } from './accepted-answers.ts'
 import {
   effectOf,

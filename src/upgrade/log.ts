@@ -4,8 +4,9 @@
  *
  * If two entries have the same parent, both are kept, and the chain stops before them until a later entry replaces both.
  */
+
+import { getOrInsert } from '../caches.ts'
 import { Refusal } from '../errors.ts'
-import { getOrInsert } from '../get-or-insert.ts'
 import type { Entry } from './manifest.ts'
 import { checkReplacement } from './replacement.ts'
 import { Schema } from './version-schema.ts'

@@ -3,7 +3,7 @@
  * because code on the daemon's event loop must not import anything that hashes bundles.
  */
 
-import { getOrInsert } from '../get-or-insert.ts'
+import { getOrInsert } from '../caches.ts'
 import type { BundleTable } from './manifest.ts'
 
 /** Returns the offset and length of piece `index` within the bundle. */

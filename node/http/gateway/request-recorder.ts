@@ -6,7 +6,7 @@ import { createHmac, randomBytes } from 'node:crypto'
 import { chmodSync, createWriteStream, openSync, statSync, type WriteStream } from 'node:fs'
 import { brotliDecompressSync, gunzipSync, inflateSync, zstdDecompressSync } from 'node:zlib'
 import type { Logger } from 'pino'
-import { setNewest } from '../../../src/bounded-map.ts'
+import { setAsNewest } from '../../../src/caches.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { pairsIn, type RequestHead } from '../../http1/framing.ts'
@@ -160,7 +160,7 @@ export class RequestRecorder {
 
   #give(value: string, source: CredentialSource): void {
     // The newest response wins, and is evicted last.
-    setNewest(this.#given, value, source, MAX_GIVEN)
+    setAsNewest(this.#given, value, source, MAX_GIVEN)
   }
 }
 
