@@ -3,14 +3,16 @@
  * stored (SPEC D40). The core must not step in the meantime, because its state is ahead of the disk.
  *
  * Memory use stays bounded no matter how long the disk is full. Gossip is dropped, since anti-entropy resends it. Each report
- * replaces the previous report on the same subject. Events that complete an effect are always kept.
+ * replaces the previous report on the same subject, and call statistics are added up. Events that complete an effect are always
+ * kept.
  */
 import type { Batch } from '../../src/overlay/batch.ts'
 import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
+import { addSamples } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 
 const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
-const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'measured', 'readiness', 'addresses'])
+const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'readiness', 'addresses'])
 
 export class HeldBatch {
   readonly batch: Batch
@@ -33,8 +35,12 @@ export class HeldBatch {
     // The core never learns of a session that began and ended in the meantime.
     if (event.type === 'disconnected' && this.#events.delete(`connected ${event.peer}`)) return
     const key = subjectKey(event)
+    const earlier = this.#events.get(key)
     this.#events.delete(key)
-    this.#events.set(key, event)
+    this.#events.set(
+      key,
+      event.type === 'measured' && earlier?.type === 'measured' ? addWindows(earlier, event) : event
+    )
   }
 
   /** Returns the buffered events in order, to be passed to the core once the batch is stored. */
@@ -43,7 +49,14 @@ export class HeldBatch {
   }
 }
 
+type Measured = Extract<Event, { type: 'measured' }>
+
+function addWindows(earlier: Measured, later: Measured): Measured {
+  return { ...earlier, ...later, ...addSamples({ durations: [], ...earlier }, { durations: [], ...later }) }
+}
+
 function subjectKey(event: Event): unknown {
+  if (event.type === 'measured') return `measured ${event.object} ${event.attempt}`
   if (event.type === 'connected') return `connected ${event.peer}`
   if (event.type === 'load') return `load ${event.below}`
   if (!REPLACED.has(event.type)) return event
