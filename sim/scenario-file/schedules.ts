@@ -8,6 +8,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import * as combinators from '../../src/schedule/dsl.ts'
 import { type Schedule, scheduleSchema } from '../../src/schedule/schedule.ts'
+import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'
 import { describeIssue, FieldError, type FieldPath } from './issues.ts'
 import { show } from './quantities.ts'
 
@@ -165,6 +166,12 @@ export const scheduleOrName = z.unknown().transform((value, context): WrittenSch
     const when = conditionOf(whole['when'], inWhen)
     const constraints = list?.map((one, index) => limitOrConditionOf(one, ['constraints', index]))
     const parsed = scheduleSchema.parse({ when, constraints: constraints ?? [] }, { error: describeIssue })
+    const orders = conflictingOrders(parsed.when)
+    if (orders !== undefined)
+      throw new FieldError(
+        inWhen,
+        `peers would reject this schedule, because ${orders.join(' and ')} order the same peers differently; keep only one of the two`
+      )
     return { when: parsed.when, constraints: constraints === undefined ? undefined : parsed.constraints }
   } catch (error) {
     const path = error instanceof FieldError ? error.path : []

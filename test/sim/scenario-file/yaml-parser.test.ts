@@ -152,6 +152,11 @@ describe('sim/scenario-file', () => {
       'labels: { region: { a: 1 } }\ntopology: { kind: regions, shares: { a: 1 }, latency: { a: { a: 1ms } } }',
       /line 1, column 11: labels\.region: .*topology/
     ],
+    [
+      'a schedule that orders the peers in two ways',
+      'labels: { zone: { a: 1, b: 1 } }\nupgrades: [{ schedule: { all: [{ canary: { count: 1, soak: 1m } }, { domains: { by: zone, order: [a, b] } }] } }]',
+      /line 2, .*schedule: .*canaries .*domains of zone/
+    ],
     ['a bundle without its unit', 'upgrades: [{ bundle: 40 }]', /bundle: .*1 kB.*1 GiB/],
     ['a share above one in a list of forms', 'upgrades: [{ fails: 120% }]', /fails: .*5%/],
     ['two answers to one question', 'upgrades: [{ fails: 5%, broken: true }]', /broken: .*"fails"/],
