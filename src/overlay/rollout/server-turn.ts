@@ -131,7 +131,7 @@ export class ServerTurn {
     if (ok) return 'stop'
     this.#refusal =
       declined === true
-        ? { kind: 'beforeStop', sentence: `waits until it may stop: ${reason}`, until: now + NOT_YET_MS }
+        ? { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}`, until: now + NOT_YET_MS }
         : { kind: 'hook', sentence: `cannot stop, and keeps running: ${reason}`, until: now + BROKEN_MS }
     return 'wait'
   }
