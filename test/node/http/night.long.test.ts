@@ -143,7 +143,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     daemons.all.shift()
     const listen = ['--listen', first!.addresses[0]!.replace(/\/p2p\/.*/, ''), '--label', 'ring=erly']
     await daemons.spawn({ ...initOf('web-1', ...listen), bootstrap: [environment['UPSTART_PEER']!] })
-    await shows(/In progress\s+Peers with ring=erly\s+1 of 1 run it/)
+    await shows(/Done\s+Peers with ring=erly\s+1 of 1 run it/)
     await shows(/^All 6 peers run version 2\s+Nothing needs you/)
   })
 
@@ -163,6 +163,8 @@ describe('a night of incidents, handled with only the dashboard and the commands
         /^Cart 2 has a fault on 2 of the 6 peers that run it\s+1 thing needs you · web-[34] …\S+ (?:crashed \d+ times in a row|does not serve): it used \d+ MiB of memory/,
         /health by version[\s\S]+Version\s+2\s+Peers\s+6\s[\s\S]+Unhealthy peers\s+2\s/
       )
+      // A single crash ends with the restart. After five restarts on two peers, one of them stays unhealthy between its crashes.
+      await shows(/Restarts in the last day\s+(?:[5-9]|\d{2,})\s/)
       await alerts('UpstartVersionUnwell')
       const undo = await offered(/undo/)
       // After the rollback the class of version 2 still serves its own callers, with its leak (SPEC V16).
