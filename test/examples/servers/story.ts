@@ -79,7 +79,11 @@ export async function rollOutUnderFaults(site: Site, file: string, version: numb
     site.split(cut, false)
   }
   await Promise.all([site.upstart(['inject', file]), split()])
-  await site.until('the peer was killed at each step', () => site.killsLeft(leader).length === 0)
+  await site.until(
+    'the peer was killed at each step',
+    () => site.killsLeft(leader).length === 0,
+    () => ({ left: site.killsLeft(leader), commands: site.log(leader).flatMap(({ command }) => command ?? []) })
+  )
   await site.allRun(version)
   await assertNothingLost(site)
 }
