@@ -60,7 +60,7 @@ describe('a service on a copy of its data', function () {
       await writeFile(shelf.at('changed'), changed.map((line) => `${line}\n`).join(''))
       return await rehearse(' --requests changed')
     }
-    assert.match((await sent([])).text, /no requests, .* serves Shelf 1, Shelf 2; record/)
+    assert.match((await sent([])).text, /no requests, .* serves Shelf 1, Shelf 2\b.*--record-requests/)
     const others = lines.slice(0, 1).map((line) => line.replace('"class":"Shelf"', '"class":"Library"'))
     assert.match((await sent(others)).text, /would be sent: .* Library 1, .* serves Shelf 1/)
     const { code, object } = await sent(lines.filter((line) => line.includes('{{')))

@@ -40,7 +40,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
       const line = `init --server --pid ${child.pid} --unit ./toy.service --writes stored --json`
       const { notes, next } = JSON.parse(await toy.upstart(line))
       assert.match(notes.join('\n'), new RegExp(`port ${ports.join(', ')} .*localhost`))
-      assert.match(notes.join('\n'), /toy.conf names \S+stored/)
+      assert.match(notes.join('\n'), /toy.conf .* \S+stored/)
       assert.match(next.at(-1), /^upstart adopt Toyd .*stored=stored/)
     } finally {
       child.kill('SIGKILL')
@@ -69,8 +69,8 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     }
     await cluster.allRun(5)
     const parents = toy.parents(6)
-    assert.match(await toy.refused(`init --client lib ${parents}`), /Usage: Toy .*server/)
-    assert.match(await toy.refused(`init --undo ${toy.parents(3)}`), /Usage: Toy .*server/)
+    assert.match(await toy.refused(`init --client lib ${parents}`), /Usage: .*\bToy\b.*server/)
+    assert.match(await toy.refused(`init --undo ${toy.parents(3)}`), /Usage: .*\bToy\b.*server/)
     await toy.upstart('init --running')
     assert.match(readFileSync(at('v6/service/server.sh'), 'utf8'), /start 1 /)
     assert.deepEqual(findServer((await definitionOf(6)).classes[0]), { kind: 'server', leader: true })

@@ -74,7 +74,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     assert.match(await toy.upstart('sign 2.upgrade --key key-2'), /Toy .*server.*port \d+ to 1/)
     assert.match(await toy.upstart('inject 2.upgrade'), /Toy is a server/)
     await cluster.allRun(2)
-    assert.match(await toy.undo(), /must name Toy@3/)
+    assert.match(await toy.undo(), /note: .*Toy@3/)
     await cluster.allRun(3)
     await toy.ship(4)
     await cluster.allRun(4)
