@@ -108,6 +108,14 @@ describe('style', () => {
     assert.deepEqual(long, [])
   })
 
+  it('every source of the product begins with a comment that says what it is for', () => {
+    const bare = under('src', 'node', 'sim').filter(({ text }) => !/^(#!.*\n)?\/[*/]/.test(text))
+    assert.deepEqual(
+      bare.map(({ file }) => file),
+      []
+    )
+  })
+
   it('the linter bounds the length of functions', () => {
     const { linter } = JSON.parse(readFileSync(join(root, 'biome.json'), 'utf8'))
     assert.equal(linter.rules.complexity.noExcessiveLinesPerFunction.level, 'error')

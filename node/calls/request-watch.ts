@@ -2,6 +2,11 @@
  * Decides how an HTTP request is counted (SPEC Y25). Every code path that forwards requests uses this class, so all of them
  * count alike.
  *
+ * A request counts as failed if an adapter throws, if the response breaks off, if the request hangs, or if the response has a
+ * failure status. The failure statuses are 500 to 599, unless the version's `failureStatuses` replaces them (`src/http-method.ts`).
+ * A request hangs if the service is silent for 30 seconds, or if the client gives up after at least half a second of silence. A
+ * hang is treated as status 504.
+ *
  * A request is counted exactly once, as soon as its outcome is certain. Its duration is measured from the last byte of the
  * request to the head of the response, because everything else depends on the client's speed. All times come from
  * `performance.now`.

@@ -1,3 +1,7 @@
+/**
+ * Implements `finish` (SPEC X12). It gives up the ability to roll back a version of a server, after which every member runs its
+ * `finish` hook.
+ */
 import { Refusal } from '../../src/errors.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'

@@ -1,3 +1,7 @@
+/**
+ * Implements `upstart init --running` and `--parent` for servers (SPEC X14). The new version starts as a copy of the previous
+ * version's recipe and files.
+ */
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'

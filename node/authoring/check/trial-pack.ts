@@ -1,3 +1,4 @@
+/** Packs an upgrade with its rollback for `upstart check`, which has neither a root file nor keys. */
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'

@@ -1,3 +1,4 @@
+/** The adapters that `upstart dev` runs for callers of older versions (SPEC C34). */
 import { join } from 'node:path'
 import { chainLinks } from '../../daemon/chain-plan.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'

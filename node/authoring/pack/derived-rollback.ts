@@ -1,3 +1,8 @@
+/**
+ * Generates the modules of a rollback from its plan and the packed upgrade (SPEC U14). The rollback reuses the previous
+ * version's code exactly as peers have it, and swaps the roles of the upgrade's future and past simulation objects. For a class
+ * with a form, callers of the rollback and callers of the restored version share the same state.
+ */
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'

@@ -3,6 +3,11 @@
  * author has written it in the directory `undo` next to `upgrade.ts`. The rollback is stored in the bundle, so it is covered by
  * the signatures of the upgrade and is available on every peer.
  *
+ * A derived rollback contains the previous code exactly as peers have it, the reverse transform, and the upgrade's simulation
+ * objects with their roles swapped (`derived-rollback.ts`). A class with a form needs nothing from the author. Any other class
+ * needs a reverse transform if it converts its state, and a future simulation object unless it is a subtype or a plain service
+ * (`rollback-plan.ts`).
+ *
  * If the rollback cannot be derived, the upgrade is packed without a rollback and with a warning. An error in a rollback or a
  * reverse migration that the author has written makes packing fail.
  */

@@ -3,6 +3,9 @@
  * also stores the bundles for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or return after
  * downtime.
  *
+ * A peer needs the bundles of the newest upgrade, of the versions that it runs or will upgrade through, and of the simulation
+ * objects that it hosts or may need for its own calls (`needed-bundles.ts`).
+ *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
  * is full, unneeded bundles are deleted at once, followed by the bundles that are kept for other peers. A needed bundle is
  * never deleted.

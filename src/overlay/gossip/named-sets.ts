@@ -1,3 +1,4 @@
+/** Remembers which label-based sets of a schedule have ever had a member, so that a misspelt label blocks a roll-out (SPEC S47). */
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { newestStoredVersion } from '../protocol/snapshot.ts'
 

@@ -1,3 +1,4 @@
+/** Tracks the changed records that a peer still has to push to each of its neighbours (SPEC O4). */
 import { setAsNewest } from '../../caches.ts'
 import { SmallMap } from '../../small-map.ts'
 

@@ -5,6 +5,7 @@ import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
+import { ENTRY_FILES } from '../../../node/authoring/types/own-package.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { inProcess } from './in-process.ts'
 
@@ -42,11 +43,7 @@ describe('upstart check of the replicated classes that init generates', function
   it('all versions compile, even without the sources of the first version', async () => {
     await upstart('init elsewhere --parent v1.upgrade')
     const { compilerOptions } = JSON.parse(await readFile(join(ROOT, 'tsconfig.json'), 'utf8'))
-    const paths = {
-      'upstart-peer': [join(ROOT, 'src/index.ts')],
-      'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
-      'upstart-peer/replicated': [join(ROOT, 'node/library/replicated/index.ts')]
-    }
+    const paths = Object.fromEntries([...ENTRY_FILES].map(([name, file]) => [name, [file]]))
     const options = {
       ...compilerOptions,
       rootDir: '/',
