@@ -58,7 +58,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   NotCommitted: {
     meaning:
-      'A new version called a mutator of another object before its own upgrade was committed. The error also occurs if a member of a replicated class is asked for its vote before it has caught up. The other members respond in the meantime.',
+      'A new version called a mutator of another object before its own upgrade was committed. The error also occurs if a member of a replicated class is asked to vote before it has caught up; until it has, the other members respond.',
     retry: 'no',
     fix: 'Make the call later. `start()` and `health()` may only call observers.'
   },
@@ -91,7 +91,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     meaning:
       "An adapter on the caller's node made more than one call to its delegate. The first call may have been executed.",
     retry: 'no',
-    fix: 'Replace the upgrade with an upgrade that declares the method without `stateless`.'
+    fix: 'Replace the upgrade with one that declares the method without `stateless`.'
   },
   Forbidden: {
     meaning:
@@ -101,7 +101,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   Misplaced: {
     meaning:
-      'The called peer serves different versions than the calling peer assumed. This error occurs only between peers. The call was not executed.',
+      'The called peer does not serve the versions that the calling peer expected. This error occurs only between peers. The call was not executed.',
     retry: 'peers retry automatically',
     fix: 'No action is needed.'
   }
@@ -252,7 +252,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   StaleParent: {
     meaning: 'The upgrade does not follow the newest version, or the roster number is already in use.',
     retry: 'no',
-    fix: 'Create it again on top of the newest version, or with the next roster number. The message says which one to use.'
+    fix: 'Create it again on top of the newest version, or with the next roster number. The message gives the number to use.'
   },
   Fork: {
     meaning: 'Two valid upgrades follow the same version, so no peer installs either.',
@@ -267,7 +267,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   HostFailed: {
     meaning: 'A step that sets up or changes a host failed. The message quotes the output of that step.',
     retry: 'yes, after the cause is corrected',
-    fix: 'Correct the cause and run the same command again. It skips the steps that are complete.'
+    fix: 'Correct the cause and run the same command again. Steps that are already complete are skipped.'
   },
   NotAdmitted: {
     meaning: 'The ticket does not admit the peer or client to the private fleet in this role.',
@@ -281,7 +281,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   },
   UnsafePath: {
     meaning:
-      'A path in the bundle is absolute, has `..`, is a symlink or hard link, or collides with another path on some file systems.',
+      'A path in the bundle is absolute, contains `..`, is a symlink or hard link, or collides with another path on some file systems.',
     retry: 'no',
     fix: 'Rename the file, and pack again.'
   },
@@ -302,17 +302,17 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Sign a new statement, and find out who else has the key.'
   },
   DamagedStore: {
-    meaning: 'The data directory is damaged or incomplete. It was not changed.',
+    meaning: 'The data directory is damaged or incomplete. It has been left unchanged.',
     retry: 'no',
-    fix: 'Restore a backup. If the other members of its group have the state, you can instead start the peer without data.'
+    fix: 'Restore a backup. Alternatively, start the peer without data if the other members of its group have the state.'
   },
   DiskFailure: {
     meaning: 'The disk could not be read or written. Its data may be intact.',
     retry: 'yes, when the disk works',
-    fix: 'Check the disk in the system log, and copy the data before you replace it.'
+    fix: 'Check the system log for disk errors, and copy the data before you replace the disk.'
   },
   NewerFormat: {
-    meaning: 'A newer release wrote the data. It was not changed.',
+    meaning: 'The data was written by a newer release, and has been left unchanged.',
     retry: 'no',
     fix: 'Use that release, or a newer one.'
   },
@@ -332,9 +332,9 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Stop the other peer, or use another directory.'
   },
   NoSpace: {
-    meaning: 'The disk is full, or bundles use their whole quota. The old version keeps serving.',
+    meaning: 'The disk is full, or the bundle quota is used up. The old version keeps serving.',
     retry: 'peers retry automatically, within a minute',
-    fix: 'Free space on the disk that the message names, or raise `--bundle-quota`.'
+    fix: 'Free up space on the disk that the message names, or raise `--bundle-quota`.'
   },
   Quarantined: {
     meaning: 'The upgrade needs the state of a future adapter that missed calls.',
@@ -344,10 +344,10 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',
     retry: 'no',
-    fix: 'Run the command in the message to see the shortest history that fails.'
+    fix: 'Run the command given in the message to see the shortest history that fails.'
   },
   StillNeeded: {
-    meaning: 'A peer or a class of the fleet still needs the version.',
+    meaning: 'A peer or a class in the fleet still needs the version.',
     retry: 'yes, when `upstart status` shows that the version is unused',
     fix: 'Wait, or pass `--force`.'
   },

@@ -33,7 +33,7 @@ export const labelsSchema = z
   .record(z.string().max(64), z.string().max(64))
   .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels`)
 
-export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id must be 8 to 64 letters and digits')
+export const peerIdSchema = z.string().regex(/^[A-Za-z0-9]{8,64}$/, 'a peer id must be 8 to 64 letters or digits')
 export const groupSchema = z
   .string()
   .regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group name must be 1 to 64 letters, digits, _ . or -')

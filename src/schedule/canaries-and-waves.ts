@@ -87,7 +87,7 @@ export function firstWave(first: Share, panel: Pick<Panel, 'judged'>): Panel['ju
 function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, settledMs: number | undefined): Verdict {
   if (settledMs !== undefined && settledMs >= SETTLE_MS) return { go: true, progress }
   const leftMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
-  const when = leftMs === undefined ? 'when it has a neighbour' : `at ${formatTime(now + leftMs)}`
+  const when = leftMs === undefined ? 'once this peer has a neighbour' : `at ${formatTime(now + leftMs)}`
   const wave = kind === 'canary' ? 'is chosen as a canary' : 'is chosen for the first wave'
   const sentence = `${wave}; the upgrade starts ${when}, unless a peer that it does not know yet takes its place`
   return { ...wait(kind, progress, sentence, leftMs), unsure: true }

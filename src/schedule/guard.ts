@@ -182,7 +182,7 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
     !isHealthy || (recent !== undefined && recent.failed > 0 && !exceedsLimits(now, recent, limits))
   const fail = `${percentOf(now)} of ${Math.round(now.calls)} calls to ${evidence.of} fail`
   if (before === undefined)
-    return halt('no-baseline', `${fail}, and too few earlier calls are known to compare with`, examples, spares)
+    return halt('no-baseline', `${fail}, and there are too few earlier calls for a comparison`, examples, spares)
   const finding = `${fail}, compared with ${percentOf(before)} ${when}`
   const suffering = peersWithErrors(evidence.behind ?? [], now, before, limits)
   if (suffering.length === 0) return halt('errors', finding, examples, spares)
@@ -254,7 +254,10 @@ function tooSlow({ upgraded = [], behind = [] }: Evidence, limits: Slower): Halt
   if (slow.length === 0 || 2 * slow.length < compared.length) return undefined
   const examples = slow.map(({ peer, recent, baseline }) => {
     const limitMs = Math.round(latencyLimitMs(baseline!.p99Ms!, limits))
-    return { peer, reason: `p99 ${recent.p99Ms} ms, ${baseline!.p99Ms} ms before the upgrade (limit ${limitMs} ms)` }
+    return {
+      peer,
+      reason: `p99 ${recent.p99Ms} ms, up from ${baseline!.p99Ms} ms before the upgrade (limit ${limitMs} ms)`
+    }
   })
   const isAsSlow = ({ p99Ms }: Figures): boolean =>
     p99Ms !== undefined && slow.some(({ recent }) => recent.p99FloorMs! <= latencyLimitMs(p99Ms, limits))

@@ -93,7 +93,7 @@ function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep
         condition.success
       )
     case 'afterClass':
-      return cohorts([`peers of ${condition.class}, at its version ${condition.version}`], 0, condition.success)
+      return cohorts([`peers of ${condition.class}, once they run version ${condition.version}`], 0, condition.success)
     default:
       return [{ kind, text: conditionText(condition, classes), cohort: null, soakMs: 0 }]
   }
@@ -176,14 +176,14 @@ function constraintText(constraint: Constraint): string {
     case 'rolling': {
       const { unavailable, minimumAlive } = constraint
       const alive = minimumAlive === undefined ? '' : ` while ${minimumAlive} others serve`
-      return `${unavailable} of each group at a time${alive}`
+      return `${unavailable} per group at a time${alive}`
     }
     case 'guard':
       return 'the guard halts the roll-out if the version fails'
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
     case 'server':
-      return `each member must become ready again${constraint.leader === true ? ', the leader last' : ''}`
+      return `each member must become ready again${constraint.leader === true ? ', and the leader goes last' : ''}`
     case 'downgrade':
       return 'only where the server allows the downgrade'
     case 'unknown':

@@ -46,7 +46,7 @@ export function windowError({ cron, timezone }: WindowTimes): string | undefined
     return next === null ? `the cron expression "${cron}" matches no date; correct its day and month` : undefined
   } catch (error) {
     const why = (error as Error).message.replace(/^Cron\w+: /, '')
-    return `the cron expression "${cron}" is invalid: ${why}; write minute, hour, day, month and weekday, like "0 2 * * *"`
+    return `the cron expression "${cron}" is invalid: ${why}; specify the minute, hour, day, month and weekday, like "0 2 * * *"`
   }
 }
 

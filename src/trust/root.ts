@@ -49,7 +49,7 @@ const roleSchema = z
       .refine((ids) => new Set(ids).size === ids.length, 'a key is listed more than once'),
     threshold: z.int().min(1)
   })
-  .refine((role) => role.threshold <= role.keyids.length, 'the threshold is above the number of keys')
+  .refine((role) => role.threshold <= role.keyids.length, 'the threshold exceeds the number of keys')
 
 const rolesSchema = z
   .object({ root: roleSchema, targets: roleSchema, snapshot: roleSchema, timestamp: roleSchema, operator: roleSchema })
@@ -89,7 +89,7 @@ const rootSchema = z.strictObject({
     })
     .refine(
       (root) => Object.hasOwn(root.roles, 'admission') !== (root[OPEN_FIELD] === true),
-      `it must either have a role "admission" (private fleet) or "${OPEN_FIELD}": true (open fleet)`
+      `it must have either an "admission" role (private fleet) or "${OPEN_FIELD}": true (open fleet)`
     )
     .refine(
       (root) => Object.values(root.roles).every((role) => role.keyids.every((id) => Object.hasOwn(root.keys, id))),
@@ -201,7 +201,7 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
   const found = Object.keys(metadata.signatures).length
   const { threshold } = countSignatures(root, role, metadata)
   if (found === 0)
-    throw new Refusal('Unsigned', `${what}: it has no signature and needs ${threshold}`, {
+    throw new Refusal('Unsigned', `${what}: it has no signatures, but needs ${threshold}`, {
       fix: 'sign it with "upstart sign"'
     })
   try {
@@ -215,7 +215,7 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
 
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {
   const { present, threshold } = countSignatures(root, role, metadata)
-  const text = `${what}: it has ${present} of the ${threshold} signatures that the role "${role}" of root ${root.version} needs`
+  const text = `${what}: it has ${present} of the ${threshold} signatures that the role "${role}" requires in root ${root.version}`
   return new Refusal('UnderThreshold', text, { fix: 'have the other key holders sign it with "upstart sign"', cause })
 }
 

@@ -101,7 +101,8 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   const { signed } = shape
   const text = hashedText(signed)
   // All lone surrogates encode to the same UTF-8 bytes, so two different documents could get the same hash.
-  if (!text.isWellFormed()) throw new Refusal('Malformed', `${what}: a string in it is not well-formed Unicode`)
+  if (!text.isWellFormed())
+    throw new Refusal('Malformed', `${what}: it contains a string that is not well-formed Unicode`)
   const signatures = shape.signatures.toSorted(byKeyId)
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {

@@ -100,7 +100,7 @@ export function missingBundle(
     const { sha256 } = entry.manifest.bundle
     if (pieces.isReady(sha256)) continue
     const [held, all] = pieces.pieceCounts(sha256)
-    const trouble = pieces.isDiskFull(sha256) ? '; its disk is full: free space, or raise --bundle-quota' : ''
+    const trouble = pieces.isDiskFull(sha256) ? '; its disk is full: free up space, or raise --bundle-quota' : ''
     const sentAt = pieces.sendsAt(version)
     const hours = sentAt === undefined ? '' : `; upload hours begin at ${formatTime(sentAt)}`
     return `fetches the bundle of version ${version}: ${held} of ${all} pieces${trouble}${hours}`

@@ -85,7 +85,7 @@ export class ClockSkew {
     const skew = this.#skew(now, quorum)
     if (skew === undefined) return undefined
     const wrong = `${formatDuration(Math.abs(skew.ms))} ${skew.ms > 0 ? 'behind' : 'ahead of'}`
-    return `the clock of this peer is ${wrong} those of ${skew.neighbours} neighbours`
+    return `the clock of this peer is ${wrong} the clocks of ${skew.neighbours} neighbours`
   }
 
   /**
@@ -181,7 +181,9 @@ export class ClockSkew {
     this.#isReported = true
     const by = `${formatDuration(Math.round(Math.abs(aheadMs) / 60_000) * 60_000)} ${aheadMs > 0 ? 'forward' : 'back'}`
     const isSigned = this.hostTimeAt(now) < this.#context.signedAt
-    const cause = isSigned ? 'the new time is earlier than a known signature' : 'the clocks of its neighbours disagree'
+    const cause = isSigned
+      ? 'the new time is earlier than a known signature'
+      : "its neighbours' clocks disagree with the new time"
     const text = `the host's clock jumped ${by}, but this peer ignores the change because ${cause}; correct the host's clock`
     this.#context.outbox.alarm('ClockJumped', text)
   }

@@ -116,7 +116,7 @@ export class Ingest {
     if (this.#trust.expired(bytes, this.#context.unixTime())) {
       return new Refusal(
         'Expired',
-        `the entry of version ${entry.version}, or root ${this.#roots.head.version}, has expired`,
+        `either the entry for version ${entry.version} or root ${this.#roots.head.version} has expired`,
         { fix: 'sign it again with a later expiry, or create the next root with "upstart root rotate"' }
       )
     }
@@ -159,7 +159,7 @@ export class Ingest {
     if (fork.length > 0) {
       const branches = fork.map((one) => one.hash.slice(0, 12)).join(' and ')
       const text = `${on}the upgrade log forks into ${branches} at version ${fork[0]!.version}`
-      return new Refusal('StaleParent', text, { fix: 'pack an upgrade on one branch that replaces both entries' })
+      return new Refusal('StaleParent', text, { fix: 'on either branch, pack an upgrade that replaces both entries' })
     }
     const newest = `the newest entry is version ${head.version} (${head.hash.slice(0, 12)})`
     const fix =

@@ -125,7 +125,7 @@ export class Roots {
     if (next instanceof Refusal) return next
     const { root } = next
     if (next === this.#trust)
-      return `root ${root.version} (${root.hash.slice(0, 12)}) is the newest root on this peer, and the peer already knew the submitted root`
+      return `root ${root.version} (${root.hash.slice(0, 12)}) is still the newest root on this peer; the submitted root was already known`
     if (root.expires <= this.#context.unixTime() && root.version > this.#trust.root.version)
       return new Refusal('Expired', `root ${root.version} has expired`, { fix: 'create a root with a later expiry' })
     this.receive(bytes)

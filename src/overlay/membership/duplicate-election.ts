@@ -42,7 +42,7 @@ export interface DuplicateStatus {
 /** Describes the conflict in one sentence for operators. */
 export function describeDuplicates(addresses: readonly string[]): string {
   const where = addresses.length === 0 ? '' : `, at ${addresses.join(', ')}`
-  return `another process runs with this peer's identity${where}: neither process upgrades or takes part in permits until one of them exits`
+  return `another process runs with this peer's identity${where}: neither process will upgrade or grant permits until one of them exits`
 }
 
 export interface OwnProcessInit {

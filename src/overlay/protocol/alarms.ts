@@ -10,10 +10,11 @@ const OWN_ALARMS = {
   },
   UpgradePostponed: {
     meaning: 'The host cannot install the upgrade now, usually for lack of disk space. The old version keeps serving.',
-    fix: 'Free the resource that the alarm names. The peer retries every 30 seconds.'
+    fix: 'Free up the resource that the alarm names. The peer retries every 30 seconds.'
   },
   UpgradeInterrupted: {
-    meaning: 'Another program killed a step of an upgrade. The peer repeats the step from its unchanged inputs.',
+    meaning:
+      'Another program killed a step of an upgrade. The inputs of the step are unchanged, so the peer repeats it.',
     fix: 'No action is needed. If it happens again, find out what is killing processes on the host, such as a memory limit.'
   },
   StateKept: {
@@ -27,12 +28,12 @@ const OWN_ALARMS = {
   },
   SimulationFailed: {
     meaning:
-      'The adapter for a newer version did not start. Calls to that version fail on this peer until it has upgraded.',
+      'The adapter for a newer version did not start. Calls to that version fail here until this peer has upgraded.',
     fix: 'Fix the cause that the alarm names. Other peers serve these calls if their adapters started.'
   },
   SimulationWithheld: {
     meaning:
-      'The object is serving without the adapter for a newer version, because it kept crashing with that adapter or the fleet abandoned that version.',
+      'The object is serving without the adapter for a newer version, either because the object kept crashing with that adapter or because the fleet abandoned that version.',
     fix: 'Run `upstart retry VERSION --discard-future` to discard the state of the adapter and start it again.'
   },
   SimulationQuarantined: {
@@ -53,11 +54,11 @@ const OWN_ALARMS = {
   },
   StoreFailed: {
     meaning: 'A piece of a bundle could not be written. The peer fetches it again.',
-    fix: 'Check the disk of the host: `upstart doctor --data DIR`.'
+    fix: "Check the host's disk with `upstart doctor --data DIR`."
   },
   UnpackFailed: {
     meaning: 'A complete bundle could not be unpacked, so its upgrade is waiting.',
-    fix: 'Check the disk of the host: `upstart doctor --data DIR`.'
+    fix: "Check the host's disk with `upstart doctor --data DIR`."
   },
   RemoveFailed: {
     meaning: 'The bundle of a forgotten version could not be deleted. It is harmless, but uses disk space.',
@@ -72,17 +73,18 @@ const OWN_ALARMS = {
     fix: 'Have the holders of the root keys sign the next root with `upstart root rotate`.'
   },
   ClockJumped: {
-    meaning: 'The clock of the host jumped relative to those of other peers. The peer ignores the jump.',
+    meaning: "The host's clock jumped relative to the clocks of other peers. The peer ignores the jump.",
     fix: 'Correct the clock of the host.'
   },
   DuplicateIdentity: {
-    meaning: 'Another process runs with the identity of this peer. One of the two serves, and neither upgrades.',
+    meaning:
+      "Another process is running with this peer's identity. Only one of the two serves calls, and neither upgrades.",
     fix: 'Stop the duplicate process, move its data directory elsewhere, and start the process again. It then creates a new identity.'
   },
   Restored: {
     meaning:
-      'The data of this peer was restored from a backup. The alarm shows the time of the backup, and clears after a day.',
-    fix: 'No action is needed if you restored the backup. Writes since the backup are lost, unless another member of its group has them.'
+      "This peer's data was restored from a backup. The alarm shows the time of the backup, and clears after a day.",
+    fix: 'No action is needed if you restored the backup. Writes since the backup are lost, unless another member of the group has them.'
   }
 } as const satisfies Record<string, AlarmMeaning>
 

@@ -153,7 +153,7 @@ export function beginRollback(state: ObjectState, reason: string): ObjectState {
 export function fail(state: ObjectState, reason: string, retries: number): ObjectState {
   const next = state.phase.name === 'waiting' ? enter(state, { name: 'idle' }) : beginRollback(state, reason)
   if (!('entry' in state.phase))
-    throw new Error(`${state.object} has no upgrade that could fail in the phase ${state.phase.name}`)
+    throw new Error(`${state.object} has no upgrade to mark as failed in the phase ${state.phase.name}`)
   const { target, entry } = state.phase
   const others = state.failures.filter((one) => one.entry !== entry)
   const failures = [...others, { version: target, entry, reason, retries }].slice(-8)

@@ -120,8 +120,7 @@ export class AdoptedClasses {
         return this.#set(name, { ...failed, step: 'awaited' })
       }
       case 'begin-empty':
-        if (step !== 'awaited')
-          return `${name} already has the data of a service; use --undo to return the data to the service`
+        if (step !== 'awaited') return `${name} already has a service's data; use --undo to give it back`
         return this.#forget(name)
       case 'stop':
         return step === 'returned' ? undefined : this.#stop(name, object, discardFuture === true)

@@ -499,7 +499,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const stale = this.#futures.stale(target)
     if (stale > 0)
       return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
-    return this.host.isOtherBusy(this.state.object) ? 'another object of this node is upgrading' : undefined
+    return this.host.isOtherBusy(this.state.object) ? 'another object on this node is upgrading' : undefined
   }
 
   // ---- steps of an upgrade

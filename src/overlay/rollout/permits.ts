@@ -364,7 +364,7 @@ export function permitObstacle(state: PermitState, view: PermitView): string | u
     const before = view.roster(state.adopted - 1)
     const missing = before?.disputed === true ? missingAdopters(state, state.adopted, before, view) : []
     if (missing.length > 0) return describeMissing(before!, missing)
-    return `roster ${state.adopted} of group ${view.group} waits until a majority of roster ${state.active === 0 ? state.adopted - 1 : state.active} has adopted it`
+    return `roster ${state.adopted} of group ${view.group} cannot take effect until a majority of roster ${state.active === 0 ? state.adopted - 1 : state.active} has adopted it`
   }
   const roster = view.roster(state.askedUnder === 0 ? state.active : state.askedUnder)
   if (roster === undefined) return `roster ${state.askedUnder} of group ${view.group} is not known`

@@ -47,7 +47,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
     if (host.fellowMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
     const rule = isGivenUp
       ? `"upstart finish ${version}" has been run`
-      : `version ${version} can be undone only while the cluster is mixed`
+      : `version ${version} can be undone only while the cluster runs mixed versions`
     return `${rule}, and no member is known to run the older version`
   }
   return undefined

@@ -83,7 +83,7 @@ function adoptionTarget({ object }: ObjectState, { log, statements }: Knowledge)
   const target = adoptedVersion(log, object)
   const abort = target === undefined ? undefined : abortOf({ log, statements }, target.entry)
   if (target !== undefined && abort === undefined) return { target }
-  return { target: undefined, reason: `no version of ${object} reads the data of the service; replace version 1` }
+  return { target: undefined, reason: `no version of ${object} can read the service's data; replace version 1` }
 }
 
 /** Chooses the newest version that its schedule allows now, or else the newest version that is not aborted or failed (L1, S10). */
@@ -144,7 +144,7 @@ function nextTarget(state: ObjectState, held: { version: number; entry: string }
   if (way === undefined) {
     // The object runs an abandoned or disputed branch of a fork (T6). The entry that ended the fork may not cover that branch.
     const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
-    const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace it with a version that has one`
+    const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
   }
   const obstacle = obstacleTo(target, state, knowledge)

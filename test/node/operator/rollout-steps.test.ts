@@ -58,7 +58,7 @@ function shown(schedule: Schedule, { states = [], run = 0, waits = [], aborted =
 describe('the steps of a schedule (SPEC W13)', () => {
   it('list the cohorts in order with their other conditions, and then all other peers', () => {
     assert.deepEqual(textsOf(immediately(), [rolling({ by: 'group', unavailable: 1 })]), [
-      'all peers; 1 of each group at a time'
+      'all peers; 1 per group at a time'
     ])
     assert.deepEqual(textsOf(waves([0.01, 0.5, 1], { every: '1h' })), [
       'wave 1 of 3: up to 1% of the fleet',

@@ -46,7 +46,7 @@ describe('schedule/wave-guards (SPEC S50)', () => {
   it('if the waves can be bypassed, `pack` reports the blind spot', () => {
     for (const when of [deadline(growing, { after: '1d' }), any(immediately(), growing), not(growing)]) {
       assert.deepEqual(added(when), [])
-      assert.match(blindSpots({ when, constraints: [] }).join(), /\b64 of each wave/)
+      assert.match(blindSpots({ when, constraints: [] }).join(), /\b64 in their wave/)
     }
     assert.doesNotMatch(blindSpots(withWaveGuard({ when: growing, constraints: [] }, ['Cart'])).join(), /64/)
   })

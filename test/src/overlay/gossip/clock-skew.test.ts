@@ -17,7 +17,7 @@ function problems(...aheadMs: number[]): (string | undefined)[] {
 
 describe('the clock of a peer compared with the clocks of its neighbours (SPEC S27)', () => {
   it('a decision takes three neighbours, but two that agree are enough to warn an operator', () => {
-    const text = (count: number) => `the clock of this peer is 60m behind those of ${count} neighbours`
+    const text = (count: number) => `the clock of this peer is 60m behind the clocks of ${count} neighbours`
     assert.deepEqual(problems(HOUR_MS, HOUR_MS, HOUR_MS), [text(3), text(3)])
     assert.deepEqual(problems(HOUR_MS, HOUR_MS), [undefined, text(2)])
     assert.deepEqual(problems(HOUR_MS), [undefined, undefined])

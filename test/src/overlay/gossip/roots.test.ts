@@ -101,7 +101,7 @@ describe('roots between peers', () => {
     assert.match(fleet.driver(peer.id).submit('root', next(trust.root, [], 1000)), /^Expired/)
     assert.match(fleet.driver(peer.id).submit('root', new Uint8Array(10)), /^Malformed/)
     assert.match(fleet.driver(peer.id).submit('root', two), /^root 2/)
-    assert.match(fleet.driver(peer.id).submit('root', two), /^root 2 .* already knew/, 'once more is no harm')
+    assert.match(fleet.driver(peer.id).submit('root', two), /^root 2 .* already known/, 'once more is no harm')
   })
 
   it('O27: a broadcast that is signed under an unknown root causes no disconnect, and arrives together with the root', () => {

@@ -38,7 +38,7 @@ describe('the clock of a peer (SPEC S27)', () => {
   it('S27: the clock is doubted if it is more than five minutes from the median of at least three neighbours', () => {
     assert.equal(heard(6 * MINUTE, 6 * MINUTE).problem(NOW), undefined)
     const behind = heard(6 * MINUTE, 6 * MINUTE, 0)
-    assert.equal(behind.problem(NOW), 'the clock of this peer is 6m behind those of 3 neighbours')
+    assert.equal(behind.problem(NOW), 'the clock of this peer is 6m behind the clocks of 3 neighbours')
     assert.match(heard(-9 * MINUTE, -8 * MINUTE, -8 * MINUTE, 0).problem(NOW)!, / 8m ahead .* 4 /)
     assert.equal(heard(0, 0, 9 * MINUTE).problem(NOW), undefined)
     assert.equal(heard(5 * MINUTE, 5 * MINUTE, 5 * MINUTE).problem(NOW), undefined)
@@ -141,7 +141,7 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
     for (let minute = 1; minute <= 10; minute++)
       assert.equal(clock.tick(NOW + minute * MINUTE), NOW + (minute + 1) * MINUTE)
     assert.deepEqual(alarms(), [
-      "the host's clock jumped 60m forward, but this peer ignores the change because the clocks of its neighbours disagree; correct the host's clock"
+      "the host's clock jumped 60m forward, but this peer ignores the change because its neighbours' clocks disagree with the new time; correct the host's clock"
     ])
     const later = NOW + 11 * MINUTE
     for (const peer of ['peer-0', 'peer-1']) clock.onPeerTime(peer, later + 60 * MINUTE, later)
