@@ -205,7 +205,7 @@ export class Checkers implements MachineObserver {
     const from = before?.phase.name ?? 'idle'
     const to = after.phase.name
     if (!mayLead(from, to, after.current === null))
-      this.#illegal(machine, after, `its phase goes from ${from} to ${to}`)
+      this.#illegal(machine, after, `its phase changes from ${from} to ${to}`)
     if (before !== undefined && after.attempts < before.attempts)
       this.#illegal(machine, after, `its attempt counter fell from ${before.attempts} to ${after.attempts}`)
     if (from !== to && BEGINS.has(to)) this.#onUpgradeBegins(machine, after)
@@ -230,7 +230,7 @@ export class Checkers implements MachineObserver {
     const { name } = state.phase
     this.servers?.onCommit(machine, state.object, current)
     if (name !== 'activating')
-      this.#illegal(machine, state, `version ${current.version} is committed in the phase ${name}`)
+      this.#illegal(machine, state, `version ${current.version} is committed during the ${name} phase`)
     const skipped = this.#world.entries.slice(old ?? current.version - 1, current.version - 1)
     const replaced = this.#replacedOn(machine)
     if (skipped.some((entry) => !replaced.has(entry.hash)))
@@ -258,7 +258,7 @@ export class Checkers implements MachineObserver {
       this.violation(
         'M40',
         machine,
-        `it begins version ${state.phase.target}, although it knows that the upgrade log forks there`
+        `it starts upgrading to version ${state.phase.target}, although it knows that the upgrade log forks there`
       )
   }
 

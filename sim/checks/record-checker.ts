@@ -63,7 +63,7 @@ export class RecordChecker {
     const either = <Value>(key: string, holds: (value: Value) => boolean): boolean =>
       [now.get(key), before.get(key)].some((value) => value !== undefined && holds(value as Value))
     const report = (claim: string) =>
-      this.#violations.add('M42', machine, `its record claims ${claim}, but that is not on its disk`)
+      this.#violations.add('M42', machine, `its record claims ${claim}, but that claim is not stored on its disk`)
     if (!either<{ incarnation: number }>('peer', ({ incarnation }) => incarnation === record.incarnation))
       report(`incarnation ${record.incarnation}`)
     for (const { holder, attempt, own } of record.permit?.grants ?? []) {

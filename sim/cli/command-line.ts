@@ -126,7 +126,7 @@ function addResultOptions(program: Command): void {
   program
     .option(
       '--require <measure>',
-      'exit with 1 unless every run meets this condition, such as "served >= 99.9%" or "upgraded.max <= 4h"',
+      'exit with code 1 unless every run meets this condition, for example "served >= 99.9%" or "upgraded.max <= 4h"',
       append(parseRequirement),
       []
     )
@@ -174,7 +174,7 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .option('--sweep <field=a,b,c>', 'repeat all runs for each value of a field', append(swept), [])
     .option(
       '--compare <a,b>',
-      'repeat all runs for each schedule, given as a name from the scenario, an upgrade file, or a YAML file',
+      'repeat all runs for each schedule, which can be a name defined in the scenario, an upgrade file or a YAML file',
       commaSeparated
     )
     .option(
@@ -201,14 +201,14 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
   )
   program
     .command('merge')
-    .description('merge the results of shards, given as --json output or as the runs.jsonl files from --out')
+    .description('merge the results of shards from their --json output or the runs.jsonl files in --out')
     .argument('<file...>')
     .action(async (files: string[]) => {
       const fix = 'pass the output files of the shards'
       const runs = mergeRuns(await Promise.all(files.map(async (file) => ({ file, text: await readText(file, fix) }))))
       const missing = countMissing(runs)
       if (missing > 0)
-        streams.error(`upstart: ${missing} runs of this sweep are missing; rerun the shards that did not finish\n`)
+        streams.error(`upstart: ${missing} runs are missing from this sweep; rerun the shards that did not finish\n`)
       const options = program.opts<Options>()
       if (options.json) for (const { outcome } of runs) streams.out(`${JSON.stringify(outcome)}\n`)
       ended(await conclude(runs, options, { description: '', command }, streams))

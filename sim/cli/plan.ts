@@ -132,7 +132,7 @@ function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): str
   const rest = groupSize > 0 ? peers % groupSize : 0
   if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
     return []
-  const whole = `use --peers ${peers - rest} to get only complete groups`
+  const whole = `use --peers ${peers - rest} so that every group is complete`
   return [`the last group has only ${rest} of ${groupSize} members, so it is unavailable while it upgrades; ${whole}`]
 }
 
@@ -145,7 +145,7 @@ function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenari
   const [old, next] = [versions[0]!, versions[1]!]
   const model = `{ byLabel: [version, { ${next}: immediately, ${old}: { after: { delay: 1h } } }] }`
   return [
-    `the peers in the inventory run versions ${versions.join(', ')}, but simulated peers all start on the same version; to model this, add a first upgrade with the schedule ${model}`
+    `the peers in the inventory run versions ${versions.join(', ')}, but simulated peers all start on the same version; to model this, add an initial upgrade with the schedule ${model}`
   ]
 }
 
@@ -203,7 +203,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
   if (variants.length * seeds.length > MAX_RUNS)
     throw new Refusal(
       'Usage',
-      `${variants.length} variants with ${seeds.length} seeds exceed the limit of ${MAX_RUNS} runs`,
+      `${variants.length} variants with ${seeds.length} seeds each exceed the limit of ${MAX_RUNS} runs`,
       { fix: 'lower --seeds, or sweep fewer values' }
     )
   const flags = collectOverrides(options)

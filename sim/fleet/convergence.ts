@@ -228,7 +228,7 @@ export class Convergence {
     if (root.version > 1 && !machine.durable.has(rootKey(root))) return `does not know root ${root.version}`
     const objects = Object.entries(machine.objects)
     if (objects.length < scenario.lineages.length)
-      return `has only ${objects.length} objects, and knows the upgrade log up to version ${machine.knownVersion}`
+      return `has only ${objects.length} objects, and has the upgrade log up to version ${machine.knownVersion}`
     const target = this.#operator.lastVersion
     const isInformed = machine.knownVersion >= target
     const noReason = isInformed ? '' : `: it does not know version ${target}`

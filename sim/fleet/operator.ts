@@ -70,7 +70,7 @@ export class Operator {
   describeUnfinished(): string {
     const { actions } = this.#fleet.scenario
     const index = this.#progress.findIndex((one, at) => !one.isDone && actions[at]!.what !== 'forget')
-    if (index < 0) return 'the operator has done everything'
+    if (index < 0) return 'the operator has completed all actions'
     const { made, refusal } = this.#progress[index]!
     const { what, atMs } = actions[index]!
     const why =

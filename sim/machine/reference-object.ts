@@ -74,7 +74,7 @@ export function lost(
   if (held.own.size === 0 && acknowledged.own.size === 0) return undefined
   for (const version of listVersions(links)) {
     const [has, should] = [held.own.get(version) ?? 0, acknowledged.own.get(version) ?? 0]
-    if (has !== should) return `has ${has} of ${should} writes that were made at version ${version}`
+    if (has !== should) return `has ${has} of the ${should} writes that were made at version ${version}`
   }
   const dropped = acknowledged
     .above(links.version)

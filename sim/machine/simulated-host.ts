@@ -125,7 +125,7 @@ export class SimulatedHost {
     const open = hosted.open!
     const attempt = hosted.attempts.get(open.attempt)
     if (attempt === undefined) {
-      this.#context.violation('M14', `${object} serves from attempt ${open.attempt}, whose directory is deleted`)
+      this.#context.violation('M14', `${object} serves from attempt ${open.attempt}, whose directory has been deleted`)
       return false
     }
     const version = versionAt(open, workload.below(countVersions(open)))
@@ -328,7 +328,7 @@ export class SimulatedHost {
     if (directory === undefined || this.#context.committedAttempt(object) !== attempt)
       return this.#context.violation(
         'M78',
-        `the server of ${object} runs on attempt ${attempt}, which may be discarded`
+        `the server of ${object} runs on attempt ${attempt}, which could still be discarded`
       )
     directory.isSeen = true
     directory.contents.write(version)
@@ -463,7 +463,7 @@ export class SimulatedHost {
     const kept = hosted.attempts.get(keep)
     for (const attempt of hosted.attempts.keys()) if (attempt !== keep) hosted.attempts.delete(attempt)
     if (hosted.acknowledged.writes > 0 && (kept === undefined || !kept.complete))
-      return 'it deletes the only complete state'
+      return 'it deletes the only complete copy of the state'
     return hosted.open === null || hosted.open.attempt === keep ? undefined : `attempt ${hosted.open.attempt} is open`
   }
 

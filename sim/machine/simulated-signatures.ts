@@ -81,7 +81,7 @@ class SimulatedTrust implements Trusted {
     if (known === root) return this
     const before = this.roots[root.version - 2]
     if (before?.hash !== root.parent)
-      throw new Refusal('StaleParent', `root ${root.version} does not follow the root known before it`)
+      throw new Refusal('StaleParent', `root ${root.version} does not follow the previous known root`)
     if (known !== undefined) throw new Refusal('Fork', `two roots ${root.version}: ${known.hash} and ${root.hash}`)
     let next = this.#next.get(root)
     if (next === undefined) {

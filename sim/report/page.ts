@@ -78,7 +78,7 @@ export function renderReport(runs: readonly Run[], description: string, command:
     for (const plot of drawn) plots[`${prefix}${plot.name}`] = renderSvg(plot)
     const { variant, seed, peers, trace } = run.outcome
     const title = single.length > 1 ? formatVariant(variant) : 'The run'
-    const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; this is the median run among all seeds' : ''}.`
+    const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; this is the median run across all seeds' : ''}.`
     const answers = [formatResult(run.outcome), ...formatFindings(run.outcome)]
     const brief = `<p>${formatBriefing(run.outcome).slice(1).map(escapeXml).join('<br>')}</p>`
     const told = `<ul>${answers.map((line) => `<li>${escapeXml(line.trim())}</li>`).join('')}</ul>`

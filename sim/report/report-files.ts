@@ -60,7 +60,7 @@ export async function writeSweepPlot(
   checkSwept(summaries, measure)
   const plot = sweepPlot(summaries, measure)
   if (plot === undefined)
-    throw new Refusal('Usage', `--plot ${measure}: no run has this measure`, {
+    throw new Refusal('Usage', `--plot ${measure}: no run reports this measure`, {
       fix: 'choose a measure from the results table'
     })
   const name = `${plot.name}.svg`

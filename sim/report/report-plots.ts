@@ -115,7 +115,7 @@ function waiting(points: readonly Point[]): Plot {
   return {
     name: 'waiting',
     title: 'What peers wait for',
-    caption: 'Waiting peers, by the reason that their schedule gives.',
+    caption: 'The number of waiting peers, grouped by their reason for waiting.',
     x: simulated,
     y: { label: 'peers' },
     lines,
@@ -182,7 +182,7 @@ function perPeer({ sentBytes }: Curves): Plot {
     name: 'per-peer',
     title: 'Traffic per peer',
     caption:
-      'The bytes that each peer sent during the run, by percentile. A flat line means that the traffic is spread evenly.',
+      'The number of bytes that each peer sent during the run, by percentile. A flat line means that the traffic is spread evenly.',
     x: { label: 'percentile of peers', format: (value) => `${value}%` },
     y: { label: 'sent', format: formatBytes },
     lines: [{ name: 'sent', points: sentBytes.map((sent, share): XY => [share, sent]) }]

@@ -28,7 +28,7 @@ export function sweepPlot(summaries: readonly Summary[], measure: string): Plot 
   return {
     name: `swept-${measure}`,
     title: `${measure} over ${key}`,
-    caption: `Median of ${measure} over the runs with each value of ${key}.`,
+    caption: `Median of ${measure} across runs, for each value of ${key}.`,
     x: {
       label: key,
       ticks: values.map(place).sort((a, b) => a - b),

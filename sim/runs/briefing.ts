@@ -23,7 +23,7 @@ export function formatBriefing(outcome: Outcome): string[] {
   const reached =
     upgraded.peers === 0
       ? 'no peer upgrades'
-      : `half of the peers have it after ${formatElapsed(upgraded.p50)}, 95% after ${formatElapsed(upgraded.p95 ?? upgraded.max)}, the last after ${formatElapsed(upgraded.max)}${at(upgraded.max)}`
+      : `half of the peers have upgraded after ${formatElapsed(upgraded.p50)}, 95% after ${formatElapsed(upgraded.p95 ?? upgraded.max)}, the last after ${formatElapsed(upgraded.max)}${at(upgraded.max)}`
   const { served, longestOutageMs } = availability
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
   return [
@@ -41,7 +41,7 @@ export function formatBriefing(outcome: Outcome): string[] {
 function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}
   const back = failed === 0 ? '' : `, and it failed on ${failed.toLocaleString('en')}`
-  const reached = `${upgraded.peers.toLocaleString('en')} of ${formatCount(peers, 'peer')} run it${back}`
+  const reached = `${upgraded.peers.toLocaleString('en')} of ${formatCount(peers, 'peer')} run the new version${back}`
   if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} are blocked: ${halted.why}`
   if (gaveUp !== undefined) return `NOT FINISHED: ${reached} at the end of the simulation`
   return `${outcome ?? 'finished'}; ${reached}.`
@@ -58,7 +58,7 @@ function networkIn({ sites, messages, peers, cost }: Outcome): string {
 
 /** Describes the chance (1 − x)ⁿ that the first n peers miss a bug which affects a fraction x of all peers. */
 function rareFault(first: number | undefined): string {
-  if (first === undefined) return 'there are no canaries that could detect the bug early.'
+  if (first === undefined) return 'there are no canaries to detect the bug early.'
   const missed = Math.round((1 - RARE) ** first * 100)
   const who = first === 1 ? 'the first peer misses' : `the first ${formatCount(first, 'peer')} miss`
   return `${who} it with a probability of ${missed}%.`

@@ -67,7 +67,7 @@ export function mergeRuns(files: readonly { file: string; text: string }[]): Run
   for (const { outcome } of runs.values()) {
     const missing = NEEDED.find((name) => outcome[name] === undefined)
     if (missing !== undefined)
-      throw new Refusal('Malformed', `the run of seed ${outcome.seed} has no "${missing}"`, {
+      throw new Refusal('Malformed', `the result for seed ${outcome.seed} has no "${missing}" field`, {
         fix: 'run its shard again'
       })
   }

@@ -150,7 +150,7 @@ function describeVersions({ versions, changed }: Outcome): string[] {
   if (versions.length <= 2) return []
   const ran = versions
     .slice(1)
-    .map((one) => `version ${one.version} ran on ${one.ran} peers, ${one.skipped} skipped it`)
+    .map((one) => `version ${one.version} ran on ${one.ran} peers and was skipped by ${one.skipped}`)
   const often = Object.entries(changed).map(([times, count]) => `${count} ${TIMES[Number(times)] ?? `${times} times`}`)
   return [`  ${ran.join('; ')}; peers migrated: ${often.join(', ')}`]
 }
@@ -186,7 +186,7 @@ function describeSites({ sites }: Outcome): string[] {
   const from =
     source === undefined
       ? ''
-      : `the upgrade was injected at ${source.site}, which sent ${formatBytes(source.sentBytes)} to others${peakIn(source.peakSent)}; `
+      : `the upgrade was injected at ${source.site}, which sent ${formatBytes(source.sentBytes)} to other sites${peakIn(source.peakSent)}; `
   const { site, peakSent, peakReceived } = busiest
   const [rate, what, { atMs }] =
     peakSent.bytesPerSecond > peakReceived.bytesPerSecond
@@ -237,7 +237,7 @@ function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): stri
   const quiet = endedAtMs - gaveUp.progressMs
   const why =
     gaveUp.because === 'duration'
-      ? `the time limit of ${formatElapsed(endedAtMs)} was reached ${formatElapsed(quiet)} after the last progress`
+      ? `the time limit of ${formatElapsed(endedAtMs)} was reached ${formatElapsed(quiet)} after any peer last made progress`
       : `no peer made progress for ${formatElapsed(quiet)}`
   const longer = formatDuration(endedAtMs * 2).replace(' ', '')
   return [

@@ -203,7 +203,7 @@ function timesOf(document: Document): number[] {
     // In a formed fleet, version 1 was installed before the run.
     const before = index === 0 && startingOf(document) === 'formed' ? 0 : times[index]!
     if (at !== undefined && at < before) {
-      const text = `version ${index + 2} cannot be injected at ${formatDuration(at)}, because version ${index + 1} is only injected at ${formatDuration(before)}; use a later time`
+      const text = `version ${index + 2} cannot be injected at ${formatDuration(at)}, because version ${index + 1} is not injected until ${formatDuration(before)}; use a later time`
       throw new FieldError(['upgrades', index, 'at'], text)
     }
     times.push(at ?? Math.max(FIRST_UPGRADE_MS, before + (index === 0 ? INSTALLED_MS : BETWEEN_UPGRADES_MS)))
@@ -224,12 +224,12 @@ function upgradeAction(
   if (real?.version === 1)
     throw new FieldError(
       [...path, 'file'],
-      'this file installs version 1, which the fleet already runs; use the file of a later version'
+      'this file installs version 1, which the fleet already runs; use the upgrade file for a later version'
     )
   if (real?.classes.some((each) => findServer(each) !== undefined) === true)
     throw new FieldError(
       [...path, 'file'],
-      'a packed server cannot be simulated; describe it in a scenario with "servers", as the scenario "cluster" does'
+      'a packed server cannot be simulated; describe it in a scenario with "servers", as the "cluster" scenario does'
     )
   const { pieces, pieceBytes } = real ?? piecesOf(one.bundle ?? 1024 ** 2)
   const isRepair = one.replaces !== undefined
@@ -355,7 +355,7 @@ function listedRegions({ peers }: PeerList): Record<string, number> {
   for (const [index, { labels, name }] of peers.entries()) {
     const region = labels['region']
     if (region === undefined) {
-      const text = `the inventory has no region for ${name ?? `peer ${index + 1}`}; fill in the column "region" for every peer`
+      const text = `the inventory has no region for ${name ?? `peer ${index + 1}`}; fill in the "region" column for every peer`
       throw new FieldError(['topology'], text)
     }
     counts[region] = (counts[region] ?? 0) + 1
@@ -369,12 +369,12 @@ function sharesOf(
 ): Record<string, number> {
   const isListed = inventory?.labels.some((label) => label.toLowerCase() === 'region') === true
   if (isListed && written !== undefined)
-    throw new FieldError(['topology', 'shares'], 'the inventory already has a column "region"; remove this field')
+    throw new FieldError(['topology', 'shares'], 'the inventory already has a "region" column; remove this field')
   if (isListed) return listedRegions(inventory!)
   if (written !== undefined) return written
   throw new FieldError(
     ['topology'],
-    'the sizes of the regions are missing; add "shares", such as { eu: 60%, us: 40% }, or use an inventory with a column "region"'
+    'the sizes of the regions are missing; add "shares", such as { eu: 60%, us: 40% }, or use an inventory with a "region" column'
   )
 }
 
@@ -495,7 +495,7 @@ function checkLabels(
     for (const [label, value] of Object.entries(labels)) listed.set(label, (listed.get(label) ?? new Set()).add(value))
   for (const [label, found] of listed) {
     if (values.has(label))
-      throw new FieldError(['labels', label], `the inventory already has a column "${label}"; remove this field`)
+      throw new FieldError(['labels', label], `the inventory already has a column named "${label}"; remove this field`)
     values.set(label, [...found])
   }
   if (places !== null) {

@@ -70,7 +70,7 @@ function one(
 function signed(by: string | number, path: FieldPath): number {
   const found = /^\s*([+-]?)(\d+)\s*(ms|s|m|h)?\s*$/.exec(String(by))
   if (found === null)
-    throw new FieldError([...path, 'by'], `"${by}" is not a signed duration; write it like +10m or -30s`)
+    throw new FieldError([...path, 'by'], `"${by}" is not a signed duration; use a value such as +10m or -30s`)
   const ms =
     Number(found[2]) * { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }[(found[3] ?? 'ms') as 'ms' | 's' | 'm' | 'h']
   return found[1] === '-' ? -ms : ms

@@ -99,7 +99,7 @@ function withInventory(text: ScenarioText, document: Document, enclosed: Enclose
   if (sizes.size > 0 && groups?.size !== undefined)
     throw text.refusal(
       ['groups', 'size'],
-      'the inventory already has a column "group"; remove this field, or rename the column'
+      'the inventory already has a "group" column; remove this field, or rename the column'
     )
   if (peers === undefined) document.peers = list.peers.length
   if (sizes.size > 0 || groups?.size === undefined) document.groups.size = Math.max(0, ...sizes.values())
@@ -205,7 +205,7 @@ async function readRehearsal(path: string): Promise<RealRehearsal> {
   const parsed = rehearsalSchema.safeParse(parseJson(path, text, fix))
   if (!parsed.success) throw malformed(path, 'not the output of a rehearsal', fix)
   const { ok, objects } = parsed.data
-  if (!ok) throw malformed(path, 'this rehearsal failed', 'correct the upgrade and rehearse it again')
+  if (!ok) throw malformed(path, 'this rehearsal failed', 'fix the upgrade and rehearse it again')
   return {
     transformMs: Math.max(...objects.map((one) => one.transformMs)),
     proveMs: Math.max(...objects.map((one) => one.startMs))

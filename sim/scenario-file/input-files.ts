@@ -11,7 +11,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file',
   EISDIR: 'it is a directory',
   EEXIST: 'it is a file',
-  ENOTDIR: 'a part of this path is a file',
+  ENOTDIR: 'part of this path is a file, not a directory',
   EACCES: 'permission denied',
   EROFS: 'this disk is read-only',
   ENOSPC: 'the disk is full'

@@ -68,7 +68,7 @@ export function parseInventory(name: string, bytes: Uint8Array): PeerList {
   if (list.peers.length === 0) throw malformed(name, 'it lists no peers', 'add one row per peer')
   for (const [group, count] of groupSizes(list)) {
     if (count <= MAX_GROUP_MEMBERS) continue
-    const fix = 'a group is a set of replicas, so rename the column "group" if your groups are something else'
+    const fix = 'a group is a set of replicas, so rename the "group" column if it means something else'
     throw malformed(name, `group "${group}" has ${count} members, but the limit is ${MAX_GROUP_MEMBERS}`, fix)
   }
   return list
@@ -94,7 +94,11 @@ function parseRows(name: string, rows: TableRow[]): PeerList {
   checkTitles(name, rows[head]!.number, columns, body)
   const remark = body.findLast((row, index) => isRemark(filled(row), row, isWide ? body[index - 1] : undefined))
   if (remark !== undefined)
-    throw malformed(name, `row ${remark.number}: ${show(filled(remark)[0])} would count as a peer`, 'delete the row')
+    throw malformed(
+      name,
+      `row ${remark.number}: ${show(filled(remark)[0])} would be counted as a peer`,
+      'delete the row'
+    )
   const numbers = columns.filter(({ meaning }) => ['up', 'down', 'capacity'].includes(meaning))
   const sign = decimalSignOf(body.flatMap(({ cells }) => numbers.map(({ index }) => cells[index] ?? '')))
   const peers: ListedPeer[] = []
@@ -298,7 +302,7 @@ class RowReader {
     if (session !== null && session > dailyOnlineMs(times))
       throw this.#refusal(
         'session',
-        "the session is longer than the peer's online hours; leave the cell empty if the peer is online for all of them"
+        "the session is longer than the peer's online hours; leave the cell empty if the peer stays online the whole time"
       )
     return times
   }
@@ -351,12 +355,15 @@ class RowReader {
     if (digits === '')
       throw this.#refusal(
         meaning,
-        `${show(text)} is not a speed; write it like "50 Mbit/s", or leave the cell empty for no limit`
+        `${show(text)} is not a speed; enter a value such as "50 Mbit/s", or leave the cell empty for no limit`
       )
     const bytesPerMs = unit === '' ? column.unit : parseRateUnit(unit)
     if (bytesPerMs === undefined) {
       const wrong = unit === '' ? `${show(text)} has no unit` : `${show(unit)} is not a unit of speed`
-      throw this.#refusal(meaning, `${wrong}; write it like "50 Mbit/s", or name the column "${meaning} (Mbit/s)"`)
+      throw this.#refusal(
+        meaning,
+        `${wrong}; enter a value such as "50 Mbit/s", or name the column "${meaning} (Mbit/s)"`
+      )
     }
     const rate = this.#number(meaning, digits)! * bytesPerMs
     if (rate <= 0)

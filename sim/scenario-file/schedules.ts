@@ -63,7 +63,7 @@ function called(name: string, written: unknown, path: FieldPath): object {
   } catch (error) {
     if (error instanceof FieldError) throw error
     // A combinator throws a Refusal for an invalid value. Any other error means that an argument has the wrong type.
-    const text = error instanceof Refusal ? error.message : 'the arguments have the wrong form'
+    const text = error instanceof Refusal ? error.message : 'the arguments are not in the expected format'
     const fix = EXAMPLES[name] === undefined ? '' : `; write it like ${EXAMPLES[name]}`
     throw new FieldError(path, `${text.startsWith(name) ? text : `${name}: ${text}`}${fix}`)
   }
@@ -156,7 +156,10 @@ export const scheduleOrName = z.unknown().transform((value, context): WrittenSch
     const inWhen = whole === value ? ['when'] : []
     const unknown = Object.keys(whole).find((name) => name !== 'when' && name !== 'constraints')
     if (unknown !== undefined)
-      throw new FieldError([unknown], `there is no field "${unknown}" here; the valid fields are when, constraints`)
+      throw new FieldError(
+        [unknown],
+        `there is no field "${unknown}" here; the valid fields are "when" and "constraints"`
+      )
     const list = whole['constraints']
     if (list !== undefined && !Array.isArray(list))
       throw new FieldError(

@@ -373,7 +373,7 @@ const line = {
   price: price.optional()
 }
 
-const factor = z.number('expected a factor for "perSecond", such as 0.5').min(0).max(1000)
+const factor = z.number('expected a multiplier for "perSecond", such as 0.5').min(0).max(1000)
 
 const callsSchema = fields({
   /** The number of calls per second across the fleet. */
@@ -485,7 +485,7 @@ export const documentSchema = fields({
   late: fields({ share, at: duration }).optional(),
   /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction that never comes back. */
   churn: fields({
-    stay: duration.refine((ms) => ms > 0, 'the time online must be greater than 0'),
+    stay: duration.refine((ms) => ms > 0, 'the online time must be greater than 0'),
     away: duration.default(60_000),
     forever: share.default(0),
     from: duration.default(0),

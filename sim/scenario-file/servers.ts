@@ -9,7 +9,7 @@ export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers
   if (start === 'formed')
     throw new FieldError(
       ['start'],
-      'servers have to elect a leader first, so their fleet cannot start formed; use a duration such as 1s'
+      'servers have to elect a leader first, so the fleet cannot start as "formed"; use a duration such as 1s'
     )
   const { catchUp: catchUpMs, leaderMoves: leaderMovesMs, notYet } = servers
   return { servers: { catchUpMs, hooks: { notYet }, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
@@ -34,7 +34,7 @@ export function serverOf(
   if (downgrades && replaces === undefined)
     throw new FieldError(
       [...path, 'server', 'downgrades'],
-      'a downgrade needs "replaces"; set it to the version that is rolled back'
+      'a downgrade needs "replaces"; set it to the version that you want to roll back'
     )
   const recipe = { leader: true, beforeStop: true, finish, downgrades, migrates: transform !== undefined }
   return { server: { ...recipe, ...(undo && { undo }), ...(fault && { fault }) }, future: false, past: false }

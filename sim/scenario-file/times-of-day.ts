@@ -118,7 +118,11 @@ const SESSION = /^(.+?)\s+(?:a|per)\s+day$/
 export const onceADay = z.string().transform((text, context): OnlineTimes => {
   const ms = parseDuration(SESSION.exec(text.trim())?.[1] ?? '')
   if (ms !== undefined && ms > 0) return onlineTimes(undefined, undefined, undefined, ms)
-  context.issues.push({ code: 'custom', input: text, message: `${show(text)} is not a time like "20 minutes a day"` })
+  context.issues.push({
+    code: 'custom',
+    input: text,
+    message: `${show(text)} is not a session length like "20 minutes a day"`
+  })
   return z.NEVER
 })
 

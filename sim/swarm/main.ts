@@ -44,7 +44,12 @@ const program = new Command('scripts/swarm')
   .option('--jobs <n>', 'number of runs to execute in parallel', whole, 2)
   .option('--peers <n>', 'number of peers, rounded to whole groups (default: random)', whole)
   .option('--servers', 'turn the classes of each scenario into clusters of servers', false)
-  .option('--shrink <n>', 'maximum number of runs for shrinking a failing scenario, or 0 to skip shrinking', whole, 150)
+  .option(
+    '--shrink <n>',
+    'maximum number of runs to spend on shrinking a failing scenario, or 0 to skip shrinking',
+    whole,
+    150
+  )
   .option('--out <directory>', 'directory in which failing scenarios are saved', join(tmpdir(), 'upstart-swarm'))
   .option('--replay <file>', 'rerun a saved scenario')
   .option('--first', 'stop at the first failing seed and print it as JSON, or print null if no seed fails', false)

@@ -131,7 +131,7 @@ describe('sim/checks/checkers: each checker finds a defect that is planted in th
           command.command === 'drain' ? [command, { command: 'clean', object: command.object, keep: 0 }] : [command]
         )
     })
-    found(result, 'M13', /deletes the only complete state|incomplete/)
+    found(result, 'M13', /deletes the only complete copy of the state|incomplete/)
   })
 
   it('M14: starts with empty state although writes exist', () => {

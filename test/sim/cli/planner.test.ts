@@ -106,13 +106,13 @@ describe('reports for planning a roll-out', function () {
     assert.ok(lines.length <= 10)
     // The default schedule begins with one peer.
     assert.match(out, /\nWhat happens: .* 1 peer upgrades first, and the others follow/)
-    assert.match(out, /\nWhen: counting from the injection \(.*\), half of the peers have it after /)
+    assert.match(out, /\nWhen: counting from the injection \(.*\), half of the peers have upgraded after /)
     assert.match(out, /\nRisk if a bug affects 1% of the peers: the first peer misses it with a probability of 99%\./)
   })
 
   it('M75: --brief says on how many peers the version failed', async () => {
     const { out } = await say('--peers', '3', ...CALM, '--set', 'upgrades.last.fails=100%', '--brief')
-    assert.match(out, /\nResult: finished; 0 of 3 peers run it, and it failed on 3\.\n/)
+    assert.match(out, /\nResult: finished; 0 of 3 peers run the new version, and it failed on 3\.\n/)
   })
 
   it('M30: runs of several sizes are merged into a sweep', async () => {

@@ -44,7 +44,7 @@ describe('sim/fleet/patience', () => {
     assert.match(line!, /ABANDONED after 40m; 1 upgraded/)
     assert.match(
       more.join('\n'),
-      /\n {2}abandoned with 2 of 3 peers unfinished: the time limit of 40m was reached [89]m(?: \d+s)? after the last progress; use --duration 80m to allow more time\n/
+      /\n {2}abandoned with 2 of 3 peers unfinished: the time limit of 40m was reached [89]m(?: \d+s)? after any peer last made progress; use --duration 80m to allow more time\n/
     )
     assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })

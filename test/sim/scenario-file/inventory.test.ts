@@ -135,7 +135,7 @@ describe('sim/scenario-file/inventory', function () {
     [
       'a row of totals',
       'name,up (Mbit/s)\na,1\nb,2\nTotal,3\n',
-      /row 4: "Total" would count as a peer; delete the row/
+      /row 4: "Total" would be counted as a peer; delete the row/
     ],
     ['a speed that is not known', 'name,up\na,n/a\n', /row 2, column "up": "n\/a" .*Mbit\/s/],
     ['a remark below the table', 'name,site\na,b\n\nAs of today,\n', /row 4: "As of today" /],

@@ -173,7 +173,7 @@ describe('sim/scenario-file', () => {
     [
       'a misspelt field beside a condition',
       'upgrades: [{ schedule: { when: immediately, constraint: [] } }]',
-      /line 1, column 45: upgrades\.0\.schedule\.constraint: .*when, constraints/
+      /line 1, column 45: upgrades\.0\.schedule\.constraint: .*"when" and "constraints"/
     ],
     [
       'a constraint as a condition',
