@@ -44,12 +44,12 @@ export interface GossipParameters {
   Dlazy: number
   gossipFactor: number
   heartbeatInterval: number
-  /** The number of heartbeats during which a message can be requested (IWANT) and is announced (IHAVE), respectively. */
+  /** The number of heartbeats during which a message can be requested (IWANT), and the number during which it is announced (IHAVE). */
   mcacheLength: number
   mcacheGossip: number
   /** How long a message is recognised as a duplicate. */
   seenTTL: number
-  /** How long a pruned link is not grafted again. */
+  /** How long a pruned link must wait before it can be grafted again. */
   pruneBackoff: number
   /** Whether a publisher sends to all its neighbours instead of only to its mesh. */
   floodPublish: boolean
@@ -181,10 +181,13 @@ export interface ProcessorOptions {
   receiveMs: number
   sendKibMs: number
   receiveKibMs: number
-  /** `copyMs` is charged for every copy of a broadcast that a peer receives. `openMs` is charged once per peer, to validate it. */
+  /**
+   * `copyMs` is charged for every copy of a broadcast that a peer receives. `openMs` is charged once per peer, for validating
+   * the broadcast.
+   */
   copyMs: number
   openMs: number
-  /** The cost of a step of the core by event type (messages use the key "message KIND"). Other steps cost `stepMs`. */
+  /** The cost of one step of a peer's core, by event type (messages use the key "message KIND"). Other steps cost `stepMs`. */
   steps: Readonly<Record<string, number>>
   stepMs: number
   /** The cost of committing the writes of a step. */

@@ -18,7 +18,10 @@ export function formatElapsed(ms: number): string {
   return `${Math.floor(parts / unit)}${names[0]}${rest === 0 ? '' : ` ${rest}${names[1]}`}`
 }
 
-/** Formats a value with three significant digits, in the largest unit that it reaches. @param units the sizes of the units, in descending order */
+/**
+ * Formats a value with three significant digits, in the largest unit that does not exceed the value.
+ * @param units the sizes of the units, in descending order
+ */
 export function formatScaled(value: number, units: Readonly<Record<string, number>>): string {
   const all = Object.entries(units)
   const [unit, size] = all.find(([, one]) => Math.abs(value) >= one) ?? all.at(-1)!

@@ -3,7 +3,10 @@
  * very large fleet needs no lookup table. The hash functions here are fast, not cryptographic.
  */
 
-/** Returns a peer's name. It goes through `JSON.parse`, which interns short strings and so makes comparisons several times faster. */
+/**
+ * Returns a peer's name. The name is passed through `JSON.parse`, which interns short strings and so makes comparisons several
+ * times faster.
+ */
 export const peerName = (index: number): string => JSON.parse(`"P${String(index).padStart(7, '0')}"`)
 export const groupName = (group: number): string => `G${group}`
 /** Returns the name of a lineage's object. An object keeps the name of the class that was installed first, such as Thingv1. */
@@ -43,6 +46,6 @@ export const hashFraction = (text: string): number => hash53(text) / 2 ** 53
 export function hash64(text: string): string {
   let hash = ''
   for (let part = 0; part < 5; part++) hash += hash53(`${part}/${text}`).toString(16).padStart(14, '0')
-  // Using the hash as a property name interns it. That speeds up the lookup that every message about a piece needs.
+  // Using the hash as a property name interns it, which speeds up the lookup that is done for every message about a piece.
   return Object.keys({ [hash.slice(0, 64)]: true })[0]!
 }

@@ -150,7 +150,7 @@ export type Action = { atMs: number } & (
   | { what: 'revoke'; node: number }
 )
 
-/** A fault, or another event that the fleet does not control. In a `crash`, the machine loses power and its unsynced writes. */
+/** A fault, or another event that the fleet does not control. In a `crash`, the machine loses power, and unsynced writes are lost. */
 export type Fault = { atMs: number } & (
   | { what: 'crash'; node: number; downMs: number }
   /** The operator backs up the machine's data directory, whether or not the peer is running. */
@@ -186,7 +186,7 @@ export type Fault = { atMs: number } & (
   | { what: 'forge'; node: number; from: number }
   /** From now on, the peer sends corrupt pieces that do not match their hashes. */
   | { what: 'rot'; node: number }
-  /** A client calls the peer with the log head of the peer `from`, and at the newest version that `from` knows. */
+  /** A client calls the peer, passing the log head of the peer `from` and using the newest version that `from` knows. */
   | { what: 'call'; node: number; from: number }
   /** Stops all network, disk and host faults. Slow peers recover, and partitions heal. */
   | { what: 'stop' }
@@ -221,7 +221,10 @@ export interface RequestOptions {
    * with this sigma.
    */
   noise: number
-  /** Outages of a dependency that all versions share. An outage fails a fraction of the requests, or slows them down by a factor. */
+  /**
+   * Outages of a dependency that all versions share. An outage causes a fraction of the requests to fail, or slows them down by
+   * a factor.
+   */
   outages: { atMs: number; forMs: number; errors: number; slowdown: number }[]
 }
 
@@ -232,7 +235,7 @@ export interface Scenario {
   peers: number
   /** The size of each group, or 0 for no groups. The last group may be smaller. With an inventory, this is the largest size. */
   groupSize: number
-  /** The most members of a group that any schedule allows to be down for an upgrade at once. Infinity disables the check. */
+  /** The maximum number of group members that any schedule allows to be down for an upgrade at once. Infinity disables the check. */
   unavailable: number
   /** The values of the label `region`, which are assigned to the peers round-robin. @default none */
   regions: string[]
@@ -267,7 +270,7 @@ export interface Scenario {
   start: 'empty' | 'formed'
   /** The number of contacts that a peer knows when it first starts. */
   bootstrap: number
-  /** The length of the period over which the starts of the peers are spread. */
+  /** The length of the period over which the peers' start times are spread. */
   startMs: number
   /** The fraction of peers that join late. Their starts are delayed by `lateMs`. */
   lateShare: number

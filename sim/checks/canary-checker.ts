@@ -63,8 +63,8 @@ export class CanaryChecker {
   /** The highest version of each object that has served on any machine. */
   readonly #served = new Map<string, number>()
   /**
-   * Keyed by machine, entry and object. If the peer's own records showed that it was not a canary when the entry arrived, the
-   * value is the number of the peer's process at that time. If the peer was a canary, the value is 0.
+   * Keyed by machine, entry and object. The value is 0 if the peer's own records showed it to be a canary when the entry
+   * arrived. Otherwise it is the number of the process that the peer was running at that time.
    */
   readonly #noCanaries = new Map<string, number>()
   /** For each machine, the objects that are waiting at a canary step and have not been canaries so far. */
@@ -98,8 +98,8 @@ export class CanaryChecker {
   }
 
   /**
-   * Notes peers that have become canaries. While a canary is revoked or has left, the next peer takes its place and passes the
-   * step permanently, even if the original canary returns before the upgrade begins.
+   * Records which peers have become canaries. While a canary is revoked or has left, the next peer takes its place. That peer
+   * passes the step permanently, even if the original canary returns before the upgrade begins.
    */
   onStep(machine: ObservedMachine): void {
     const waiting = this.#atSteps.get(machine.index)

@@ -10,7 +10,7 @@ import type { Scenario } from '../scenario.ts'
 const SAMPLE = 1000
 
 export interface CensusError {
-  /** The relative root mean square error of the estimated number of peers that run the latest version or a later one. */
+  /** The relative root mean square error in the peers' estimates of how many peers run the latest version or a later one. */
   rmsError: number
   /** The number of sampled peers that had an estimate. */
   readings: number

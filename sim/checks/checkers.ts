@@ -57,7 +57,10 @@ export const mayLead = (from: PhaseName, to: PhaseName, isEmpty = false): boolea
 const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectState): string =>
   `${index} ${object} ${phase.name} ${attempts}`
 
-/** Outside strict mode, records are checked for only one in this many peers, and size limits at only one in this many steps. */
+/**
+ * Outside strict mode, the checks are sampled: records are checked for one in `SAMPLED` peers, and size limits at one in
+ * `SAMPLED` steps.
+ */
 const SAMPLED = 16
 
 /** The checks that need to see whole clusters of servers (`sim/fleet/server-checker.ts`). */
@@ -137,7 +140,7 @@ export class Checkers implements MachineObserver {
       this.violation('M16', machine, `it keeps ${contacts} contacts; the limit is ${contactLimit}`)
   }
 
-  /** Records when the peer decided to begin an upgrade. A pause that arrives later also reaches the disk later. */
+  /** Records when the peer decided to begin an upgrade. A pause that arrives after the decision also reaches the disk after it. */
   #noteDecisions(machine: ObservedMachine, put: readonly (readonly [string, unknown])[]): void {
     for (let at = 0; at < put.length; at++) {
       const [key, value] = put[at]!
@@ -176,7 +179,7 @@ export class Checkers implements MachineObserver {
   }
 
   /**
-   * Returns whether the signature is covered either by the newest root on the machine's disk or by a later root that is not yet
+   * Returns whether the signature is covered by the newest root on the machine's disk, or by a later root that is not yet
    * durable (T14).
    */
   #isCovered({ durable }: ObservedMachine, kind: 'entry' | 'statement', bytes: Uint8Array): boolean {
@@ -353,8 +356,8 @@ export class Checkers implements MachineObserver {
   }
 
   /**
-   * Called when a roster omits a member. If the member was restored from a backup, it has lost its permit, and the group no
-   * longer waits until the member serves (P8).
+   * Called when a roster omits a member. A member that was restored from a backup has lost its permit, so the group no longer
+   * waits for it to serve again (P8).
    */
   onLeftOut(machine: ObservedMachine): void {
     if (this.#restored.delete(machine.index)) this.onExcluded(machine)

@@ -44,7 +44,7 @@ const CHECKED = COMPONENT_NAMES.filter((name) => name !== 'judged' && name !== '
 
 /** How long a change may wait for a component's next scheduled run, in milliseconds. */
 const DELAYS: Partial<Record<ComponentName, number>> = {
-  // The next peer to contact is chosen at random, and most of this work can wait for a later wake-up.
+  // The next peer to contact is chosen at random, and most membership work can wait for a later wake-up.
   membership: 10_000,
   // Unneeded bundles are removed the next time the peer wakes up for another reason.
   retention: 20 * 60_000,
@@ -144,7 +144,7 @@ function replayed({ init, snapshot, calls }: Process, last: number, authority: A
 
 const countOf = (result: unknown): number => (Array.isArray(result) ? result.length : 0)
 
-/** Runs each component separately, and describes the work that it finds although it was not notified of a change. */
+/** Runs each component separately, and describes any work that a component finds without having been notified of a change. */
 function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()

@@ -34,7 +34,7 @@ export interface Point {
   informed: number
   fetched: number
   upgraded: number
-  /** The number of peers by the version that they most recently began to serve. */
+  /** The number of peers on each version. A peer counts toward the version that it most recently began to serve. */
   versions: Record<number, number>
   /** The number of peers in each phase other than `idle`. */
   phases: Record<string, number>
@@ -132,7 +132,7 @@ export class Measures {
     for (const stage of STAGES) this[stage].forget()
   }
 
-  /** Called when the warm start is complete. It is not part of the run, so the time series restarts with all peers present. */
+  /** Called when the warm start is complete. The warm start is not part of the run, so the time series restarts with all peers present. */
   onFormed(): void {
     this.points.length = 0
     this.#sample()
@@ -192,7 +192,7 @@ export class Measures {
 
   #sample(): void {
     this.points.push(this.now())
-    // Thin out by time, not by index. Otherwise a quiet period after a burst would lose all its points.
+    // Thin out the points by time, not by index. Otherwise a quiet period after a burst would lose all its points.
     while (this.points.length >= MAX_POINTS) {
       this.#intervalMs *= 2
       let lastMs = Number.NEGATIVE_INFINITY

@@ -9,7 +9,7 @@ import type { Scenario } from '../scenario.ts'
 
 type Domains = Extract<Condition, { kind: 'domains' }>
 
-/** Returns the `domains` conditions that are mandatory, which excludes alternatives under `any`. */
+/** Returns the mandatory `domains` conditions. Alternatives under `any` are not mandatory. */
 function domainsOf(when: Condition): Domains[] {
   if (when.kind === 'domains') return [when]
   return when.kind === 'all' || when.kind === 'sequence' ? when.of.flatMap(domainsOf) : []

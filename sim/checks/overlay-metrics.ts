@@ -19,8 +19,8 @@ export interface Shape {
   oneSided: number
   neighbours: Distribution
   /**
-   * For each peer, the number of passive sets that contain it. If this number varies little between peers, picking a random
-   * contact picks a uniformly random peer.
+   * For each peer, the number of passive sets that contain it. If this number varies little between peers, a random contact is
+   * close to a uniform sample of the fleet.
    */
   known: Distribution
 }

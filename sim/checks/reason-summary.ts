@@ -1,6 +1,6 @@
 /**
- * Shortens the reasons of waiting peers, so that reports can count similar reasons together (SPEC M26). A summary is only ever
- * displayed. Neither the checkers nor the end of a run depend on it.
+ * Shortens the reasons that peers give for waiting, so that reports can count similar reasons together (SPEC M26). Summaries
+ * are for display only. They affect neither the checkers nor the decision to end a run.
  */
 
 const ALTERNATIVES = 'any of these: '

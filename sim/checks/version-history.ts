@@ -8,7 +8,7 @@ export interface VersionCount {
   /** The number of peers that ran the version, and the number that skipped it. */
   ran: number
   skipped: number
-  /** The number of peers that attempted the upgrade, how many of them were canaries, and the number on which it failed. */
+  /** The number of peers that attempted the upgrade, how many of them were canaries, and how many of them failed to upgrade. */
   tried: number
   canaries: number
   failed: number

@@ -68,7 +68,7 @@ export function commaSeparated(text: string): string[] {
 /** Matches terminal control characters, bidirectional overrides, and the line separators that JSON does not escape. */
 const CONTROLLING = /(?![\n\t])[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
-/** Sanitises output, since strings from a scenario file may contain anything. In JSON, the characters are escaped, not replaced. */
+/** Sanitises output, since strings from a scenario file may contain anything. In JSON, unsafe characters are escaped, not replaced. */
 const sanitize = (text: string, json = false): string =>
   text.replace(CONTROLLING, (one) => (json ? `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}` : '\u{fffd}'))
 

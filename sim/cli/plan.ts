@@ -127,7 +127,7 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   return found.map((one) => `${one}; check "labels" in the scenario`)
 }
 
-/** Warns if the last group is too small to serve during an upgrade, because its outage would be blamed on the roll-out. */
+/** Warns if the last group is too small to keep serving during an upgrade, because the user might blame its outage on the roll-out. */
 function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): string[] {
   const rest = groupSize > 0 ? peers % groupSize : 0
   if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
@@ -137,8 +137,8 @@ function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): str
 }
 
 /**
- * Warns if the inventory lists several versions. All simulated peers start on the same version, so peers that lag behind have
- * to be modelled with an earlier upgrade that they are still waiting for.
+ * Warns if the inventory lists several versions. All simulated peers start on the same version. To model peers that lag behind,
+ * the scenario needs an earlier upgrade that those peers are still waiting for.
  */
 function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenario): string[] {
   if (versions.length === 0 || labelsNamedIn(actions).has('version')) return []
@@ -160,7 +160,7 @@ function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, doc
   ]
 }
 
-/** Warns if a schedule's own constraints, which replace the limit in `groups`, allow more members to be down. */
+/** Warns if a schedule's constraints allow more members to be down than `groups` does. The constraints override that limit. */
 function limitNotes({ groupSize, unavailable }: Scenario, plain: unknown): string[] {
   const written = (plain as { groups?: { unavailable?: number } }).groups?.unavailable
   if (groupSize === 0 || written === undefined || unavailable <= written) return []

@@ -22,7 +22,10 @@ import { Load } from './load.ts'
 const RETRY_MS = 200
 /** The number of peers that a client tries before it backs off, in a fleet without groups. A real client tries all known peers. */
 const TRIED = 8
-/** The most calls per second that are simulated individually. At higher rates, each simulated call represents several calls. */
+/**
+ * The maximum number of calls per second that are simulated individually. At higher rates, each simulated call represents
+ * several calls.
+ */
 export const MOST_SIMULATED = 250
 /** The interval between load measurements for schedules that depend on load. It equals the daemon's measurement period. */
 const MEASURED_MS = 10_000
@@ -80,7 +83,7 @@ export class Clients {
   readonly #object: string
   /** The version that each peer currently serves, or 0 if it is not serving. This array avoids cache misses on the machine objects. */
   readonly #served: Int32Array
-  /** The highest version for which each peer was asked to start a simulation object. */
+  /** For each peer, the highest version for which it has been asked to start a simulation object. */
   readonly #wanted: Int32Array
   /** The calls that are queued or waiting for a retry. Most calls complete immediately and are never added to this set. */
   readonly #waiting = new Set<Call>()
@@ -88,7 +91,7 @@ export class Clients {
   readonly #watching = new Set<Machine>()
   /** The number of real calls that each simulated call represents. */
   readonly #weight: number
-  /** The tick rate, which matches the day's peak load. At lower load, each tick contributes a fraction of a call to `#due`. */
+  /** The tick rate, which matches the day's peak load. When the load is lower, each tick adds only a fraction of a call to `#due`. */
   readonly #ticksPerSecond: number
   #due = 0
   #answered = 0

@@ -35,7 +35,7 @@ interface Member {
   /** The readiness that the host last reported to the peer. */
   isReportedReady: boolean
   isProbed: boolean
-  /** The number of readiness reports so far. A timer uses it to detect that it is stale. */
+  /** The number of readiness reports so far. A timer compares this count to find out whether the timer is stale. */
   reports: number
 }
 

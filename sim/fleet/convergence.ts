@@ -30,7 +30,7 @@ export const CHECK_MS = 1000
 const MINUTE_MS = 60_000
 /** How long it takes for a change to reach every peer. The second value applies to fleets that are larger than a view (O21). */
 const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
-/** The text that the core adds to a reason until its knowledge of other peers has settled. This short wait has no timestamp. */
+/** The text that a peer adds to a reason until its knowledge of other peers has settled. This short wait has no timestamp. */
 const SETTLING = sayUnsettled(false)
 /** The kinds of waits in which a peer waits for other peers to upgrade first. */
 const AWAITS_COHORT: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass'])
@@ -76,7 +76,7 @@ export class Convergence {
   readonly #operator: Operator
   /** The time of the scenario's last action or fault. The fleet cannot converge earlier. */
   readonly #lastMs: number
-  /** The peers that an action tells to leave. */
+  /** The peers that the scenario's operator will ask to leave the fleet. */
   readonly #leavers: ReadonlySet<number>
   /** The time at which the scenario's last action or fault ends. The run is abandoned after a further `#patienceMs` without progress. */
   readonly #endedMs: number
@@ -152,7 +152,7 @@ export class Convergence {
     return true
   }
 
-  /** Returns whether a peer that appears to be blocked may still continue, on its own or after hearing from other peers. */
+  /** Returns whether a peer that appears to be blocked might still make progress, on its own or after hearing from other peers. */
   #mayContinue(machine: Machine): boolean {
     if (!this.#isStaying(machine)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
@@ -164,8 +164,8 @@ export class Convergence {
   }
 
   /**
-   * Returns whether a wait ends as time passes. A record has no field for the end of a wait, because earlier releases reject
-   * unknown fields, so this method looks for a future timestamp in the reason.
+   * Returns whether a wait will end simply because time passes. Records have no field for the end of a wait, because earlier
+   * releases reject unknown fields. This method therefore looks for a future timestamp in the reason.
    */
   #endsByItself({ why, reason }: ObjectRecord): boolean {
     if (why?.kind === 'pause' || reason.includes(SETTLING)) return true
@@ -278,7 +278,7 @@ export class Convergence {
   #awaitsEmptyDomain(machine: Machine, object: string, visited: readonly Machine[] = []): boolean {
     const { why, target } = machine.objects[object]!
     if (why === undefined) return false
-    // The kinds `any` and `notWhile` hide the kind of the condition inside them.
+    // A wait of kind `any` or `notWhile` does not reveal which kind of condition it wraps.
     if (why.kind === 'label' || why.kind === 'any' || why.kind === 'notWhile')
       return this.#hasEmptyDomain(object, target)
     const awaited = AWAITS_COHORT.has(why.kind) ? this.#fleet.machines[indexOfPeer(why.peers[0] ?? '')] : undefined

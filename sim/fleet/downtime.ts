@@ -17,11 +17,11 @@ type PeerState = 'absent' | 'serving' | 'down'
 type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'>
 
 export interface MostDown {
-  /** The most peers that were down at once, how many of them never came back, and the virtual time at which this peak began. */
+  /** The peak number of peers down at once, how many of them never came back, and the virtual time at which this peak began. */
   peers: number
   lost: number
   atMs: number
-  /** The most members of one group that were down at once, with the group's name and the start time. Absent if there are no groups. */
+  /** The peak number of members down at once in one group, that group's name, and when the peak began. Absent if there are no groups. */
   ofGroup?: { members: number; group: string; atMs: number }
 }
 
@@ -35,7 +35,10 @@ export interface ServedTime {
   outageAtMs: number
 }
 
-/** Tracks which peers serve. The time totals are brought up to date before every change, so the counts are constant in between. */
+/**
+ * Tracks which peers are serving. The accumulated times are updated before every change, so the counts are constant between two
+ * updates.
+ */
 export class Downtime {
   /** For each service: the number of peers that have ever served, the number serving now, and the serving peers' total weight. */
   readonly enrolled: Int32Array

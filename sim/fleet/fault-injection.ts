@@ -17,7 +17,7 @@ interface FaultyFleet extends Fleet {
   readonly byzantine: ByzantinePeers
 }
 
-/** When faults stop, clock skew is reduced to this limit, which schedules tolerate. */
+/** When faults stop, clock skew is reduced to this limit, which is small enough for schedules to tolerate. */
 const MAX_SKEW_MS = 120_000
 const HOSTILE_ENTRY = { schedule: immediateSchedule, pieces: 1, future: true, past: true }
 
@@ -151,7 +151,7 @@ function stop(fleet: FaultyFleet): void {
     machine.slowFactor = 1
     machine.corrupts = false
     machine.load.set(0)
-    // A peer whose clock is far off would not enter its window until the clock is corrected (S27).
+    // A peer whose clock is badly wrong would not enter its window until the clock is corrected (S27).
     if (Math.abs(machine.skewMs) > MAX_SKEW_MS) machine.setClock(Math.sign(machine.skewMs) * MAX_SKEW_MS)
   }
   operator.injectAgain()

@@ -1,4 +1,7 @@
-/** The view of the simulator that the operator, fault injection, hostile peers and the warm start use. `Simulator` implements it. */
+/**
+ * The interface through which the operator, fault injection, hostile peers and the warm start access the simulator. `Simulator`
+ * implements it.
+ */
 import type { Checkers } from '../checks/checkers.ts'
 import type { Measures } from '../checks/measures.ts'
 import type { HostOptions } from '../environment.ts'

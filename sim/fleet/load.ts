@@ -127,7 +127,10 @@ export class Load {
     }
   }
 
-  /** Computes a period in which the load per unit of weight changes linearly. `from` and `to` are [time, calls per second]. */
+  /**
+   * Computes the flow over a period in which the load per unit of weight changes linearly. `from` and `to` are [time, calls per
+   * second].
+   */
   #flow(service: number, from: readonly [number, number], to: readonly [number, number]): void {
     const weight = this.#downtime.weight[service]!
     for (const [atMs, load] of [from, to]) {
@@ -176,6 +179,6 @@ function factorAt(overDay: readonly (readonly [number, number])[], time: number)
 function untilTurn(overDay: readonly (readonly [number, number])[], time: number): number {
   if (overDay.length === 1) return Number.POSITIVE_INFINITY
   const [next] = overDay.find(([from]) => from > time) ?? [overDay[0]![0] + DAY_MS]
-  // The minimum ensures that adding the result to a floating-point time still advances that time.
+  // Enforce a lower bound, because adding a tiny result to a floating-point time might leave that time unchanged.
   return Math.max(next - time, 0.001)
 }

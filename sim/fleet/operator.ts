@@ -22,9 +22,9 @@ import type { Fleet } from './fleet.ts'
 
 /** The delay before an action is retried. */
 const RETRY_MS = 5000
-/** After this time, an unacknowledged rival upgrade is either durable or has been lost with its peer. */
+/** After this time, an unacknowledged rival upgrade has either become durable or been lost along with the peer that received it. */
 const RIVAL_MS = 60_000
-/** A request number is the index of its action. For a rival upgrade, this offset is added. */
+/** Each request is numbered with the index of its action. The request for a rival upgrade adds this offset to the index. */
 const RIVALS = 1_000_000
 
 /** A statement without the fields that all kinds share. */
@@ -32,7 +32,7 @@ type Said<Body = StatementBody> = Body extends unknown ? Omit<Body, 'format' | '
 
 interface Progress {
   made: Entry | Statement | SimulatedRoot | undefined
-  /** A competing upgrade that another signer created with the same parent. Its response may arrive until `untilMs`. */
+  /** A competing upgrade with the same parent, created by another signer. The response to its injection may arrive as late as `untilMs`. */
   rival?: { entry: Entry; answered: boolean; untilMs: number }
   /** Whether a peer has accepted the action, or the action expired before any peer accepted it. */
   isDone: boolean
@@ -80,7 +80,10 @@ export class Operator {
     return `the operator's action "${what}" at ${formatElapsed(atMs)} ${why}`
   }
 
-  /** Creates the entries and statements of these actions and marks them as done, for a fleet that starts with them (SPEC M32). */
+  /**
+   * Creates the entries and statements for these actions and marks the actions as done, for a fleet that starts with them
+   * already applied (SPEC M32).
+   */
   presume(indexes: readonly number[]): void {
     for (const index of indexes) {
       const made = this.#make(this.#fleet.scenario.actions[index]!)
@@ -246,8 +249,8 @@ export class Operator {
     if (action.what === 'forget') return this.#isPast((this.#progress[action.upgrade]!.made as Entry).version)
     if (action.what !== 'upgrade') return true
     if (action.replaces !== undefined && !this.#isDecided(this.#progress[action.replaces])) return false
-    // Keep upgrades in order, no matter how late the first upgrade is accepted, because an upgrade that was planned before a
-    // fork does not replace the fork.
+    // Keep upgrades in order, however late the first one is accepted. Otherwise an upgrade that was planned before a fork could
+    // be created after it, and would not replace the forked entries.
     return this.#fleet.scenario.actions.every((one, index) => {
       const { made, isDone } = this.#progress[index]!
       return one.what !== 'upgrade' || isDone || (made === undefined && one.atMs >= action.atMs)

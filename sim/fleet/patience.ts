@@ -13,8 +13,8 @@ const DAY_MS = 24 * HOUR_MS
 /** The time that gossip may need in a large fleet to tell a peer about the progress of the other peers. */
 const SLACK_MS = 2 * HOUR_MS
 /**
- * Extra time in addition to the whole days that a peer is offline. A peer may be online early on one day and late on another,
- * or it may be online when no other peer is.
+ * A margin that is added to the whole days for which a peer is offline. A peer may be online early on one day and late on
+ * another, or it may be online when no other peer is.
  */
 const BETWEEN_SESSIONS_MS = 2 * DAY_MS
 const WEEK = [0, 1, 2, 3, 4, 5, 6]
@@ -42,7 +42,7 @@ function longestOff({ online, inventory }: Scenario): number {
   return longest
 }
 
-/** Returns the virtual time at which all actions and faults have ended. Time without progress is counted only from then on. */
+/** Returns the virtual time at which all actions and faults have ended. A lack of progress is measured only from that time onward. */
 export function lastsUntilMs({ actions, faults, lateMs }: Pick<Scenario, 'actions' | 'faults' | 'lateMs'>): number {
   let lastMs = lateMs
   for (const fault of faults) lastMs = Math.max(lastMs, fault.atMs + lengthOf(fault))

@@ -18,9 +18,9 @@ const STABLE_MS = 5000
 
 /** What the checker knows about one object on one machine. */
 interface Member {
-  /** The peer process that was last told that the server is ready, or 0 if the server has stopped being ready since then. */
+  /** The peer process that was last told that the server is ready, or 0 if the server has since lost its readiness. */
   readyIn: number
-  /** Whether the member's last stop needed no permit. */
+  /** Whether the member was allowed to stop without a permit the last time it stopped. */
   wasStranded: boolean
   /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
   ran: number[]
@@ -33,7 +33,7 @@ interface History {
   readonly finished: Set<number>
 }
 
-/** Returns whether the scenario is free of anything that could legitimately make a leader upgrade before another member. */
+/** Returns whether nothing in the scenario could legitimately make a leader upgrade before another member. */
 function isUndisturbed({ faults, actions, servers, network, host, lateShare, powerCuts }: Scenario): boolean {
   const isHarmless = (what: string): boolean => ['upgrade', 'roster', 'finish', 'retry', 'stop'].includes(what)
   const rates = [...Object.values(servers?.hooks ?? {}), ...Object.values(host.failures), network.loss, lateShare]
@@ -120,7 +120,7 @@ export class ServerChecker implements ServerChecks {
   onCommand(node: number, command: HostCommand): void {
     const machine = this.#fleet.machines[node]!
     if (command.command === 'finish') this.#onFinish(machine, command.object, command.version)
-    // A hand-over transfers leadership, so for the order of upgrades it counts as the leader stopping.
+    // A hand-over transfers leadership, so the check of the upgrade order treats it as if the leader had stopped.
     if (this.#isUndisturbed && (command.command === 'hand-over' || command.command === 'drain'))
       this.#checkOrder(machine, command.object)
   }

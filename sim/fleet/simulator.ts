@@ -50,7 +50,7 @@ import { ServerChecker } from './server-checker.ts'
 import { WarmStart } from './warm-start.ts'
 
 const MINUTE_MS = 60_000
-/** The number of pending events per peer that the queue initially has room for. Most runs stay below it. */
+/** The initial capacity of the event queue, in pending events per peer. Most runs never exceed it. */
 const EVENTS_EACH = 4
 /** The number of events between two calls of `RunOptions.watch`. */
 const WATCH_EVENTS = 16_384
@@ -80,7 +80,7 @@ export interface Result {
   gaveUp?: { because: 'duration' | 'no progress'; progressMs: number }
   /** The peers of a converged fleet that are waiting for something that will never happen, and their reason. */
   halted?: Halt
-  /** The times after the latest upgrade was accepted, in milliseconds. */
+  /** When peers reached each stage, in milliseconds after the latest upgrade was accepted. */
   informed: Reached
   fetched: Reached
   upgraded: Reached
@@ -168,7 +168,7 @@ export class Simulator implements Fleet {
   warmStart: WarmStart | undefined
   readonly #options: RunOptions
   readonly #marks: ForgottenMarks | undefined
-  /** The source of the peers' seeds, contacts and start times. */
+  /** The random generator for the peers' seeds, contacts and start times. */
   readonly #random: Generator
   readonly #workload: Generator
   readonly #messagesPerMinute: number[] = []
@@ -521,7 +521,7 @@ export class Simulator implements Fleet {
     kernel.after(CHECK_MS, EventKind.check, 0)
   }
 
-  /** Keeps the fleet connected before the late peers join, by making sure that each peer knows a peer that is present from the start. */
+  /** Ensures that each peer knows a peer that is present from the start, so that the fleet is connected before the late peers join. */
   #introduceToEarly(late: ReadonlySet<number>): void {
     const early: Machine[] = []
     for (const machine of this.machines) {

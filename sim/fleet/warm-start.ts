@@ -35,8 +35,8 @@ import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
 
 /**
- * The times at which a peer is woken, measured from its start. A round and a shuffle are due at each of these times, and after
- * the last time the peer has backed off. The start times are spread over SPREAD_MS, so that the rounds of different peers do
+ * The times at which a peer is woken, measured from its start. A round and a shuffle are due at each of these times. After the
+ * final wake-up, the peer has backed off. The start times are spread over SPREAD_MS, so that the rounds of different peers do
  * not coincide.
  */
 const ROUNDS_MS = [10_000, 40_000, 150_000, 600_000]
@@ -48,7 +48,7 @@ const MAX_STORED = 16
 
 /** Performs the warm start in two stages: `install` prepares the disks, and `form` starts the peers at virtual time 0. */
 export class WarmStart {
-  /** Disables the `assumeRest` shortcut, so that peers go through every step of becoming idle. Tests compare both ways. */
+  /** Disables the `assumeRest` shortcut, so that peers go through every step of becoming idle. Tests compare the two approaches. */
   takesEveryStep = false
   readonly #fleet: Fleet
   readonly #operator: Operator
@@ -143,9 +143,9 @@ export class WarmStart {
   }
 
   /**
-   * Returns whether the `assumeRest` shortcut can be used for a peer. The shortcut cannot be used in a group or in a fleet that
-   * fits into a view, because there the peers' behaviour depends on each other's records. Nor can it be used in a private
-   * fleet, because there peers have to be admitted.
+   * Returns whether the `assumeRest` shortcut can be used for a peer. It cannot be used in a group, or in a fleet that fits
+   * into a view, because those peers react to each other's records. Nor can it be used in a private fleet, whose peers have to
+   * be admitted.
    */
   #mayRest({ index, group }: Machine): boolean {
     const isLarge = this.#peers.length - 1 > this.#limits.view && this.#fleet.scenario.private !== true
@@ -204,7 +204,7 @@ export class WarmStart {
     return events
   }
 
-  /** Returns the messages with the census and the records that a peer would have received since it started. */
+  /** Returns the census and record messages that a peer would have received since it started. */
   #news({ index }: Machine, census: readonly MessageOf<'census'>[]): Event[] {
     const neighbours = this.#graph!.of(index)
     if (neighbours.length === 0) return []
@@ -213,7 +213,7 @@ export class WarmStart {
     return messages.map((message) => ({ type: 'message', from, message }))
   }
 
-  /** Runs the first rounds and shuffles, and all later wake-ups before the run begins. */
+  /** Runs the first rounds and shuffles, followed by all remaining wake-ups that are due before the run begins. */
   #becomeIdle(machine: Machine): void {
     const past = this.#past
     const startedAt = this.#startedAt[machine.index]!

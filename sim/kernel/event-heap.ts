@@ -3,7 +3,7 @@
  * order in which they were scheduled.
  */
 
-/** How many numbers each event record has. The first two are its time and its scheduling order. */
+/** The number of fields in an event record. The first two are the event's time and its scheduling order. */
 export const FIELDS = 4
 export const [TIME, ORDER] = [0, 1]
 

@@ -32,7 +32,7 @@ export const EventKind = {
   call: 12,
   /** A machine is switched on. */
   restart: 13,
-  /** The check, once a second, of whether the fleet has converged. */
+  /** The convergence check, which runs once a second. */
   check: 14,
   left: 15,
   /** Sets up a fleet that is already formed (the warm start). */
@@ -41,7 +41,7 @@ export const EventKind = {
   processorIdle: 17,
   /** A machine is switched on or off according to its daily schedule. */
   presence: 18,
-  /** The last part of a piece has left its sender. */
+  /** The last part of a bundle piece has been transmitted by its sender. */
   pieceLeft: 19,
   /** A timer fires for a cluster of servers or for a peer's requests. The payload is the function to call. */
   cluster: 20
@@ -85,8 +85,8 @@ export class Kernel {
   #records: Float64Array
   #payloads: unknown[] = []
   /**
-   * Two links per slot, to the next and the previous slot in its list. At the head of a list, the previous link holds −1 minus
-   * the list's index.
+   * Two links per slot, to the next and the previous slot in its list. At the head of a list, the link to the previous slot
+   * holds the value `-1 - index`, where `index` identifies the list.
    */
   #links: Int32Array
   readonly #heap: EventHeap
@@ -196,7 +196,7 @@ export class Kernel {
     this.#payloads[slot] = undefined
     this.#release(slot)
     this.events++
-    // Times are fractions of a millisecond, so they are hashed in microseconds.
+    // Times include fractions of a millisecond, so they are hashed in microseconds.
     this.note((time * 1000) | 0)
     this.note((this.node << 5) ^ this.kind)
     this.note(this.about)
@@ -258,7 +258,7 @@ export class Kernel {
     this.#span = span
     this.#tick = span * SPAN
     this.#placeAll(SPAN + (span % SPANS))
-    // The overflow list is distributed twice per revolution of the wheel, so that none of its events is late.
+    // The overflow list is redistributed twice per revolution of the wheel, so that none of its events fires late.
     if (span % (SPANS / 2) === 0) this.#placeAll(BEYOND)
   }
 

@@ -1,7 +1,7 @@
 /**
  * Simulated byte arrays, which have a length and an identity but no content (SPEC M4). Signed bytes hold a reference to the
- * signed object. Peers only read the length of a byte array, so these objects can replace a `Uint8Array` at a third of its
- * memory. A direct reference is also cheaper for the garbage collector than a WeakMap with millions of keys.
+ * signed object. Peers only read the length of a byte array, so these objects can replace a `Uint8Array` while using a third of
+ * the memory. A direct reference is also cheaper for the garbage collector than a WeakMap with millions of keys.
  */
 import type { SignedAnnex } from '../../src/overlay/protocol/annex.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'

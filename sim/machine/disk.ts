@@ -4,7 +4,7 @@ import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import { SmallMap } from '../../src/small-map.ts'
 import { LayeredMap, SharedValues } from '../kernel/compact-tables.ts'
 
-/** The stored part of a bundle. Machines share these values, so they are replaced instead of modified, except for `Disk.#growing`. */
+/** The stored part of a bundle. Machines share these values, so an update replaces the value. Only `Disk.#growing` is modified in place. */
 export interface StoredBundle {
   /** A bitmap with one bit per piece. */
   readonly pieces: Uint8Array

@@ -92,7 +92,7 @@ const NO_OBJECTS: ObjectRecords = {}
 const NO_EFFECTS: readonly Effect[] = []
 const NO_EVENTS: readonly Event[] = []
 
-/** A restart in one of these phases makes the transform start again from the beginning (L20). */
+/** After a restart in one of these phases, the transform starts over (L20). */
 const INTERRUPTED: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving'])
 
 /**
@@ -121,7 +121,10 @@ export class Machine implements ObservedMachine, HostContext {
   failures: ReadonlySet<number> = NO_FAILURES
   /** How far the machine's clock is ahead of the true time. */
   skewMs = 0
-  /** The value of `skewMs` when the process started. The process's clock keeps this offset, and later changes arrive as events. */
+  /**
+   * The value of `skewMs` when the process started. The process's clock keeps this offset, and the peer learns of later changes
+   * through events.
+   */
   startSkewMs = 0
   /** The factor by which this machine's disk and host are slower than normal. */
   slowFactor = 1
@@ -132,7 +135,7 @@ export class Machine implements ObservedMachine, HostContext {
   #syncing: readonly Effect[] | undefined
   /** The events that have arrived since the sync began, or undefined if no sync is in progress. */
   #waiting: Event[] | undefined
-  /** While the checkers inspect a write, this holds the disk contents as of the preceding steps in the batch. */
+  /** While the checkers inspect a write, this holds the disk contents that result from the preceding steps in the batch. */
   #draft: ReadonlyMap<string, unknown> | undefined
   /** Whether the power will be cut right after the current step, in which case the peer is not told the result. */
   #isCut = false
@@ -219,7 +222,10 @@ export class Machine implements ObservedMachine, HostContext {
     this.#begin(next)
   }
 
-  /** Commits a batch while the power may fail at the write or at one action (SPEC M62). Returns whether the machine is still running. */
+  /**
+   * Commits a batch, possibly cutting the power at the write or at one of the actions (SPEC M62). Returns whether the machine
+   * is still running.
+   */
   #commitUnderCuts(persist: Persist, actions: readonly Action[], effects: readonly Effect[]): boolean {
     if (!this.#riskCut(classifyWrite(persist), () => this.#write(persist, effects))) return false
     const risky = this.#context.power!.placeAmong(actions.length)
@@ -384,7 +390,7 @@ export class Machine implements ObservedMachine, HostContext {
     this.disk.storePiece(bundle, index, this.#context.world.bundles.get(bundle)?.pieces.length ?? 0)
   }
 
-  /** Performs a step that a power cut may precede or follow. Returns whether the machine is still running. */
+  /** Performs a step, possibly cutting the power just before or after it. Returns whether the machine is still running. */
   #riskCut(step: string, act: (isCut: boolean) => void): boolean {
     const { power, kernel } = this.#context
     const cut = power?.at(step)
@@ -505,7 +511,7 @@ export class Machine implements ObservedMachine, HostContext {
   get up(): boolean {
     return this.peer !== undefined
   }
-  /** Whether an object has died but the event is still queued, so that the peer cannot know about it yet. */
+  /** Whether the event that reports an object's death is still queued, in which case the peer cannot know about the death yet. */
   get hasUnreadDeath(): boolean {
     return this.#waiting?.some(({ type }) => type === 'died') === true
   }
@@ -535,7 +541,7 @@ export class Machine implements ObservedMachine, HostContext {
   get contactLimit(): number {
     return this.init.limits?.passive ?? DEFAULT_LIMITS.passive
   }
-  /** The `now` that the peer is given. */
+  /** The time that is passed to the peer as `now`. */
   get nowMs(): number {
     return Math.floor(this.#context.originMs + this.#context.kernel.now + this.startSkewMs)
   }

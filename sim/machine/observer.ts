@@ -16,7 +16,7 @@ export interface ObservedMachine {
   readonly durable: ReadonlyMap<string, unknown>
   readonly viewSize: number
   readonly viewLimit: number
-  /** The number of contacts that are not neighbours, and its limit. */
+  /** The number of contacts that are not neighbours, and the maximum allowed. */
   readonly contacts: number
   readonly contactLimit: number
   /** The wall-clock time according to the peer. */

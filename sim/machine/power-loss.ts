@@ -15,10 +15,13 @@ export type Cuts = Record<string, Record<Side, number>>
 /** The possible durations of a power cut. */
 const DOWN_MS = [1, 20, 500, 5000] as const
 
-/** The maximum number of cuts before or after each kind of step in a run. Without it, machines might never get past their first steps. */
+/**
+ * The maximum number of cuts before or after each kind of step in a run. Without this limit, machines might never get past
+ * their first steps.
+ */
 const MAX_CUTS = 24
 
-/** The kinds of storage keys. A write is classified by the first kind in this list that it contains. */
+/** The kinds of storage keys. A write that contains several kinds is classified by the one that comes first in this list. */
 const KINDS = [
   'object',
   'permit',

@@ -50,7 +50,7 @@ export class Contents {
     return [...this.own.keys()].filter((one) => one > version).sort((a, b) => a - b)
   }
 
-  /** Returns the result of a transform function that receives the state of the listed future simulation objects and of no others. */
+  /** Returns the result of a transform function that receives the state of only the listed future simulation objects. */
   transformed(version: number, futures: readonly number[]): Contents {
     const made = new Contents()
     made.writes = this.writes

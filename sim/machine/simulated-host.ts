@@ -39,9 +39,9 @@ export interface HostContext {
   readonly process: number
   readonly slowFactor: number
   committedAttempt(object: string): number | undefined
-  /** Returns the future simulation objects that the object's durable state lists as not being served. */
+  /** Returns the future simulation objects that are not being served, according to the object's durable state. */
   withheld(object: string): readonly number[]
-  /** Returns whether a statement stored on the machine allows it to discard the future simulation objects that missed calls. */
+  /** Returns whether the machine has stored a statement that allows it to discard future simulation objects that missed calls. */
   mayDiscard(): boolean
   /** Returns whether this version fails its health check on this machine. */
   isBroken(version: number): boolean
@@ -135,7 +135,7 @@ export class SimulatedHost {
     return true
   }
 
-  /** Counts a write as a call, which fails with its version's error rate (SPEC S24). */
+  /** Counts a write as a call. The call fails with a probability equal to its version's error rate (SPEC S24). */
   #count(object: string, hosted: SimulatedObject): void {
     const { attempt, version } = hosted.open!
     if (hosted.rate?.attempt !== attempt) hosted.rate = { attempt, window: new CallWindow() }
@@ -162,7 +162,7 @@ export class SimulatedHost {
     return this.#objects.copyDirectories()
   }
 
-  /** Restores the state directories of a stopped machine. Writes made since the backup are expected to be lost, and are no violation. */
+  /** Restores the state directories of a stopped machine. Losing the writes made since the backup is expected, and is not a violation. */
   restore(backup: ObjectTable): void {
     this.#objects = backup.copyDirectories()
   }
@@ -520,7 +520,10 @@ export class SimulatedHost {
     if (opens && this.#isOpenFor(hosted, command)) hosted.open = null
   }
 
-  /** Removes simulation objects and their state: past ones that were retired, or future ones that an operator discarded. */
+  /**
+   * Removes simulation objects and their state. These are either retired past simulation objects, or future ones that an
+   * operator discarded.
+   */
   #remove(
     hosted: SimulatedObject,
     open: ServedVersions,

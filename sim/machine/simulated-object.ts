@@ -109,7 +109,7 @@ export class ObjectTable {
     this.#objects = this.#objects === NO_OBJECTS ? INSTALLED.share(object, setUpHere) : setUpHere()
   }
 
-  /** Shares the host's state with other hosts again if its only object has become idle. */
+  /** If the host's only object has become idle, resumes sharing its state with other hosts. */
   share(object: string): void {
     const own = this.#objects.get(object)
     if (this.#objects.size !== 1 || own === undefined || own.isShared) return

@@ -150,7 +150,7 @@ export class SigningWorld {
   readonly trust: Trusted
   readonly roots: SimulatedRoot[]
   readonly #pieceHashes = new WeakMap<Uint8Array, string>()
-  /** Whether to copy records when they are signed, which detects a peer that modifies a record afterwards. */
+  /** Whether to copy records when they are signed, in order to detect a peer that modifies a record afterwards. */
   readonly #strict: boolean
 
   constructor(seed: number, strict: boolean) {
@@ -180,8 +180,8 @@ export class SigningWorld {
   }
 
   /**
-   * Returns whether the bytes were signed with the keys of the newest root in the list, or any root in the list vouches for the
-   * bytes (T14).
+   * Returns whether the bytes were signed with the keys of the newest root in the list, or are vouched for by any root in the
+   * list (T14).
    */
   isCovered(kind: 'entry' | 'statement', bytes: Uint8Array, roots: readonly SimulatedRoot[]): boolean {
     const { hash } = this.open(kind, bytes) as Entry | Statement
@@ -283,7 +283,7 @@ export class SigningWorld {
   /** Returns whether a version fails its health check on a peer. */
   breaks(version: number, { peer, labels }: Pick<PeerInit, 'peer' | 'labels'>): boolean {
     const rule = this.efforts.get(version)?.fails?.find(({ where }) => matches(labels, where))
-    // The fleet id depends on the seed, so a `fails` rule hits different peers in each run.
+    // The fleet id depends on the seed, so a `fails` rule affects different peers in each run.
     if (rule !== undefined) return hashFraction(`${this.fleet} ${peer} ${version}`) < rule.share
     return hashFraction(`${peer} ${version}`) < (this.broken.get(version) ?? 0)
   }

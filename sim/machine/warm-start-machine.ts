@@ -1,5 +1,5 @@
 /**
- * Runs machines through the time before a run begins (SPEC M32), one at a time and without the event queue. Disk and host
+ * Simulates the period before a run begins (SPEC M32), one machine at a time and without the event queue. Disk and host
  * operations complete immediately. Outgoing messages are dropped, because the warm start itself delivers what each peer would
  * have received.
  */
@@ -58,8 +58,8 @@ export class WarmStartMachine {
   }
 
   /**
-   * Starts a machine whose objects are already serving. The peer processes `events` in the same step as its boot event. They
-   * include the host's responses to its first commands.
+   * Starts a machine whose objects are already serving. The peer processes `events` in the same step as its boot event. These
+   * events include the host's responses to the peer's first commands.
    */
   boot(machine: Machine, events: readonly Event[]): void {
     machine.boot(events)

@@ -17,8 +17,8 @@ const RECORD_BYTES = 32
 const [SHORTS, LONGS] = [RECORD_BYTES / 4, RECORD_BYTES / 8]
 const [FLAGS, LATENCY, LAST] = [2, 3, 2]
 /**
- * The layout of the flags. One bit says that the connection is open. Each end has two bits for its knowledge of the connection,
- * and one bit that is set if the messages in flight to that end are lost.
+ * The layout of the flags. One bit says that the connection is open. Each end has two bits for what it knows about the
+ * connection, and one bit that is set if the messages in flight to that end are lost.
  */
 const [OPEN, TOLD, CUT] = [1, 1, 5]
 /**

@@ -16,7 +16,7 @@ interface Waiting {
   node: number
   about: number
   payload: unknown
-  /** Whether the message has been read from its socket, so that only the core's step remains. */
+  /** Whether the message has been read from its socket, so that all that remains is for the peer to process it. */
   isReceived: boolean
 }
 
@@ -43,8 +43,8 @@ interface Processor {
   /** The event that is being processed. It takes effect when the work is finished. */
   current: Waiting | undefined
   /**
-   * Node's event loop alternates between two phases: it reads from the sockets, and then the cores process their events. Events
-   * that arrive during a phase wait for the next round.
+   * Node's event loop alternates between two phases: it reads from the sockets, and then the peers process their events. Events
+   * that arrive during a phase wait for the next iteration.
    */
   readonly arrived: Queue
   readonly steps: Queue
@@ -102,7 +102,7 @@ export class CpuContention {
     this.#options = options
     this.#bundles = bundles
     const restShare = (options.restMs * peers) / options.count / 1000
-    // The share of idle peers is capped, or the simulation would make no progress.
+    // Cap the CPU share that idle peers use. Otherwise the simulation could make no progress.
     this.#stretch = 1 / (1 - Math.min(restShare, MAX_REST))
     this.#processors = Array.from({ length: options.count }, () => ({
       until: 0,
@@ -116,8 +116,8 @@ export class CpuContention {
   }
 
   /**
-   * Returns whether an event should be dispatched now. The kernel's current event may be queued instead, and may be replaced by
-   * an event whose work has just finished.
+   * Returns whether an event should be dispatched now. This method may queue the kernel's current event, and may replace it
+   * with an event whose work has just finished.
    */
   admit(): boolean {
     const kernel = this.#kernel

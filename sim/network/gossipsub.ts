@@ -18,7 +18,7 @@ export interface GossipTransport {
   isDialler(node: number, other: number): boolean
   /** Sends a message. Returns the time until it arrives in milliseconds, or undefined if it is lost. */
   carry(from: number, to: number, kind: GossipKind, bytes: number): number | undefined
-  /** Counts a copy that its receiver already has. A duplicate costs the receiver CPU time and has no other effect. */
+  /** Counts a copy of a message that the receiver already has. A duplicate costs the receiver CPU time and has no other effect. */
   countDuplicate(to: number): void
   /** Counts control messages whose arrival changes nothing. */
   countControl(from: number, to: number, messages: number, bytes: number): void
@@ -35,8 +35,8 @@ const CONTROL_BYTES = 60
 /** The overhead of each copy for its topic, framing and encryption. */
 const COPY_BYTES = 100
 /**
- * The resolution of the recorded arrival times, in milliseconds. It is finer than a network latency, and coarse enough to fit
- * into 16 bits.
+ * The resolution of the recorded arrival times, in milliseconds. It is finer than the network latency, but coarse enough for
+ * the times to fit into 16 bits.
  */
 const STEP_MS = 2
 const LAST_STEP = 0xffff
@@ -242,7 +242,8 @@ export class SimulatedGossipsub {
     if (!this.#transport.reaches(from, node)) {
       if (publication.has(node)) return false
       publication.forget(node)
-      // The neighbours skipped their announcements because this copy was in flight, so they have to announce the message now.
+      // This copy is lost. The neighbours skipped their announcements while it was in flight, so they have to announce the
+      // message now.
       for (const other of this.#transport.partnersOf(node)) if (publication.has(other)) this.#scheduleHeartbeat(other)
       return false
     }
@@ -298,7 +299,7 @@ export class SimulatedGossipsub {
     if (listeners.some(lacks)) this.#scheduleHeartbeat(node)
   }
 
-  /** Picks the neighbours outside the mesh that receive the announcements of a heartbeat. */
+  /** Picks the neighbours outside the mesh to which a heartbeat sends its announcements. */
   #listeners(node: number): number[] {
     const { Dlazy, gossipFactor } = this.mesh.parameters
     const others = this.#transport.partnersOf(node).filter((one) => !this.mesh.has(node, one))

@@ -5,7 +5,7 @@
 import type { Generator } from '../../src/prng.ts'
 import { PackedLists } from '../kernel/compact-tables.ts'
 
-/** How often to retry when a random edge already exists. In a small fleet the retries can run out, and the edge is then left out. */
+/** How many times to retry when a random edge already exists. In a small fleet the retries can run out, and the edge is then left out. */
 const MAX_TRIES = 100
 
 const areJoined = (graph: PackedLists, a: number, b: number): boolean => a === b || graph.has(a, b)
@@ -38,7 +38,7 @@ export function formedGraph(
   return graph
 }
 
-/** @param step With 2, only every second edge of the cycle is added. */
+/** @param step If this is 2, only every second edge of the cycle is added. */
 function addCycle(graph: PackedLists, peers: readonly number[], random: Generator, step: 1 | 2): void {
   const order = random.shuffle(peers.slice())
   const { length } = order

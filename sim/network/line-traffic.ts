@@ -13,12 +13,12 @@ const MOST_PLACES = 32
 const GIGABYTE = 1e9
 
 export interface LineBytes {
-  /** The labels that select this kind of link, such as `line=thin`, or else `others` or `all`. */
+  /** The labels that select this kind of link, such as `line=thin`. If no labels select it, this is `others` or `all`. */
   line: string
   peers: number
   sentBytes: number
   receivedBytes: number
-  /** The peaks of all links of this kind together. Results from earlier releases do not have them. */
+  /** The peaks of the combined traffic on all links of this kind. Absent from results that earlier releases wrote. */
   peakSent?: Peak
   peakReceived?: Peak
   /** The cost of the traffic. It is absent if the scenario gives no price. */

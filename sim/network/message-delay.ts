@@ -1,6 +1,6 @@
 /**
  * Computes how long messages take (SPEC M25). The delay is the latency between two places, plus the time that the message needs
- * to pass the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
+ * to cross the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
  * peer sends.
  */
 
@@ -26,7 +26,7 @@ class Lines {
     this.#freeAt = new Float64Array(count)
     this.#bytesPerMs = Float64Array.from({ length: count }, (_, index) => bytesPerMs(index))
   }
-  /** Queues a message that reaches a link at time `from`, and returns the time at which its last byte has passed. */
+  /** Queues a message that reaches a link at time `from`, and returns the time at which its last byte has crossed the link. */
   pass(line: number, bytes: number, from: number): number {
     const takesMs = bytes / this.#bytesPerMs[line]!
     if (takesMs === 0) return from
@@ -107,7 +107,7 @@ export class Links {
     return places.delaysMs[this.#places[from]!]![this.#places[to]!]!
   }
 
-  /** Sends a message, and returns the transmission time that it takes on top of the latency, in milliseconds. */
+  /** Sends a message, and returns its transmission time in milliseconds, not including latency. */
   carry(from: number, to: number, message: Message): number {
     return this.carryBytes(from, to, messageBytes(message, this.#bundles))
   }

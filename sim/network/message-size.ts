@@ -1,13 +1,13 @@
 /** Estimates the size that a message would have on the wire between real peers (SPEC M25). */
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
-/** The sizes that the simulated bundles stand for. */
+/** The sizes that the simulated bundles and their pieces would have in reality. */
 export interface BundleSizes {
   pieceBytes(bundle: string): number
   bundleBytes(bundle: string): number
 }
 
-/** The approximate sizes of a message's framing and encryption, of a hash in hex, and of a record's peer id and counters. */
+/** The approximate sizes of three things: a message's framing and encryption, a hex-encoded hash, and a record's peer id and counters. */
 const FRAME_BYTES = 40
 const HASH_BYTES = 66
 const COUNTERS_BYTES = 64

@@ -79,7 +79,7 @@ export class Network implements GossipTransport {
       return 0
     }
     const heldMs = extraMs + this.#links.carry(from, to, message)
-    // Real peers send a piece in parts, with other messages in between. So a piece joins the ordered stream only when its last
+    // Real peers send a piece in parts, interleaved with other messages, so a piece joins the ordered stream only when its last
     // part has been sent.
     if (message.kind === 'piece' && heldMs > 0) this.#kernel.after(heldMs, EventKind.pieceLeft, to, id, message)
     else this.#deliver(id, to, message, heldMs)
@@ -115,7 +115,7 @@ export class Network implements GossipTransport {
     return alive ? this.#connections.otherAt(end) : -1
   }
 
-  /** Connects two nodes at once, for a fleet that starts already formed (SPEC M32). */
+  /** Connects two nodes immediately, for a fleet that starts already formed (SPEC M32). */
   join(a: number, b: number): void {
     const latencyMs = this.#links.delayMs(a, b) * (0.5 + this.#random.fraction())
     const id = this.#connections.add(a, b, latencyMs)

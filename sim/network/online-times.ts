@@ -47,7 +47,7 @@ class Calendar {
     this.#nextMs = startsAtMs - 2 * DAY_MS
   }
 
-  /** @param index Counts the periods, beginning up to two days before the start of the run. */
+  /** @param index The number of the period. Numbering begins up to two days before the start of the run. */
   at(index: number): Session {
     while (this.#sessions.length <= index) {
       const fromMs = this.#opens.nextRun(new Date(this.#nextMs))!.getTime()

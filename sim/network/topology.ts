@@ -24,7 +24,7 @@ export function placeOf(scenario: Scenario, node: number): number {
     return indexAt(places.shares, hashFraction(`${seed}/place/S${Math.floor(node / sites)}`))
   const seat = seatOf(scenario, node)
   if (seat === undefined) return indexAt(places.shares, hashFraction(`${seed}/place/${node}`))
-  // Spacing the members of a group evenly spreads them over as many regions as the shares allow.
+  // Space the members of a group evenly, so that they are spread over as many regions as the shares allow.
   const apart = places.groupsTogether || sites === 'group' ? 0 : seat.member / seat.of
   return indexAt(places.shares, (hashFraction(`${seed}/place/G${seat.group}`) + apart) % 1)
 }
@@ -49,7 +49,7 @@ export function labelsOf(scenario: Scenario, node: number): Record<string, strin
   return listed === undefined ? labels : Object.assign(labels, listed)
 }
 
-/** How many draws are made to find an earlier peer in the same region. Only a tiny region would need more. */
+/** The maximum number of random draws to find an earlier peer in the same region. Only a tiny region would need more. */
 const MAX_TRIES = 24
 
 /** Draws each peer's bootstrap contacts from the peers with a lower index. It must be called for the peers in index order. */

@@ -26,7 +26,7 @@ export class TrafficMeter {
     this.#received = new OneWayMeter(count)
   }
 
-  /** @param leftMs when the message left the sender's link @param arrivedMs when it had passed the receiver's link */
+  /** @param leftMs when the message left the sender's link @param arrivedMs when it finished crossing the receiver's link */
   add(sender: number, receiver: number, bytes: number, leftMs: number, arrivedMs: number): void {
     this.#sent.add(sender, bytes, leftMs)
     this.#received.add(receiver, bytes, arrivedMs)
@@ -65,7 +65,7 @@ class OneWayMeter {
   add(index: number, bytes: number, atMs: number): void {
     this.bytes[index]! += bytes
     const minute = Math.floor(atMs / MINUTE_MS)
-    // Short messages overtake long ones, so times can arrive slightly out of order. Late bytes count towards the current
+    // Short messages overtake long ones, so the times may be slightly out of order. Late bytes count towards the current
     // minute.
     if (minute > this.#minute[index]!) {
       this.#minute[index] = minute

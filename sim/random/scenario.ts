@@ -27,7 +27,7 @@ export interface RandomScenario {
   summary: string
 }
 
-/** Returns a group size that divides the fleet evenly, if possible. A leftover group of one member would wait for other members. */
+/** Returns a group size that divides the fleet evenly, if possible. A single leftover peer would wait forever for other group members. */
 const fitting = (drawn: number, peers = 0): number =>
   [drawn, 3, 4, 5].find((size) => peers % size === 0 && peers >= size) ?? drawn
 
@@ -108,8 +108,8 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
       actions,
       faults: [...faults, { atMs: untilMs, what: 'stop' }],
       calls: { perSecond: new Generator(seed, 37).pick([0, 1, 4]), deadlineMs: 5000 },
-      // A peer with a small view gets records every half hour, and may have to wait up to an hour for each of several records
-      // in turn.
+      // A peer with a small view receives records every half hour. It may need several records in sequence, and each can take
+      // up to an hour to arrive.
       durationMs: untilMs + 4 * 3_600_000
     })
   }
@@ -255,8 +255,8 @@ function addConstraints(random: Generator, actions: Action[]): void {
 }
 
 /**
- * Removes the past simulation objects of some upgrades, which makes old bundles unnecessary. Returns how long peers keep
- * unnecessary bundles.
+ * Removes the past simulation objects of some upgrades, so that old bundles are no longer needed. Returns how long peers keep
+ * such bundles.
  */
 function dropPastSos(random: Generator, actions: Action[]): number {
   for (const action of actions) if (action.what === 'upgrade' && random.chance(0.4)) action.past = false

@@ -8,7 +8,7 @@ import { type Action, immediateSchedule, isUpgrade, type UpgradeAction } from '.
 /** The values of the label `region` in random scenarios. */
 export const REGIONS = ['eu', 'us', 'asia']
 
-/** Returns all upgrades except the installation of version 1, which is the only one that uses `immediateSchedule` itself. */
+/** Returns all upgrades except the installation of version 1, which is the only action that uses the `immediateSchedule` object itself. */
 export const laterUpgrades = (actions: readonly Action[]): UpgradeAction[] =>
   actions.filter(isUpgrade).filter(({ schedule }) => schedule !== immediateSchedule)
 

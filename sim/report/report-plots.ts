@@ -16,7 +16,7 @@ const MOST_LINES = 10
 
 const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000, ms: 1 })
 
-/** Returns the median run of each variant, by the time that 99% of its peers took to upgrade. */
+/** Returns the median run of each variant. Runs are ranked by the time that 99% of their peers took to upgrade. */
 export function medianRuns(runs: readonly Run[]): Run[] {
   const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
   const reached = ({ outcome }: Run) => outcome.upgraded.p99

@@ -31,12 +31,15 @@ const EVENTS = {
   permit: 160,
   panel: 70,
   panelHour: 45,
-  /** The events for a period offline, including the events of the peer's neighbours, and for a network partition. */
+  /**
+   * The events caused by a peer going offline for a while, including those on its neighbours, and the events caused by a
+   * network partition.
+   */
   absence: 300,
   partition: 900,
   /** The events for each piece beyond `USUAL_PIECES`. The real number is twice as high, but these events are cheaper than average. */
   piece: 3,
-  /** Replaces `piece` if bandwidth is limited, because requests are then queued, given a waiting time, and redirected. */
+  /** Replaces `piece` if bandwidth is limited, because requests are then queued, told how long to wait, and redirected. */
   queuedPiece: 10
 }
 /**
@@ -80,7 +83,7 @@ const [GARBAGE_BYTES, FIRST_GC_BYTES, GROWTH] = [170, 512e6, 0.8]
 const HOUR_MS = 3_600_000
 /** The number of pieces in the bundles with which `EVENTS.upgrade` was measured. */
 const USUAL_PIECES = 4
-/** Additional panels cost nothing, because they share the same space in a view. */
+/** Panels beyond this number cost nothing extra, because all panels share the same space in a view. */
 const MOST_PANELS = 3
 
 export interface Estimate {
@@ -144,7 +147,7 @@ export interface Resources {
 
 const QUIET_SECONDS = 60
 const QUIET_SHARE = 1 / 3
-/** No run needs less than this fraction of its estimated memory. */
+/** A run always needs at least this fraction of its estimated memory. */
 const LEAST = 1 / 3
 /** A fleet size that is large enough for most purposes. */
 const ENOUGH = 10_000

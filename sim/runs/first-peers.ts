@@ -1,4 +1,7 @@
-/** Computes how many peers try the latest upgrade before the others check the result (SPEC M75). A bad version affects these peers. */
+/**
+ * Computes how many peers try the latest upgrade while the others wait for the result (SPEC M75). These are the peers that a
+ * bad version affects.
+ */
 import { type Condition, combinedCondition, conditionsOf, MILLION } from '../../src/schedule/schedule.ts'
 import { isUpgrade, type Scenario } from '../scenario.ts'
 

@@ -1,15 +1,15 @@
 /** Tunes V8 for a run. Node is started with a large maximum size for the young generation, which only huge fleets should use. */
 import { setFlagsFromString } from 'node:v8'
 
-/** The fleet size from which a run is long and uniform enough to benefit from delayed optimisation. */
+/** The minimum fleet size at which a run is long and uniform enough to benefit from delayed optimisation. */
 const LARGE = 3000
 /** The number of calls after which TurboFan optimises a function. V8's default is 3000. */
 const RUNS = 60_000
-/** The fleet size from which a minor garbage collection spends most of its time iterating over the pages of the heap. */
+/** The minimum fleet size at which a minor garbage collection spends most of its time iterating over the heap's pages. */
 const HUGE = 50_000
 /**
- * How much the heap may grow between full garbage collections. V8's default of up to 300% increases a run's memory by half. A
- * huge fleet uses 300% anyway, because with so many peers a full collection is slow, and it frees little memory since all peers
+ * How much the heap may grow between full garbage collections. V8's default of up to 300% increases a run's memory use by half.
+ * A huge fleet still uses 300%, because a full collection is slow with so many peers, and frees little memory since all peers
  * stay alive.
  */
 const [GROWTH_PERCENT, HUGE_GROWTH_PERCENT] = [80, 300]

@@ -48,7 +48,7 @@ export type Task = { variant: Variant; seed: number; commit: string; scenario: s
 export type End = 'finished' | 'halted' | 'stuck' | 'time over' | 'rule broken'
 
 interface ReachedInRounds extends Reached {
-  /** The same percentiles in rounds. A round is the mean time that a broadcast takes for one hop. */
+  /** The same percentiles, measured in rounds. A round is the mean time that a broadcast takes to travel one hop. */
   rounds: Percentiles
 }
 

@@ -71,7 +71,7 @@ export function mergeRuns(files: readonly { file: string; text: string }[]): Run
         fix: 'run its shard again'
       })
   }
-  /** The number of the first run of each variant. */
+  /** For each variant, the number of its first run. */
   const order = new Map<string, number>()
   for (const { outcome } of runs.values()) {
     const key = JSON.stringify(outcome.variant)
@@ -95,7 +95,7 @@ const runsIn = ({ file, text }: { file: string; text: string }): Found[] =>
 
 /** If the runs have different fleet sizes because of `--peers`, treats them as a sweep over `peers`. */
 function withSizes(all: Found[]): Found[] {
-  // Random scenarios, which have a summary, differ in size anyway and are not a sweep.
+  // Random scenarios (those with a summary) always differ in size, so they do not count as a sweep.
   const isSwept = all.some(({ run: { outcome } }) => 'peers' in outcome.variant || outcome.summary !== '')
   if (isSwept || new Set(all.map(({ run }) => run.outcome.peers)).size <= 1) return all
   return all.map(({ file, run }) => {
@@ -131,7 +131,7 @@ function parseRun(line: string, where: string): Run | undefined {
   return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }
 }
 
-/** Returns how many runs of the sweep are missing from all shards. The result is 0 if several sweeps were merged. */
+/** Returns how many runs of the sweep appear in none of the shards. The result is 0 if several sweeps were merged. */
 export function countMissing(runs: readonly Run[]): number {
   const of = Math.max(...runs.map(({ outcome }) => outcome.run.of))
   return Math.max(0, of - runs.length)

@@ -48,7 +48,7 @@ export function createProgressDisplay(stream: NodeJS.WriteStream, runs: number):
   }
 }
 
-/** The remaining time is shown only if it exceeds `MIN_LEFT_MS`, and only after the fraction `MIN_PASSED` of the run. */
+/** The remaining time is shown only if it exceeds `MIN_LEFT_MS`, and only once the fraction `MIN_PASSED` of the run is complete. */
 const [MIN_LEFT_MS, MIN_PASSED] = [10_000, 0.05]
 
 /** Estimates the remaining time, assuming that virtual time advances at a constant rate. */
@@ -135,7 +135,10 @@ export function formatFindings(outcome: Outcome): string[] {
   ]
 }
 
-/** Reports when peers had the bundle. This shows whether bandwidth is sufficient, even if the schedule delays the upgrade itself. */
+/**
+ * Reports when peers finished downloading the bundle. This shows whether bandwidth is sufficient, even if the schedule delays
+ * the upgrade itself.
+ */
 const describeBundle = ({ fetched }: Outcome): string[] =>
   fetched.peers === 0
     ? []

@@ -43,7 +43,7 @@ import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths 
 import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'
 
-/** In a fleet that starts empty, the starts of the peers are spread over this period by default. */
+/** The default period over which the peers' start times are spread in a fleet that starts empty. */
 const STARTS_WITHIN_MS = 1000
 const INSTALL_MS = 1500
 const FIRST_UPGRADE_MS = 20_000
@@ -150,7 +150,7 @@ function callsOf({ calls, upgrades }: Document): CallOptions {
   }
 }
 
-/** Returns the most members of a group that any schedule allows to be down at once, or Infinity if a schedule has no limit. */
+/** Returns the maximum number of group members that any schedule allows to be down at once, or Infinity if a schedule has no limit. */
 function mostDown(made: readonly UpgradeAction[]): number {
   const schedules = made.flatMap(schedulesOf)
   const bounds = schedules.map(({ constraints }) =>
@@ -159,7 +159,7 @@ function mostDown(made: readonly UpgradeAction[]): number {
   return Math.max(1, ...bounds)
 }
 
-/** Returns the lineage names. If the scenario uses upgrade files, these are the classes from which the first file upgrades. */
+/** Returns the lineage names. If the scenario uses upgrade files, the names are those of the classes that the first file upgrades. */
 function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }: Enclosed): string[] {
   const named = upgrades.flatMap((one, index) => (one.file === undefined ? [] : [{ index, file: real[one.file]! }]))
   if (install.file !== undefined)

@@ -19,7 +19,7 @@ export interface OnlineEstimate {
   /** The mean time that a peer is online, and the mean number of its sessions. A peer that is always online has 0 sessions. */
   onMs: number
   sessions: number
-  /** The virtual time by which every peer has been online at or after `untilMs`. */
+  /** The virtual time by which every peer has been online at least once, counting from `untilMs`. */
   allSeenMs: number
 }
 
@@ -57,7 +57,10 @@ export function expectedEndMs(scenario: Scenario): number {
   return presenceUntil(scenario, lastMs + longestMs).allSeenMs
 }
 
-/** Returns the duration of an upgrade: the wait until the last peer may start, plus the time for a group to upgrade in turns. */
+/**
+ * Returns the duration of an upgrade: the wait until the last peer may start, plus the time that a group's members need to
+ * upgrade in turn.
+ */
 function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: Scenario): number {
   const waitMs = Math.max(
     ...schedulesOf(one).map((schedule) => lastOf(combinedCondition(schedule), startsAtMs + one.atMs))

@@ -26,7 +26,7 @@ const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
 /** The prefix of an upgrade file that contains its log entry: a tar header, the entry, and the padding of its last block. */
 const HEAD_BYTES = 512 + MAX_ENTRY_BYTES + 512
 
-/** The directory of the built-in scenarios, relative to the source tree and to a build. */
+/** The two possible locations of the built-in scenarios: in the source tree, and as seen from a build. */
 const BUILT_IN = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
 
 async function builtInFolder(): Promise<{ folder: URL; names: string[] }> {

@@ -30,7 +30,10 @@ export interface PeerList {
   peers: ListedPeer[]
   /** The names of all labels. */
   labels: string[]
-  /** The versions in a live fleet that runs more than one, in ascending order. Each peer then has its version as the label `version`. */
+  /**
+   * If a live fleet runs several versions, this lists them in ascending order. Each peer's version is then stored in its
+   * `version` label.
+   */
   versions?: number[]
 }
 
@@ -220,7 +223,7 @@ function checkTitles(name: string, row: number, columns: readonly Column[], body
   }
 }
 
-/** Finds the column name that a title contains or is a misspelling of, such as "upload" for the title "Upload speed". */
+/** Finds a column name that appears in the title, or that the title misspells. For example, the title "Upload speed" yields "upload". */
 function similarName(title: string, names: readonly string[]): string | undefined {
   const words = title.toLowerCase().split(/[^\p{L}]+/u)
   const long = names.filter((one) => one.length >= MIN_SIMILAR)

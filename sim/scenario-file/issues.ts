@@ -8,7 +8,7 @@ import { show } from './quantities.ts'
 /** The location of a field in a scenario, as a list of field names and list indexes. */
 export type FieldPath = (string | number)[]
 
-/** An error in a field that the schema cannot detect, such as a conflict with another field. */
+/** A field error that the schema cannot detect, such as a conflict with another field. */
 export class FieldError extends Error {
   readonly path: FieldPath
   constructor(path: FieldPath, message: string) {

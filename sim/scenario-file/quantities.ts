@@ -35,7 +35,10 @@ export const parsedBy = <T>(parse: (value: unknown) => T | undefined, explain: (
 const nonNegative = (value: unknown): number | undefined =>
   typeof value === 'number' && Number.isFinite(value) && value >= 0 ? value : undefined
 
-/** Returns a schema for a number with one of these units. `plain` is the factor for a bare number. Without it, a unit is required. */
+/**
+ * Returns a schema for a number with one of these units. `plain` is the factor for a bare number. If `plain` is omitted, a unit
+ * is required.
+ */
 function quantity(units: Readonly<Record<string, number>>, what: string, plain?: number) {
   const parse = (value: unknown): number | undefined => {
     const isText = typeof value === 'string'
@@ -83,7 +86,7 @@ export const share = quantity(PERCENT, 'share; use a number from 0 to 1, or a pe
 
 const percentagesIn = (all: object): number[] =>
   Object.values(all).flatMap((one) => (/^\s*[\d.]+\s*%\s*$/.test(String(one)) ? [Number.parseFloat(one)] : []))
-/** How far percentages may deviate from a total of 100, so that three thirds can be written as 33% each. */
+/** How far the sum of the percentages may deviate from 100, so that three thirds can be written as 33% each. */
 const ROUNDED_PERCENT = 1.5
 
 /** Returns a schema for named shares, given either as relative weights or as percentages that add up to 100. */

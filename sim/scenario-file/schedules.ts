@@ -17,8 +17,8 @@ const functions = known as unknown as Readonly<Record<string, (...args: unknown[
 const names = Object.keys(functions).sort()
 
 /**
- * The kind of a combinator's argument: a condition, a map of conditions, or a plain value. In `FORMS`, the last kind also
- * applies to all further arguments, and combinators that are not listed take plain values.
+ * The kind of a combinator's argument: a condition, a map of conditions, or a plain value. In `FORMS`, the last kind listed for
+ * a combinator also applies to all its remaining arguments. Combinators that are not listed take plain values.
  */
 type Form = 'condition' | 'conditions' | 'plain'
 const FORMS: Readonly<Record<string, readonly Form[]>> = {

@@ -102,7 +102,7 @@ export const upgradeSchema = fields({
   from: z
     .union([z.string().min(1), where], 'expected labels such as { region: eu }, or a peer name from the inventory')
     .optional(),
-  /** A file from `upstart pack`, whose classes, schedules, bundle size and adapters the simulation uses. */
+  /** A file created by `upstart pack`. The simulation uses its classes, schedules, bundle size and adapters. */
   file: z.string().min(1).optional(),
   schedule: scheduleOrName.optional(),
   /** The longest time that a peer waits for the schedule's condition after learning of the upgrade. */
@@ -483,7 +483,7 @@ export const documentSchema = fields({
    */
   start: z.union([z.literal('formed'), duration], { error: ({ input }) => notAStart(input) }).optional(),
   late: fields({ share, at: duration }).optional(),
-  /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction that never comes back. */
+  /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction of peers that never come back. */
   churn: fields({
     stay: duration.refine((ms) => ms > 0, 'the online time must be greater than 0'),
     away: duration.default(60_000),

@@ -88,7 +88,7 @@ export const timeOfDay = parsed(parseTimeOfDay, TIME_OF_DAY_FORM)
 export const daysOfWeek = parsed(parseDays, DAYS_FORM)
 export const timeZone = z.string().refine(isTimeZone, { error: ({ input }) => noTimeZone(String(input)) })
 
-/** The default spread of online hours between peers. Real shops do not all open in the same second. */
+/** The default variation in online hours between peers. Real shops do not all open at exactly the same time. */
 const SPREAD_MS = 5 * 60_000
 
 export function onlineTimes(

@@ -34,7 +34,7 @@ interface Options {
 /** The number of stretches in each run that are checked for missed change notifications (SPEC M76). */
 const RECHECKS = 3
 
-/** The maximum number of failures to shrink. Many failures usually share a few causes. */
+/** The maximum number of failures to shrink. When there are many failures, they usually have only a few distinct causes. */
 const MAX_SHRUNK = 3
 
 const program = new Command('scripts/swarm')
@@ -73,8 +73,8 @@ async function reduce(outcome: Outcome, options: Options): Promise<void> {
   const breaksRule = (candidate: Scenario) => run(candidate, { rechecks: RECHECKS }).violations[0]?.rule === rule
   const small = shrink(scenario, breaksRule, runs)
   const result = run(small.scenario, { rechecks: RECHECKS })
-  // Keep the full duration. If the run were cut off at the violation, it would not converge, and would still fail after the
-  // fix.
+  // Keep the full duration. A run that was cut off at the violation could never converge, so its replay would fail even after
+  // the bug is fixed.
   const file = await writeReplay(out, { rule, commit, scenario: small.scenario })
   const { actions, faults } = small.scenario
   console.log(
@@ -140,7 +140,7 @@ export interface FirstFailure {
 function findFirst(options: Options): FirstFailure | null {
   const { seed = freshSeed(Date.now()), seeds } = options
   for (let index = 0; index < seeds; index++) {
-    // Disable event histories, because a bug that causes endless events would then use unbounded memory.
+    // Disable event histories. With them, a bug that causes endless events would use unbounded memory.
     const scenario = draw(seed + index, options)
     const [first] = run({ ...scenario, history: 0 }, { rechecks: RECHECKS }).violations
     if (first !== undefined) return { seeds: index + 1, seed: seed + index, rule: first.rule, text: first.text }
