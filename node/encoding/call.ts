@@ -123,7 +123,7 @@ export function faultIn(call: Call): string | undefined {
   if (call.entry !== undefined && !(typeof call.entry === 'string' && ENTRY.test(call.entry)))
     return 'its entry is not a hash'
   if (call.object !== undefined && !isName(call.object)) return 'its object is not a valid name'
-  if (call.by !== undefined && !isName(call.by)) return 'the calling object is not a valid name'
+  if (call.by !== undefined && !isName(call.by)) return 'the name of the calling object is not valid'
   if (call.simulates !== undefined && !isWithin(call.simulates, 1, MAX_VERSION))
     return 'the version that it simulates is not valid'
   if (!isWithin(call.args.items, 0, MAX_ARGUMENTS))

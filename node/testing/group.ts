@@ -312,7 +312,7 @@ export class MemoryGroup implements TestGroup {
   async route(from: MemoryPeer, { class: className, to, observersOnly, ...call }: OutwardCall): Promise<Value> {
     let refusal = new CallError(
       'Unavailable',
-      `${className}.${call.method}: no peer that may serve the call is reachable`
+      `${className}.${call.method}: none of the peers that could serve the call is reachable`
     )
     for (const peer of this.#candidates(from, to)) {
       try {

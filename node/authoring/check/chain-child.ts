@@ -117,7 +117,7 @@ process.once('message', async (work: ChainWork) => {
     const report = await run(work)
     const [stray] = strays
     if (stray !== undefined)
-      report.gaps.push(`the effects of an uncaught error outside any call, which the check ignored: ${stray}`)
+      report.gaps.push(`the effects of an uncaught error that was thrown outside any call and was ignored: ${stray}`)
     send({ report })
   } catch (error) {
     send({ failed: errorMessage(error) })

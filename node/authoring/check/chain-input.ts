@@ -140,7 +140,7 @@ function findObstacle(links: readonly Link[]): string | undefined {
   const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
   if (upgrades.length < 2) return "the previous version's upgrade file was not given as --parent"
   if (upgrades.some((one) => findServer(one) !== undefined))
-    return 'it is a server, and the peer does not see the requests to a server ("upstart rehearse" tests its migration and its check hook)'
+    return 'it is a server, and requests to a server bypass the peer ("upstart rehearse" tests its migration and its check hook)'
   if (upgrades.some(isProgram)) return 'the check does not run programs ("upstart rehearse" runs them on real data)'
   if (upgrades.every((one) => methodsForClients(one.interface, undefined).length === 0))
     return 'the check does not generate HTTP requests ("upstart rehearse --requests" replays recorded ones)'

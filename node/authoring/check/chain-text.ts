@@ -77,7 +77,7 @@ export function evidenceLines(report: ChainReport): string[] {
       ? 'no responses were compared'
       : `compared ${formatCount(compared, 'response')} in ${formatCount(histories, 'history', 'histories')}${rollback}: ${methodsText(exercised)}`,
     ...(intended.length === 0 ? [] : [`differences that are declared as intended: ${intended.join(', ')}`]),
-    ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was seen: ${unseen.join(', ')}`]),
+    ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was found: ${unseen.join(', ')}`]),
     ...[...missed].map(([gap, some]) => `not checked: ${methodsText(some)}, because ${gap}`),
     ...(untyped.length === 0
       ? []

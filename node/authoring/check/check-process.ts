@@ -96,7 +96,7 @@ async function runChild(work: Work, progress: Progress): Promise<ClassReport[] |
   const stuck = stuckIn(work.directory)
   if (stuck !== null) throw new Refusal('Malformed', `the code under check hangs: ${stuck}`)
   throw new Refusal('Malformed', `the code under check made its process exit (${outcome.exit})`, {
-    fix: 'remove the code that exits the process'
+    fix: 'remove the code that terminates the process'
   })
 }
 

@@ -75,7 +75,7 @@ function classSection(report: ClassReport, replay: string): string {
   parts.push(
     `<h3>Passes, ${stage}</h3><table><tr><th>pass</th><th>mutators</th><th>histories</th><th>calls</th><th></th></tr>${passes.join('')}</table>`,
     coverageTable(check.coverage, report),
-    `<p>${check.interleavings.seen} of ${check.interleavings.all} ordered pairs of mutators were called in sequence.</p>`
+    `<p>${check.interleavings.seen} of ${check.interleavings.all} ordered pairs of mutators were called one after the other.</p>`
   )
   for (const violation of distinct(check))
     parts.push(`<h3>Violates ${violation.rule}: ${text(violation.text)}</h3>${diagram(violation, report)}`)

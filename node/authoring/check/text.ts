@@ -37,7 +37,7 @@ function suggestionLines({ suggestion: refusals, suggestionGaveUp, interceptors 
   })
   if (refusals === null || refusals === undefined) {
     const none = suggestionGaveUp
-      ? 'suggestion: none found; the search stopped before it had tried every call that an adapter could refuse'
+      ? 'suggestion: none found; the search stopped before it had tried refusing every candidate call'
       : 'suggestion: none found; the violation remains even if the adapters refuse one or two methods'
     return [...intercepting, none]
   }
@@ -119,7 +119,7 @@ function checkLines(check: CheckReport, report: ClassReport, stage: string, repl
   const lines = [...breachLines(check, report), ...check.passes.map((pass) => passLine(pass, stage))]
   for (const violation of distinct(check)) lines.push('', ...violationLines(violation, report))
   if (report.failedBefore !== undefined)
-    lines.push(`this history also failed in an earlier check, and is saved in ${report.failedBefore}`)
+    lines.push(`this history also failed in an earlier check and is saved in ${report.failedBefore}`)
   lines.push(...causeLines(check), ...(isViolated(check) ? [`replay: ${replay}`] : []), ...refusalLines(check))
   const unseen = check.passes.length > 1 ? check.coverage.filter((row) => row.served + row.refused === 0) : []
   for (const { method, side, phase } of unseen) {
@@ -128,7 +128,7 @@ function checkLines(check: CheckReport, report: ClassReport, stage: string, repl
     if (row?.[phase] !== 'not served') lines.push(`not exercised: ${method}@${version} ${phase} the upgrade`)
   }
   const { seen, all } = check.interleavings
-  lines.push(`${seen} of ${all} ordered pairs of mutators were called in sequence; seed ${check.seed}`)
+  lines.push(`${seen} of ${all} ordered pairs of mutators were called one after the other; seed ${check.seed}`)
   return lines
 }
 
@@ -164,7 +164,7 @@ function violationLines({ rule, lines: all, expected, text, remedy }: Violation,
     const whole = run.map((at) => rows[at]!)
     if (run.length <= MAX_RUN) return whole
     const left = run.length - SHOWN_OF_RUN - 1
-    return [...whole.slice(0, SHOWN_OF_RUN), [`… ${left} more calls of the same method`, '', ''], whole.at(-1)!]
+    return [...whole.slice(0, SHOWN_OF_RUN), [`… ${left} more calls to the same method`, '', ''], whole.at(-1)!]
   })
   return [
     `violates ${rule}: ${text}`,
@@ -199,7 +199,7 @@ export function historyText(report: ClassReport): string {
     const kept =
       report.failedBefore === undefined
         ? ''
-        : ` (it also failed in an earlier check, and is saved in ${report.failedBefore})`
+        : ` (it also failed in an earlier check and is saved in ${report.failedBefore})`
     const remedy = violation.remedy === undefined ? '' : ` (${violation.remedy})`
     return `${steps.join('; ')}: ${violation.text}${remedy}${kept}`
   }

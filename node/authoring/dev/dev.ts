@@ -74,7 +74,7 @@ async function portFor(given: number | undefined, preferred: number): Promise<nu
     const found = await probePort(port, LOOPBACK)
     if (typeof found === 'number') return found
   }
-  throw new Refusal('AddressInUse', `no port is free on ${LOOPBACK}`, { fix: 'stop another program to free a port' })
+  throw new Refusal('AddressInUse', `no port is free on ${LOOPBACK}`, { fix: 'stop another program to free up a port' })
 }
 
 /** Runs until the user interrupts it. */
@@ -175,7 +175,7 @@ class Session {
       else
         throw new Refusal(
           'Usage',
-          `${built.name} was started as version ${running.version}, but its sources now have version ${built.version}`,
+          `${built.name} was started as version ${running.version}, but its sources now declare version ${built.version}`,
           {
             fix: 'restart "upstart dev"'
           }
@@ -202,7 +202,8 @@ class Session {
   async #reportFailure({ message }: Error): Promise<void> {
     const outcomes = await Promise.allSettled([...this.#running.values()].map(({ process }) => process))
     const stopped = [...this.#running.keys()].filter((_, at) => outcomes[at]!.status === 'rejected')
-    const state = stopped.length === 0 ? 'the previous code still runs' : `and ${stopped.join(', ')} is not running`
+    const state =
+      stopped.length === 0 ? 'the previous code is still running' : `and ${stopped.join(', ')} is not running`
     this.#init.say(`not reloaded, ${state}: ${message}`)
   }
 

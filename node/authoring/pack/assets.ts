@@ -13,7 +13,7 @@ import { describeFiles, isPublished, secretIn } from './secrets.ts'
 
 /** The advice for code that needs its own files or a native addon. */
 export const AS_PROGRAM =
-  "run the class as a program, so that its packages are shipped as files, for example with object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
+  "run the class as a program, so that its packages are shipped as files; for example, write object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
 /** Packages whose only purpose is to load native addons. */
 const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'node-gyp-build', '@mapbox/node-pre-gyp'])
 
@@ -138,12 +138,12 @@ function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet
   if (left.size > 0) {
     const [first] = left.keys()
     warnings.push(
-      `left out of the bundle, which every peer receives: ${describeFiles(left)}. To include such a file, run the class as a program and list the file, for example with object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
+      `left out of the bundle, which every peer receives: ${describeFiles(left)}. To include such a file, run the class as a program and list the file; for example, write object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/programs.md)`
     )
   }
   if (shared.size > 0)
     warnings.push(
-      `${[...shared].join(', ')}, which is a source directory and is therefore not included in the bundle. Move the files that the code reads into a separate directory, and change the code to read them from there`
+      `${[...shared].join(', ')}, which is a source directory and is therefore not included in the bundle. Move the files that the code needs to a separate directory, and read them from there`
     )
   return warnings
 }

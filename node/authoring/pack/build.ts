@@ -162,7 +162,7 @@ export async function buildFiles(
     const path = bundledPath(module)
     const other = entries.get(path)
     if (other !== undefined && other !== module) {
-      throw new Refusal('UnsafePath', `modules ${other} and ${module} would both become ${path}`, {
+      throw new Refusal('UnsafePath', `modules ${other} and ${module} would both be built to ${path}`, {
         fix: 'rename one of them'
       })
     }

@@ -61,7 +61,7 @@ export function derive(succession: Succession): Derived {
   const own = classText(object, again)
   if (succession.future?.writesState === true && transform === null)
     notes.push(
-      `${to}: ${future} seems to store its own data. The migration that is derived from the form does not read such data, so the upgrade will stop on peers that have any. Write "transform" by hand too; you can start from transformOf(${to})`
+      `${to}: ${future} seems to store its own data. The migration that is derived from the form does not read such data, so the upgrade will stop on peers that have stored some. Write "transform" by hand too; you can start from transformOf(${to})`
     )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
@@ -135,7 +135,7 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   checkThrough(definition, object, upgrade.interface)
   const intercepting = upgrade.past !== null && upgrade.past !== 'subtype' ? upgrade.past.intercepts : []
   if (intercepting.length > 0) {
-    const why = `the past adapter that version ${version} introduced intercepts ${intercepting.join(', ')}, and would miss the calls of a derived adapter; write the new adapter by hand, and give it an "effects" method`
+    const why = `the past adapter that version ${version} introduced intercepts ${intercepting.join(', ')}, and would not see calls made through a derived adapter; write the new adapter by hand, and give it an "effects" method`
     return { past: why, future: why }
   }
   const why: { past?: string; future?: string } = {}
@@ -189,7 +189,7 @@ function lawNotes({ definition: { to }, object, before }: Succession): string[] 
   const { version } = before.entry.content
   return changed.map(
     (text) =>
-      `${to}: a value changes when it is converted and converted back, ${text}. Callers of version ${version} still read back the values that they wrote`
+      `${to}: a value changes when it is converted and then converted back, ${text}. Callers of version ${version} still read back the values that they wrote`
   )
 }
 

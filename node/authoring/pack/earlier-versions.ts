@@ -128,7 +128,7 @@ function subtypeNotes(
   { definition: { to, transform }, object: { form }, hasNewForm }: OlderVersionsInit,
   derived: readonly DerivedVersion[]
 ): string[] {
-  const problem = `${to}: the adapters of ${listed(derived)} run their original classes on the stored entries. With past: 'subtype', those classes would read the entries that`
+  const problem = `${to}: the adapters of ${listed(derived)} run their original classes on the stored entries. With past: 'subtype', those classes would have to read entries that`
   if (hasNewForm && form!.prefixes.length > 0)
     throw new Refusal('Malformed', `${problem} the new form has changed`, {
       fix: 'remove "past", so that the past adapter is derived from the form'
@@ -156,7 +156,7 @@ async function checkAdapter(
   if ((await packedStatics(module, next, paths)).takesAdapter === true) return
   throw new Refusal(
     'Malformed',
-    `${to}: the adapter of version ${version} was packed by an earlier release, and cannot be replaced by a hand-written one`,
+    `${to}: the adapter of version ${version} was packed by an earlier release, and cannot be replaced by a hand-written adapter`,
     { fix: `remove the hand-written adapter from ${past}, and retire version ${version} before this upgrade` }
   )
 }

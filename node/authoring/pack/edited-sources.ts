@@ -46,7 +46,7 @@ export async function editedSources(
     })
     if (edited.length > 0)
       notes.push(
-        `${edited.map((one) => relative('', join(released, one))).join(', ')} changed after version ${version} was packed. Peers run the code in ${path}, but later versions that import these sources get the changed code. Restore the sources, and make the change in the new version`
+        `${edited.map((one) => relative('', join(released, one))).join(', ')} changed after version ${version} was packed. Peers run the code in ${path}, but later versions that import these sources would get the changed code. Restore the sources, and make the change in the new version`
       )
   }
   return notes

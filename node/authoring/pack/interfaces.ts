@@ -119,7 +119,7 @@ export function forwardingWarnings(
     const target = delegate.methods[name]?.kind
     if (target === 'observer' || target === methods[name]!.kind) return []
     const problem =
-      target === undefined ? 'does not have that method' : 'declares that method as a mutator and not as an observer'
+      target === undefined ? 'does not have that method' : 'declares that method as a mutator rather than an observer'
     return [
       `${which}: it forwards ${name}, but its delegate ${problem}, so every such call fails. Remove ${name} from "forwards", and implement the method in the adapter`
     ]
@@ -162,14 +162,14 @@ function checkStack(
     throw new Refusal(
       'Malformed',
       `${module} (the past adapter): the previous version's past adapter runs on top of this adapter and intercepts ${older.intercepts.join(', ')}`,
-      { fix: 'add an "effects" method that reports the effects of calls at later versions' }
+      { fix: 'add an "effects" method that reports the effects of calls made at later versions' }
     )
   }
   if (future !== null && future.intercepts.length > 0 && isDerived(before.past))
     throw new Refusal(
       'Malformed',
-      `${next} (the future adapter): it intercepts ${future.intercepts.join(', ')}, but would miss the changes that callers of older versions make, because their adapters are derived from forms`,
-      { fix: 'derive this adapter from a form too, or write it without interceptions' }
+      `${next} (the future adapter): it intercepts ${future.intercepts.join(', ')}, but would not see changes made by callers of older versions, because the adapters for those versions are derived from forms`,
+      { fix: 'derive this adapter from a form too, or write it so that it intercepts no calls' }
     )
   const notes: string[] = []
   const step = from === to ? to : `${from} → ${to}`
@@ -215,7 +215,7 @@ export function checkClass(
   if (tooNew !== undefined) {
     throw new Refusal(
       'Malformed',
-      `class ${to}: "static calls" lists ${tooNew[0]} at version ${tooNew[1]}, but this upgrade is only version ${version}`
+      `class ${to}: "static calls" lists ${tooNew[0]} at version ${tooNew[1]}, but this upgrade is only at version ${version}`
     )
   }
   const [own] = statelessIn(object)

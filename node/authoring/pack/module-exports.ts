@@ -138,8 +138,8 @@ async function requestExports({ child, ended }: Reader, inspections: readonly In
   ended.then(
     (how) =>
       reject(
-        new Refusal('Malformed', `a module exited the process (${how}) while it was being imported`, {
-          fix: 'remove the code that exits the process'
+        new Refusal('Malformed', `a module terminated the process (${how}) while it was being imported`, {
+          fix: 'remove the code that terminates the process'
         })
       ),
     reject

@@ -45,7 +45,7 @@ async function findWrittenRollback(source: string): Promise<WrittenRollback | un
   const [there, back] = [await readDefinition(upgrade), await readDefinition(await findUpgrade(directory))]
   if (forbidsRollback(there.classes))
     throw new Refusal('Malformed', `version ${there.version} has undo: 'never', but ${directory} has a rollback`, {
-      fix: 'remove one of the two'
+      fix: 'remove either that setting or the rollback'
     })
   const converted = there.classes.find(
     ({ from, to, transform }) =>
@@ -152,7 +152,7 @@ async function derivedFiles(
     const packIt = (init: PackOptions) => packBuilt({ ...init, isDerived: true }, definition, build)
     const files = await packRollback(packIt, upgrade, built, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
-    return bytes < MAX_CONTENT_BYTES ? files : "the bundle would be too large with the previous version's code"
+    return bytes < MAX_CONTENT_BYTES ? files : "including the previous version's code would make the bundle too large"
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
     if (built.undo.size === 0) return error.message

@@ -114,7 +114,7 @@ function classBefore(name: string, classes: Map<string, ClassInForce>): ClassInF
   const known = [...classes.keys()].join(', ') || 'none'
   throw new Refusal(
     'UnknownClass',
-    `class ${name} is not in the given earlier upgrades (their classes are: ${known})`,
+    `class ${name} is not in any of the earlier upgrades that were given (their classes are: ${known})`,
     {
       fix: 'correct the name, or use --parent to pass the upgrade file that contains the class. If the class is new, write "new: true"'
     }
@@ -144,7 +144,7 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
     if (before !== undefined && one.content.parent !== before.hash) {
       throw new Refusal(
         'StaleParent',
-        `the parents do not form a chain: version ${one.content.version} was packed with a parent other than the given file of version ${before.content.version}`,
+        `the parents do not form a chain: version ${one.content.version} was packed with a different parent from the file given for version ${before.content.version}`,
         { fix: 'pass the same upgrade files that were used to pack each version' }
       )
     }
@@ -193,7 +193,7 @@ function checkReplaced(
     if (options.isDerived === true) return
     throw new Refusal(
       'StaleParent',
-      `version ${content.version} replaces other versions, so all earlier versions are needed`,
+      `version ${content.version} replaces other versions, and checking that requires all earlier versions`,
       {
         fix: 'pass their upgrade files as --parent, starting with version 1'
       }

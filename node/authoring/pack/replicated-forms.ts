@@ -45,7 +45,7 @@ export async function addFormKeys(
     const known = await readForms(former, paths)
     if (!own.usesKeys && own.forms.length > known.length)
       notes.push(
-        `${definition.to}: the class extends code that an earlier release packed. That code cannot distinguish the new form from a form that was rolled back. Import the sources of the previous version instead`
+        `${definition.to}: the class extends code that was packed by an earlier release and cannot distinguish the new form from a form that was rolled back. Import the sources of the previous version instead`
       )
     const formsAt = (version: number) => packedForms(version, definition, paths)
     const step = { name: definition.to, upgrade, former: former.entry.content, formsAt, notes }
@@ -116,7 +116,7 @@ async function declaredForms(since: number, at: number, step: FormStep): Promise
   if (forms?.[at] !== undefined) return forms
   throw new Refusal(
     'Malformed',
-    `${step.name}: its form ${at + 1} has "since: ${since}", but no given upgrade file of version ${since} has such a form`,
+    `${step.name}: its form ${at + 1} has "since: ${since}", but no upgrade file was given in which version ${since} has such a form`,
     { fix: 'correct the number, or pass that upgrade file as --parent' }
   )
 }
@@ -137,15 +137,15 @@ function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, not
   const problem = `${name}: the conversions of its form ${at + 1} differ from those of version ${version}`
   const different = `if the form stores its values differently, write "since: ${upgrade.version}" next to "from"`
   if (upgrade.replaces.length > 0 && since === undefined)
-    throw new Refusal('Malformed', `${problem}, so the class may be unable to read the values of that version`, {
+    throw new Refusal('Malformed', `${problem}, so the class may be unable to read values stored by that version`, {
       fix: `${different}. If you have only fixed a bug in the conversions, write "since: ${version}"`
     })
-  notes.push(`${problem}, and are treated as a correction of the same form; ${different}`)
+  notes.push(`${problem}, and the change is treated as a fix to the same form; ${different}`)
 }
 
 function noteRollback({ name, upgrade, former, notes }: FormStep): void {
   if (former.replaces === undefined || upgrade.again !== undefined) return
   notes.push(
-    `${name}: its form is new, so it does not read fields that only a rolled-back version stored. To reuse the form of the rolled-back version, add "since" with that version number next to "from"`
+    `${name}: its form is new, so it does not read fields that were stored only by a rolled-back version. To reuse the form of the rolled-back version, add "since" with that version number next to "from"`
   )
 }

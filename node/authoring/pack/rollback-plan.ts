@@ -65,7 +65,7 @@ export function findMissingPart({ upgrade, isServer }: ClassRollback, built: Bui
   }
   if (built.former.has(from!)) return undefined
   if (lacksMigration)
-    return `this version converts the state of ${to}; write the reverse migration in ./undo/transform.ts, or specify a program that performs it, such as undo: { command: ['python3', './undo/transform.py'] }`
+    return `this version converts the state of ${to}; write the reverse migration in ./undo/transform.ts, or specify a program that converts the state back, such as undo: { command: ['python3', './undo/transform.py'] }`
   if (future === null && past !== 'subtype' && !isPlainService(upgrade.interface))
     return `${to} has no future adapter, which is needed to serve callers of this version after a rollback; add "future"`
   return undefined

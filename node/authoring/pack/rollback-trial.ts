@@ -18,7 +18,7 @@ import { unpackUpgrade } from './parent-files.ts'
 /** The timeout for starting an object. An object that takes longer is probably waiting for data that the test does not provide. */
 const START_MS = 15_000
 const OUTWARD: Outward = {
-  call: () => Promise.reject(new CallError('Unavailable', 'no other object runs while a rollback is packed')),
+  call: () => Promise.reject(new CallError('Unavailable', 'no other object runs while a rollback is being packed')),
   members: () => [],
   log: () => undefined
 }
@@ -45,7 +45,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     if (missing.length > 0)
       throw cannotStart(
         upgrade.to,
-        `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare the same in "needs"`
+        `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare the same permissions in "needs"`
       )
   }
   await withScratchDirectory('undo', async (work) => {

@@ -273,7 +273,7 @@ export function checkKeys(
   const wanted = formatList([...shared, ...refused.map(([path]) => asWritten(path))])
   throw new Refusal(
     'Usage',
-    `every peer of the fleet would get ${describeFiles(refused)} with the code that imports it`,
+    `every peer of the fleet would get ${describeFiles(refused)} together with the code that imports it`,
     {
       fix: `keep the key in a file on each host, and declare that file with needs: { files: ['/etc/…'] }. If all peers should have the key (${EXAMPLE}), add sharedKeys: ${wanted} next to "classes" in upgrade.ts`
     }

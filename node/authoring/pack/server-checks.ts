@@ -11,10 +11,10 @@ import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
-  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md). Otherwise, rolling back a failed upgrade loses the writes that they made during the upgrade'
+  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md). Otherwise, rolling back a failed upgrade loses whatever those clients wrote during the upgrade'
 
 export const LOCALHOST_WARNING =
-  'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis). Peers listen on loopback only, unless their operator specifies another address'
+  'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis). Peers listen on loopback only, unless the operator specifies another address'
 
 /** Suggests making a program a server if it has access to the network. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
@@ -44,7 +44,7 @@ export function checkServerUpgrade(
   if (former === null) return notes
   if (before === undefined)
     notes.push(
-      `${from} becomes a server. Once a peer has upgraded, calls through that peer fail, including calls through --proxy and --gateway. Clients have to connect to the server directly or through "ports"`
+      `${from} becomes a server. Once a peer has upgraded, calls through that peer will fail, including calls through --proxy and --gateway. Clients have to connect to the server directly or through "ports"`
     )
   const closed = (before?.ports ?? []).filter(([port]) => !server?.ports?.some(([outer]) => outer === port))
   if (closed.length > 0)
@@ -74,7 +74,7 @@ export function checkCommands(directory: string, recipe: ServerProgram, packed: 
       throw new Refusal('Usage', `server: "${field}" runs ${name}, but ${problem}`, { fix })
     }
     if (recipe.directory === undefined)
-      refuse('the server has no "directory"', `put the file into ./service, and write directory: './service'`)
+      refuse('the server has no "directory"', `put the file in ./service, and write directory: './service'`)
     const path = join(recipe.directory!, name)
     // A symlink may point to a program on the peer's host. That program does not have to be installed on this machine.
     const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))

@@ -71,7 +71,7 @@ export function adviseOnHostCode(command: string | readonly string[], files: rea
   const twin = files.find((path) => basename(path) === basename(code))
   const fix =
     twin === undefined
-      ? 'To upgrade it through the fleet, put it into the bundle and refer to it by a path that begins with "./"'
-      : `The bundle has a file with the same name. Write ./${twin} in "command" to run it`
+      ? 'To upgrade the program through the fleet, add it to the bundle and refer to it by a path that begins with "./"'
+      : `The bundle has a file with the same name. To run that file, write ./${twin} in "command"`
   return `the command starts ${code}, which is installed on each host and is not part of the bundle, so a new version does not change it. ${fix}`
 }

@@ -429,11 +429,11 @@ class ObjectRehearsal {
     result.requests = { ...played, lacking }
     if (played.played === 0 && lacking.length > 0)
       throw new Error(
-        `none of the recorded requests was sent, because they need the missing credentials ${lacking.join(', ')}`
+        `none of the recorded requests was sent, because they need credentials that are missing: ${lacking.join(', ')}`
       )
     if (played.refused > 0)
       throw new Error(
-        `${played.refused} of ${played.played} requests succeeded before and fail now, such as ${played.example}`
+        `${played.refused} of ${played.played} requests succeeded before and fail now, for example ${played.example}`
       )
   }
 

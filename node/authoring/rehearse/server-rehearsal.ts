@@ -51,7 +51,7 @@ export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'b
   if (server === undefined || sandbox !== 'auto' || (await resolveSandbox(sandbox)).bwrap !== null) return
   throw new Refusal(
     'Usage',
-    `this host has no sandbox, so the migration and the check hook of ${server.to} could reach its cluster`,
+    `this host has no sandbox, so the migration and the check hook of ${server.to} could reach the real cluster`,
     {
       fix: 'install bubblewrap, or pass --sandbox none on a host that cannot reach the cluster'
     }

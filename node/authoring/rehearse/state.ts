@@ -16,7 +16,7 @@ import { storeFile } from '../../store/data-directory.ts'
 import { readStoredPeer } from '../../store/stored-peer.ts'
 import { buildLog, toLogEntry } from '../pack/parent-files.ts'
 
-const COPY = 'a copy of the data directory that was made with "upstart backup DIR --data DATA"'
+const COPY = 'a copy of the data directory made with "upstart backup DIR --data DATA"'
 
 export interface HeldState {
   /** The original attempt directory. */
@@ -146,7 +146,7 @@ function logEndingWith(fleet: string, entries: readonly Envelope<Manifest>[], up
     throw new Refusal(
       'WrongFleet',
       `the upgrade is for fleet ${upgrade.content.fleet.slice(0, 16)}, but the state is from fleet ${fleet.slice(0, 16)}`,
-      { fix: "pack the upgrade with the root.json of the state's fleet" }
+      { fix: 'pack the upgrade with the root.json of the fleet that the state came from' }
     )
   const earlier = entries.filter((one) => one.hash !== upgrade.hash && one.content.version < upgrade.content.version)
   const log = buildLog(fleet, earlier)
@@ -155,7 +155,7 @@ function logEndingWith(fleet: string, entries: readonly Envelope<Manifest>[], up
   } catch (cause) {
     const text = `version ${upgrade.content.version} does not follow version ${log.head.version}, the newest known version`
     throw new Refusal('StaleParent', text, {
-      fix: 'pass the upgrade files of the versions in between as --parent',
+      fix: 'pass the upgrade files of the intermediate versions as --parent',
       cause
     })
   }

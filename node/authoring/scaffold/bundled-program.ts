@@ -77,6 +77,6 @@ export function bundleProgram(service: RunningService, isRunning: boolean): Bund
     return { service, notes: [adviseOnHostCode(command, [])].filter((note) => note !== undefined) }
   const to = `bin/${basename(from)}`
   const rest = isScript(from) ? 'its interpreter and the modules that it imports' : 'its shared libraries'
-  const note = `${from} is copied into the bundle as ./${to}, and later versions replace that file. The program still depends on the host for ${rest}, and for any files that it reads in /usr`
+  const note = `${from} is copied into the bundle as ./${to}, so that later versions can replace it. The program still depends on the host for ${rest}, and for any files that it reads in /usr`
   return { service: { ...naming(to), program: { from, to } }, notes: [note] }
 }

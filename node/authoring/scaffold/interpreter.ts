@@ -50,6 +50,6 @@ export async function interpreterNote(
     readVersion(own)
   ])
   if (running === ofPeer) return undefined
-  const addons = isNode ? ', and reinstall any packages with native addons for it' : ''
+  const addons = isNode ? ', and use it to reinstall any packages that have native addons' : ''
   return `the service runs on ${kind} ${running ?? '(unknown version)'} (${path}), but a peer starts it with ${isNode ? 'its own ' : ''}${name} ${ofPeer ?? '(unknown version)'} (${own}); test the service with that interpreter${addons}`
 }

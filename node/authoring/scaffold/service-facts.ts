@@ -74,7 +74,7 @@ export async function factsOfProcess(pid: number, code?: string): Promise<Servic
       'Usage',
       `--pid ${pid}: the process has no command line, so it is still starting or is a kernel thread`,
       {
-        fix: "pass the id of the service's process once it is running"
+        fix: 'wait until the service is running, then pass its process id'
       }
     )
   const directory = code ?? (place === '/' ? undefined : place)

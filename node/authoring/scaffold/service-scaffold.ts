@@ -69,9 +69,9 @@ export function describeSetup(service: RunningService, version: number): HostSet
   const specific = addresses.filter((address) => !isWildcard(address) && !isOwnHost({ host: address, port }))
   const notes = [
     addresses.length === 0 &&
-      `nothing listens on port ${port} here, so the addresses of the service are unknown. If the service has clients on other hosts, replace 127.0.0.1 in --proxy`,
+      `nothing listens on port ${port} here, so the service's addresses are unknown. If the service has clients on other hosts, replace 127.0.0.1 in --proxy`,
     specific.length > 0 &&
-      `the service listens on ${specific.join(', ')}, and the peer takes over those addresses. Change the command or settings of the service so that it listens on 127.0.0.1 or on all addresses`
+      `the service listens on ${specific.join(', ')}, and the peer takes over those addresses. Change the service's command or settings so that it listens on 127.0.0.1 or on all addresses`
   ].filter((note) => note !== false)
   return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
 }
@@ -94,8 +94,8 @@ async function rewriteCommand(service: RunningService): Promise<string[]> {
   if (missing !== undefined)
     throw new Refusal(
       'Usage',
-      `--writes ${missing.path}: this path is outside ${directory} and the command does not mention it, so the service cannot be pointed to a new location`,
-      { fix: 'pass the path to the service in --command, as an argument or an environment variable' }
+      `--writes ${missing.path}: this path is outside ${directory} and the command does not mention it, so the service cannot be told to use a new location`,
+      { fix: 'in --command, give the service this path as an argument or an environment variable' }
     )
   // Drop the interpreter's directory. Peers look up interpreters by name, and use their own Node executable for `node`.
   const named = placed(service, given).replace(/^\/\S+/, (word) => (isInterpreter(word) ? basename(word) : word))

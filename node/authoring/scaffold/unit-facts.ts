@@ -33,7 +33,7 @@ export async function factsOfUnit(given: string): Promise<ServiceFacts> {
   if (!given.includes('/') && !existsSync(given)) return await factsInForce(await showUnit(given, PROPERTIES))
   const text = await readFile(given, 'utf8').catch((cause: Error) => {
     throw new Refusal('Usage', `--unit ${given}: ${obstacle(cause)}`, {
-      fix: 'pass the name of the unit, or the path of its file'
+      fix: 'pass the name of the unit, or the path to its unit file'
     })
   })
   const name = basename(given)
@@ -71,7 +71,7 @@ async function factsInForce(shown: Shown): Promise<ServiceFacts> {
     ...(ExecStart.includes('\n') ? ['the unit has several ExecStart= lines, and only the first one is used'] : []),
     ...(['ExecStartPre', 'RootDirectory', 'RootImage'] as const)
       .filter((name) => shown[name])
-      .map((name) => `the unit has ${name}=, which a peer ignores; change the command so that it has the same effect`)
+      .map((name) => `the unit has ${name}=, which a peer ignores; change the command to achieve the same effect`)
   ]
   // The running process reveals the service's ports and the files that it writes.
   const running = Number(MainPID) > 0 ? await factsOfProcess(Number(MainPID), facts.directory) : NO_FACTS
@@ -126,7 +126,7 @@ async function factsOfFile(unit: string, text: string): Promise<ServiceFacts> {
       type: all('Type').at(-1),
       hasCommand: all('ExecStop').length > 0
     },
-    notes: [...facts.notes, 'systemd has not loaded this unit here, so only the settings in its file are used']
+    notes: [...facts.notes, 'systemd has not loaded this unit on this host, so only the settings in its file are used']
   }
 }
 

@@ -44,7 +44,7 @@ const EXTREMES: readonly Circumstances[] = [
 const REPEATED = 64
 
 const STABLE_VALUES =
-  'compute the value from the entry or its key, or return a fixed placeholder and replace it in "start" of the new class'
+  'compute the value from the entry or its key, or return a fixed placeholder and replace it in the "start" method of the new class'
 
 export const asynchronous = (which: string): string =>
   `"${which}" returns a promise, but conversions must be synchronous; remove "async", and do slow work in a hand-written "transform"`

@@ -95,7 +95,7 @@ export function nextForm<Former extends StatefulClass = StatefulClass, Entries =
         })
       const other = all.find((name, index) => index !== at && name.startsWith(one))
       if (other !== undefined)
-        throw new Refusal('Malformed', `nextForm: in ${side} the keys of '${other}' also begin with '${one}'`, {
+        throw new Refusal('Malformed', `nextForm: in ${side} the keys under '${other}' also begin with '${one}'`, {
           fix: 'use prefixes that do not overlap'
         })
     }
@@ -227,7 +227,7 @@ export function checkedPlace(key: string, other: string): string {
   if (key.length <= MAX_KEY_LENGTH) return key
   throw published(
     new Error(
-      `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and the new prefix would make it ${key.length}, but the limit is ${MAX_KEY_LENGTH}; choose a shorter prefix in the form`
+      `the entry ${other.slice(0, 80)}… has a key of ${other.length} characters, and the new prefix would lengthen the key to ${key.length}, but the limit is ${MAX_KEY_LENGTH}; choose a shorter prefix in the form`
     )
   )
 }

@@ -56,7 +56,7 @@ class Laws {
       const again = this.#from(key, back, value)
       if (differs(again, value))
         this.#reportBroken(
-          `from(to(n), n) must be n, but for n = ${formatValue(value)} it is ${formatValue(again)}; "from" must restore from "last" whatever "to" drops or changes`
+          `from(to(n), n) must be n, but for n = ${formatValue(value)} it is ${formatValue(again)}; "from" must use "last" to restore whatever "to" drops or changes`
         )
     }
     for (const [at, [key, value]] of older.entries()) {
@@ -71,7 +71,7 @@ class Laws {
         const updated = last === undefined ? undefined : this.#from(key, value, last)
         if (differs(updated, next))
           this.#reportBroken(
-            `from(v, from(u)) must be from(v), but for v = ${formatValue(value)} it is ${formatValue(updated)} instead of ${formatValue(next)}; "from" may take from "last" only what the older version cannot represent`
+            `from(v, from(u)) must be from(v), but for v = ${formatValue(value)} it is ${formatValue(updated)} instead of ${formatValue(next)}; "from" may use "last" only for what the older version cannot represent`
           )
       }
     }

@@ -140,7 +140,7 @@ class Simulation {
     const fix =
       this.#plan.role === 'past'
         ? `retire version ${version}, or serve it with withOlderAdapters(…)`
-        : `callers of version ${version} will be served once this peer has upgraded further`
+        : `callers of version ${version} will be served once this peer has upgraded to a later version`
     return new Error(
       `the adapter of version ${version} is derived from a form, but the adjacent version's adapter is written by hand; ${fix}`
     )
@@ -189,7 +189,7 @@ class Simulation {
       earlier: like.length === 0 ? undefined : spaceOfLast(like),
       isCorrected: again.length > 0,
       failed: (key, error) =>
-        this.context.log('a form could not convert an entry that another version wrote', {
+        this.context.log('a form could not convert an entry written by another version', {
           key,
           version,
           error: String(error)

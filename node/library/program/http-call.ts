@@ -18,11 +18,11 @@ interface Codec {
 
 export const CALL_HEADERS = {
   'upstart-group': 'The group to send the call to. Default: any peer that hosts the class.',
-  'upstart-key': 'A routing key that selects a member of the group. Another member responds while that member is down.',
+  'upstart-key': 'A routing key that selects a member of the group. If that member is down, another one responds.',
   'upstart-encoded-key':
     "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",
   'upstart-roster':
-    'A roster number of the group. The call goes only to the member that the key selects in that roster.',
+    "The number of one of the group's rosters. The call goes only to the member that the key selects in that roster.",
   'upstart-peer': 'The id of the peer to send the call to.',
   'upstart-deadline': 'The timeout for the call, including retries, in milliseconds. Default: 10000.',
   'upstart-call-id': 'The id of the call. Use the same id for a retry, so that the object can recognise it.'
@@ -103,7 +103,7 @@ function parseTarget(headers: IncomingHttpHeaders): CallTarget {
       fix: 'specify the group in the upstart-group header'
     })
   if (roster !== undefined && (key === undefined || !/^[1-9]\d{0,6}$/.test(roster)))
-    throw new Refusal('Malformed', 'upstart-roster must be the number of a roster, and requires the upstart-key header')
+    throw new Refusal('Malformed', 'upstart-roster must be a roster number, and requires the upstart-key header')
   if (peer !== undefined && group !== undefined)
     throw new Refusal('Malformed', 'upstart-peer and upstart-group cannot be used together', {
       fix: 'send only one of them'
@@ -125,7 +125,7 @@ export async function readBody(request: IncomingMessage, refusal?: Error): Promi
     if (refusal === undefined && size <= MAX_BODY_BYTES) chunks.push(chunk)
   }
   if (size > MAX_BODY_BYTES)
-    throw new Refusal('Oversize', `the arguments are longer than ${MAX_BODY_BYTES} bytes`, {
+    throw new Refusal('Oversize', `the arguments are larger than ${MAX_BODY_BYTES} bytes`, {
       fix: 'send less data in each call'
     })
   if (refusal !== undefined) throw refusal

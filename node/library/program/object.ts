@@ -263,7 +263,7 @@ class ProgramObject implements HostedObject {
         }
         if (performance.now() > end) {
           await program.stop(0)
-          const text = `the program was not healthy within ${START_MS / 1000} s: ${(cause as Error).message}${this.#portHint()}`
+          const text = `the program did not become healthy within ${START_MS / 1000} s: ${(cause as Error).message}${this.#portHint()}`
           throw cause instanceof NotStarted ? new NotStarted(text) : new Error(text, { cause })
         }
         await delay(pauseMs)

@@ -93,7 +93,7 @@ export function valueIn<State>(entry: FormedEntry, form: Form<State>): State | u
   if (slots.length === 0) return undefined
   const failure = slots.find((slot) => slot.stamp === entry.stamp && slot.failure !== undefined)?.failure
   if (failure !== undefined)
-    throw new CallError('Disallowed', `a newer version wrote a value that this version cannot express: ${failure}`)
+    throw new CallError('Disallowed', `a newer version wrote a value that this version cannot represent: ${failure}`)
   throw new CallError(
     'OutcomeUnknown',
     'a newer version wrote this value, and this version cannot read it; try another member'

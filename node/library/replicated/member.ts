@@ -329,7 +329,7 @@ export class Member<E extends Entry> {
       const isFirstStart = isNew && standings.every((one) => one.stage !== 'joined')
       if (isFirstStart && silent.length > 0)
         throw unavailable(
-          `this member has no state and cannot reach ${silent.join(', ')}, which may have state; start the missing members. Only if the group never had any state, you can instead sign a roster without them (upstart roster --members)`
+          `this member has no state and cannot reach ${silent.join(', ')}, which may have state; start the missing members. You can sign a roster without them instead, but only if the group has never had any state (upstart roster --members)`
         )
       if (!isNew || silent.length > 0 || !(await this.#foundGroup(standings)))
         throw unavailable(
@@ -459,7 +459,8 @@ export class Member<E extends Entry> {
 /** Returns advice for the operator when too few members vote. */
 function suggestRecovery(silent: readonly string[], withState: readonly string[]): string {
   if (silent.length > 0) return `start ${silent.join(', ')}`
-  if (withState.length === 0) return 'no member has any state, so start one member from a backup of its data directory'
+  if (withState.length === 0)
+    return 'no member has any state, so restore one member from a backup of its data directory'
   return `sign a roster with only the members that have state (upstart roster --members ${withState.join()}), then add one member at a time`
 }
 

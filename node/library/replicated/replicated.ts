@@ -158,7 +158,7 @@ export abstract class Replicated<State = any> implements HostedObject {
     this.#begin = () => {
       if (cells.stage === 'empty' && cells.others().length > 0)
         context.log(
-          'this node starts with an empty state; its stored values belong to another group, and are kept but not used',
+          'this node is starting with an empty state; its stored values belong to another group, and are kept but not used',
           {
             groups: cells.others()
           }
