@@ -117,9 +117,10 @@ export class AdoptionRequests {
     if (step === 'given') return undefined
     const fix = `run: upstart adopt ${name} --data ${data}`
     if (step === 'returned')
-      return { grade: 'bad', cause: 'the data of the class is being returned to the service', fix: `${fix} --undo` }
+      return { grade: 'bad', cause: 'the data of this class is being returned to the service', fix: `${fix} --undo` }
     if (this.#journal?.isInterrupted(data, name) === true) {
-      const cause = '"upstart adopt" was interrupted: the original service and its class may both be down'
+      const cause =
+        '"upstart adopt" was interrupted: the original service and the class that replaces it may both be down'
       return { grade: 'bad', cause, fix }
     }
     const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
@@ -173,7 +174,7 @@ export class AdoptionRequests {
         // Preload the listener modules, because loading them takes longer than opening a listener.
         await Promise.all([import('../http/gateway/proxy-server.ts'), import('../os/listening-ports.ts')])
         this.#acquirePorts(name).catch((error: unknown) =>
-          this.#init.log.error({ error }, 'could not take over the ports of an adopted class')
+          this.#init.log.error({ error }, 'could not take over the ports for an adopted class')
         )
         break
       case 'vacate':

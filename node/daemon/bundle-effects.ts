@@ -75,7 +75,7 @@ export class BundleEffects {
     try {
       await this.uploads.send(to, bundle, index)
     } catch (error) {
-      log.warn({ bundle, index, error }, 'a piece could not be read')
+      log.warn({ bundle, index, error }, 'a bundle piece could not be read')
       if (hasCode(error, 'WrongBundle')) post({ type: 'piece-lost', bundle, index })
       network.send(to, { kind: 'lack', bundle, index })
     }
@@ -89,7 +89,7 @@ export class BundleEffects {
       post({ type: 'piece-stored', bundle, index, from, outcome: isStored ? 'stored' : 'wrong' })
     } catch (error) {
       const reason = errorMessage(error)
-      log.error({ bundle, index, reason }, 'a piece could not be stored')
+      log.error({ bundle, index, reason }, 'a bundle piece could not be stored')
       alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason)
       post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: hasCode(error, 'NoSpace') })
     }
@@ -98,7 +98,7 @@ export class BundleEffects {
   async #reuse(bundle: string): Promise<void> {
     const { bundles, log, post } = this.#init
     const pieces = await bundles.reuse(this.#table(bundle)).catch((error: unknown) => {
-      log.warn({ bundle, error }, 'could not reuse pieces of other bundles; fetching them instead')
+      log.warn({ bundle, error }, 'could not reuse pieces from other bundles; fetching the pieces instead')
       return bundles.has(bundle)
     })
     post({ type: 'pieces-reused', bundle, pieces })
@@ -135,7 +135,7 @@ export class BundleEffects {
 
   #table(bundle: string): BundleTable {
     for (const { manifest } of this.#init.entries()) if (manifest.bundle.sha256 === bundle) return manifest.bundle
-    throw new Error(`no entry of the upgrade log refers to bundle ${bundle}`)
+    throw new Error(`no entry in the upgrade log refers to bundle ${bundle}`)
   }
 }
 

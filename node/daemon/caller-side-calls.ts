@@ -153,7 +153,7 @@ export class CallerSideCalls {
         if (serves !== undefined) this.#remember(key, serves)
       }
     }
-    throw unavailable(`${nameOf(call)}: peer ${candidate.peer} changed its served versions repeatedly`)
+    throw unavailable(`${nameOf(call)}: peer ${candidate.peer} kept changing the versions that it serves`)
   }
 
   async #run(placeable: PlaceableCall, placement: CallerPlacement): Promise<Encoded> {
@@ -227,7 +227,7 @@ export class CallerSideCalls {
       this.#notStateless.add(statelessKey(versions, call))
       this.#init.log.error(
         { call: what, reason: error.message },
-        'an adapter method is declared stateless but is not; the callee will run it from now on'
+        'an adapter method is declared stateless but uses state; the callee will run the method from now on'
       )
     }
     const isNotExecuted = !sent && (error.name === 'NotStateless' || error.name === 'OutcomeUnknown')
@@ -255,7 +255,7 @@ export class CallerSideCalls {
     place(by, plan, needs).catch((error: unknown) =>
       log.debug(
         { object: by, reason: errorMessage(error) },
-        'could not move adapters into the calling object; they stay in a separate process'
+        'could not move adapters into the process of the calling object; they will keep running in a separate process'
       )
     )
   }

@@ -148,7 +148,7 @@ export class CallerSideProcesses {
     }
     pooled.process = process
     void process.ended.then((reason) => {
-      log.debug({ object, reason }, 'the process of caller-side adapters exited')
+      log.debug({ object, reason }, 'a process that runs caller-side adapters exited')
       if (this.#processes.get(key) === pooled) this.#processes.delete(key)
     })
     return lease

@@ -207,7 +207,7 @@ class Daemon implements StartedPeer {
     const rejoin = (): void => {
       log.info('this peer has rejoined its fleet')
       this.#join()
-      listeners.start().catch((error: unknown) => log.error({ error }, 'the listeners did not open'))
+      listeners.start().catch((error: unknown) => log.error({ error }, 'the listeners could not be opened'))
     }
     this.#stopTasks.push(watchReturn(data, rejoin))
   }
@@ -224,7 +224,10 @@ class Daemon implements StartedPeer {
       await network.withdraw([CALL_PROTOCOL])
     }
     withdraw().catch((error: unknown) =>
-      options.log.error({ error }, 'could not stop serving cleanly after yielding to another process')
+      options.log.error(
+        { error },
+        'could not stop serving cleanly after yielding to another process with the same identity'
+      )
     )
   }
 
@@ -237,7 +240,7 @@ class Daemon implements StartedPeer {
     const { log, data, left } = this.#parts.options
     log.info(
       { peer: this.id, data },
-      `this peer has left the fleet and keeps its data. To rejoin, run "upstart return --data ${data}"`
+      `this peer has left the fleet but has kept its data. To rejoin, run "upstart return --data ${data}"`
     )
     this.#closeInBackground()
     left?.()

@@ -58,7 +58,7 @@ export class DashboardPort {
     if (!isOwnHost({ host, port: place.port })) return []
     // Debian's /etc/hosts maps the name of the host to 127.0.1.1.
     const cause = `on this host the name ${place.host} resolves to ${host}, which other hosts cannot reach`
-    return [{ source, value, grade: 'poor', cause, fix: `use the IP address of the host, or 0.0.0.0:${place.port}` }]
+    return [{ source, value, grade: 'poor', cause, fix: `use this host's IP address, or 0.0.0.0:${place.port}` }]
   }
 
   async close(): Promise<void> {

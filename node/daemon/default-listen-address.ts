@@ -29,7 +29,7 @@ const LOOKUP_MS = 3_000
 const COMPARE_MS = 15_000
 const MAX_TRIES = 20
 
-const ONLY_INWARD = `${PHRASES.loopbackOnly}, so that peers of its fleet on other hosts cannot reach it`
+const ONLY_INWARD = `${PHRASES.loopbackOnly}, so peers on other hosts cannot reach it`
 
 export interface ListeningInit extends Pick<Configuration, 'listen' | 'announce' | 'bootstrap'> {
   /** This peer's id. */
@@ -138,7 +138,7 @@ export class Listening {
     if (known !== undefined && port !== known)
       log.warn(
         { before: known, now: port },
-        'another program is using the previous port of this peer; the peer now listens on a new port'
+        'another program is using the port that this peer used before; the peer now listens on a new port'
       )
     this.addresses = hosts.map((host) => `${multiaddrOf(host)}/tcp/${port}`)
   }

@@ -137,7 +137,7 @@ export class EarlyCopy {
     this.#phase = 'converting'
     void this.#object.ended.then(() => this.end())
     await this.#copy.copyFiles(progress)
-    const held = () => new StoreHeld(`a call has held the lock of the object for ${exactDuration(this.#heldMs)}`)
+    const held = () => new StoreHeld(`a call has held the object's lock for ${exactDuration(this.#heldMs)}`)
     await within(this.#followed.listChanges(true), this.#heldMs, held)
     await this.#draining(async () => {
       await this.#copy.copyStore(progress)
@@ -216,7 +216,7 @@ export class EarlyCopy {
     return this.#object
   }
   #checkOpen(): void {
-    if (this.#isOver) throw new Error('the copy no longer tracks the changes of the object')
+    if (this.#isOver) throw new Error('the copy no longer tracks changes to the object')
   }
   get #isOver(): boolean {
     return this.#phase === 'complete' || this.#phase === 'refused' || this.#phase === 'ended'

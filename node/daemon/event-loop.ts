@@ -239,7 +239,7 @@ export class EventLoop {
     const { peer, network, logs } = this.#init
     logs.overlay.error('the disk is full: objects keep serving, and everything else waits until there is free space')
     this.#held = new HeldBatch(batch)
-    this.#rejectRequests(notStored('the command takes effect only if space is freed before the peer stops'))
+    this.#rejectRequests(notStored('the command will take effect only if space is freed up before the peer stops'))
     // Apart from the disk fault, the notice contains only durable data, so it promises nothing that a crash could undo.
     const others = this.#durableAnnex.faults?.filter(({ kind }) => kind !== 'disk').slice(0, MAX_FAULTS - 1) ?? []
     const fault = { kind: 'disk', grade: 'bad' as const, text: DISK_IS_FULL, fields: { full: true } }
@@ -263,7 +263,7 @@ export class EventLoop {
 
   #resume(held: HeldBatch): void {
     const { network, logs } = this.#init
-    logs.overlay.info('the disk has free space again, and the peer continues')
+    logs.overlay.info('the disk has free space again, so the peer is resuming its work')
     this.#held = undefined
     for (const event of held.events()) this.post(event)
     this.#finish(held.batch)
@@ -378,8 +378,8 @@ export class EventLoop {
 }
 
 const notStored = (outcome: string): Refusal =>
-  new Refusal('NoSpace', `the disk of this peer is full, and ${outcome}`, {
-    fix: 'free some space on that disk, or send the command to another peer'
+  new Refusal('NoSpace', `this peer's disk is full, and ${outcome}`, {
+    fix: 'free up space on that disk, or send the command to another peer'
   })
 
 const stopping = (): Refusal =>

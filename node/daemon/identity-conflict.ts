@@ -52,7 +52,7 @@ export class IdentityConflict {
     const { key, network, store, log, addressesOf } = init
     const form = attestationForm(network.fleet, key.seed)
     const failed = (error: unknown): void =>
-      log.error({ error }, 'could not check whether another process has the identity of this peer')
+      log.error({ error }, 'could not check whether another process has the same identity as this peer')
     this.#duplicates = new OwnDuplicates({
       ...{ network, form, addressesOf, failed },
       hasYielded: store.read().get(HAS_YIELDED) === true,
@@ -125,7 +125,7 @@ export class IdentityConflict {
       return `another process${elsewhere} has the same identity as this process${own}. This process keeps serving, but neither process takes part in upgrades`
     if (others.length === 0)
       return `this process${own} stopped serving because another process had the same identity. The other process no longer responds`
-    return `another process${elsewhere} has the same identity as this process${own}, and serves in its place`
+    return `another process${elsewhere} has the same identity as this process${own}, and is serving in its place`
   }
 
   #changed({ role, others }: DuplicateStatus): void {
@@ -133,7 +133,7 @@ export class IdentityConflict {
     changed()
     if (this.#isWithdrawn) return
     if (others.length === 0) {
-      log.info('no other process runs with the identity of this peer any more')
+      log.info('there is no longer another process with the identity of this peer')
       return post({ type: 'annex', fields: { duplicates: undefined } })
     }
     alarm(ALARM, this.#reason)

@@ -228,13 +228,9 @@ function checkNotCancelled(signal: CallSignal): void {
 function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
   const { method, version } = call
   if (call.entry !== undefined && !entry.hash.startsWith(call.entry))
-    throw new CallError(
-      'Unavailable',
-      `version ${version} of the caller belongs to another branch of the upgrade log`,
-      {
-        retryAfterMs: 5_000
-      }
-    )
+    throw new CallError('Unavailable', `the caller's version ${version} belongs to another branch of the upgrade log`, {
+      retryAfterMs: 5_000
+    })
   const { methods } = upgrade.interface
   const declared = methods[method]
   if (declared === undefined) {
@@ -245,7 +241,7 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
   if (call.observersOnly && declared.kind !== 'observer')
     throw new CallError(
       'NotCommitted',
-      `${nameOf(call)} is a mutator, but the caller may call observers only, until its upgrade is committed`
+      `${nameOf(call)} is a mutator, but until its upgrade is committed, the caller may call observers only`
     )
 }
 

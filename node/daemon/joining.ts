@@ -80,11 +80,11 @@ const LASTING: ReadonlySet<DialCause> = new Set<DialCause>(['other-peer', 'other
 
 const FIXES: Readonly<Record<DialCause, string>> = {
   'other-peer': 'correct the id at the end of the address',
-  'other-fleet': 'specify the address of a peer of this fleet, or use the root.json of the other fleet',
+  'other-fleet': 'specify the address of a peer in this fleet, or use the root.json of the other fleet',
   'no-peer': 'specify an address that a peer listens on, or wait a few seconds if that peer has just started',
   silent: 'start that host, open the port in any firewalls between the hosts, or specify the address of another peer',
   refused: 'start that peer, or specify the address of another peer',
-  'no-route': 'check the network of this host, or specify the address of another peer',
+  'no-route': "check this host's network connection, or specify the address of another peer",
   'unknown-name': 'correct the name, or make sure that this host can resolve it',
   'no-address': 'specify the address of another peer',
   other: 'specify the address of another peer'
@@ -200,7 +200,7 @@ export class Bootstrap {
     const right = withPeer(address, answering)
     if (answering === core.id)
       return {
-        cause: 'the address leads to this peer itself, but has a different id',
+        cause: 'the address leads to this peer itself, but ends in a different peer id',
         fix: `change it to ${right} or to the address of another peer`
       }
     if (dials.failure(answering)?.cause === 'other-fleet')

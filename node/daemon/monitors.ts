@@ -45,7 +45,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
     grade: 'bad',
     cause: DISK_IS_FULL,
     fault: { kind: 'disk', fields: { full: true } },
-    fix: 'free up space on that disk; the peer then continues by itself'
+    fix: 'free up space on that disk; the peer will then resume automatically'
   }
   settings.add(() => (loop.isHeld ? [fullDisk] : []))
 

@@ -383,4 +383,4 @@ export class ObjectService {
 }
 
 /** Marks a call that will be retried on the next process. The call is counted for the next process instead. */
-const POSTPONED = new CallError('Cancelled', 'the call waits for the next process')
+const POSTPONED = new CallError('Cancelled', 'the call will be retried on the next process')

@@ -437,7 +437,7 @@ export class ObjectSupervisor {
     if (next !== undefined) hosted.next = undefined
     void next?.endHooks?.()
     if (next?.process === undefined)
-      throw new Error('the process of the new version is gone after passing its health check')
+      throw new Error("the new version's process disappeared after passing its health check")
     this.#activate(hosted, {
       attempt: next.stateNumber,
       version,

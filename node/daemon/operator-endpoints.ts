@@ -139,7 +139,7 @@ export class OperatorEndpoints {
     const { key, loop } = this.#below
     const own = Buffer.from(localToken(key.seed))
     if (token.length === own.length && timingSafeEqual(Buffer.from(token), own)) return loop.lock(name, change)
-    throw new Refusal('Unsigned', 'only programs that can read the data directory of this peer may lock its upgrades')
+    throw new Refusal('Unsigned', "only programs that can read this peer's data directory may lock its upgrades")
   }
 
   #observedPeer(): ObservedPeer {

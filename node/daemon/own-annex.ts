@@ -311,8 +311,8 @@ export class OwnAnnex {
     if (grade === 'good') return []
     const text =
       freeBytes < FULL_BYTES
-        ? `the disk of ${directory} is full`
-        : `little space is left on the disk of ${directory}: ${Math.round(freeBytes / MIB)} MiB`
+        ? `the disk that holds ${directory} is full`
+        : `the disk that holds ${directory} is low on space: ${Math.round(freeBytes / MIB)} MiB free`
     return [{ kind: 'disk', grade, text, ...(freeBytes < FULL_BYTES ? { fields: { full: true } } : {}) }]
   }
 

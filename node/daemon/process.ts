@@ -30,7 +30,7 @@ function exitCodeOf(name: RefusalName, stage: StartupStage): 1 | 2 | 3 {
 const READ_ONLY =
   'remount the file system read-write. If the kernel made the file system read-only, check the disk for errors'
 const NO_RIGHTS =
-  'set --data to a directory that only this peer uses, and give that directory to the account that the peer runs as (chown -R)'
+  'set --data to a directory that only this peer uses, and change its owner to the account that the peer runs as (chown -R)'
 
 export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupError {
   const error = blamingDisk(thrown)
@@ -49,7 +49,7 @@ export function startupErrorOf(thrown: unknown, stage: StartupStage): StartupErr
 /** @param obstacle the reason why the log cannot be written, or undefined if it can */
 export function logProblems(obstacle: string | undefined): Problem[] {
   if (obstacle === undefined) return []
-  const cause = `lines of this peer's log are being dropped: ${obstacle}`
+  const cause = `lines from this peer's log are being dropped: ${obstacle}`
   return [
     {
       source: 'stderr',

@@ -68,7 +68,7 @@ function listenerProblem(
     )
     if (!isRetired) return undefined
     const newest = versions.at(-1)!
-    const fix = `change its clients to version ${newest.version} of ${newest.className}, and change the listener to ${newest.className}@${newest.version}`
+    const fix = `switch its clients to version ${newest.version} of ${newest.className}, and change the listener to ${newest.className}@${newest.version}`
     const fault = { kind: 'retired', fields: { object, class: newest.className, newest: newest.version, inUse } }
     return {
       cause: `version ${version} of ${name} is retired: peers that run a newer version refuse its calls`,
@@ -179,7 +179,7 @@ function pathObstacle(path: string): Pick<Problem, 'cause' | 'fix'> | undefined 
   if (!existsSync(path))
     return {
       cause: 'there is no such file or directory',
-      fix: 'create the file or directory, or correct the path. Objects can access it after their next start'
+      fix: 'create the file or directory, or correct the path. Objects will have access after they next start'
     }
   try {
     accessSync(path, constants.R_OK)

@@ -93,7 +93,7 @@ export class TicketService {
     const { core, network } = this.#below
     const ticket = core.roots.trust.openTicket(text)
     if (!core.admission.isGood(ticket))
-      throw new Refusal('NotAdmitted', `the new ticket of ${ticket.peer} has expired or was revoked`)
+      throw new Refusal('NotAdmitted', `the new ticket for ${ticket.peer} has expired or was revoked`)
     if (ticket.as === 'operator') {
       this.#operators.note(ticket)
       this.#publishOperators()
@@ -125,7 +125,7 @@ export class TicketService {
     await writeWhole(deliveredTicketFile(options.data), Buffer.from(ticket.text), 0o600)
     post({ type: 'ticket', ticket: ticket.text })
     if ((await changes.until(() => isInUse() || undefined, ADOPTION_MS)) === undefined)
-      throw new Refusal('Unreachable', `peer ${core.id} has stored the ticket, but does not use it yet`)
+      throw new Refusal('Unreachable', `peer ${core.id} has stored the ticket, but is not using it yet`)
     options.log.info(
       { number: ticket.number, expires: new Date(ticket.expires).toISOString() },
       'received a new ticket'

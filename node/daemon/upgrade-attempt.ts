@@ -136,7 +136,7 @@ export class UpgradeAttempt {
     const check = (): void => checkRoom(this.#directory, 0, reserveBytes)
     copy.keepUp(check, (error) => {
       if (!isTransient(error)) losses.count += 1
-      log('the copy of the state no longer tracks the changes of its object', { reason: error.message })
+      log('the copy of the state no longer tracks changes to its object', { reason: error.message })
       copyLost()
     })
   }
@@ -213,7 +213,7 @@ export class UpgradeAttempt {
     const { progress } = this.#init
     const [state, strategy] = [this.#state, this.#strategy]
     if (state.name === 'following') return await state.copy.catchUp(progress)
-    if (state.name === 'caught up') throw new Error('the object has served again since its last changes were copied')
+    if (state.name === 'caught up') throw new Error('the object has resumed serving since its last changes were copied')
     if (strategy === 'none') return 0
     const leftMs = state.name === 'warm' && strategy === 'following' ? await this.#follow(transform, old) : undefined
     if (leftMs !== undefined) return leftMs
@@ -323,7 +323,7 @@ function endTransform(state: NewState): Promise<void> | undefined {
 
 class ObjectDied extends Error {
   constructor(reason: string) {
-    super(`the process of the object has exited: ${reason}`)
+    super(`the object's process has exited: ${reason}`)
   }
 }
 

@@ -260,7 +260,7 @@ export class Pass {
     if (this.#isRoot && link.uid !== 0 && owner !== undefined && owner !== link.uid) {
       const text = `${shownPath(pathOf(from))} is a symlink that belongs to user ${link.uid}, but its target, ${shownPath(path)}, belongs to user ${owner}`
       throw new Refusal('Usage', text, {
-        fix: 'give the symlink and its target to the account that the peer runs as, or run the command from that account'
+        fix: 'change the owner of the symlink and its target to the account that the peer runs as, or run the command from that account'
       })
     }
     yield* this.#copyEntry({ directory, name }, to, present)
@@ -506,7 +506,7 @@ function toRefusal(error: NodeJS.ErrnoException, from: Place, to: Place): Refusa
   const isTarget =
     path === undefined ? /write|truncate|sync/.test(syscall) : `${path}` === `${to.directory.at(to.name)}`
   const problem = `${shownPath(pathOf(isTarget ? to : from))}: ${obstacle(error)}`
-  if (lacksSpace(error)) return new Refusal('NoSpace', problem, { fix: 'free some space', cause: error })
+  if (lacksSpace(error)) return new Refusal('NoSpace', problem, { fix: 'free up some space', cause: error })
   const fix = hasCode(error, 'EACCES', 'EPERM')
     ? process.geteuid?.() === 0
       ? 'even root is denied access, so check the mount options of the disk and run "lsattr" on the file'

@@ -65,7 +65,7 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
     'NoSpace',
     `the migration needs ${needed} bytes for its copy of the state and its output (including a reserve of ${reserveBytes}), ` +
       `but only ${free} are free at ${directory}`,
-    { fix: 'free some space' }
+    { fix: 'free up some space' }
   )
 }
 

@@ -290,7 +290,7 @@ export class HostedProcess {
     }
     const blind = (error: unknown): void => {
       if (!isBlind)
-        this.#log('the memory usage of the process cannot currently be measured', { reason: obstacle(error) })
+        this.#log('the memory usage of the process cannot be measured at the moment', { reason: obstacle(error) })
       isBlind = true
     }
     this.#lookOften = () => watch(WATCH_MS)

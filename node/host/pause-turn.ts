@@ -19,7 +19,7 @@ export async function takeTurn(directory: string): Promise<() => void> {
     if (lock !== undefined) return () => lock.close()
     await delay(TURN_POLL_MS)
   }
-  throw new Refusal('Locked', 'timed out waiting for another backup of this peer', {
+  throw new Refusal('Locked', 'timed out waiting for another backup of this peer to finish', {
     fix: 'try again when that backup has finished'
   })
 }

@@ -148,7 +148,7 @@ const OF_UNIT = /mount proc|not implemented/i
 
 function suggestFix(why: string): string {
   if (OF_UNIT.test(why) && process.env['INVOCATION_ID'] !== undefined)
-    return 'install the systemd unit of this release (see docs/deploying.md), because the settings in older units block bubblewrap'
+    return 'install the systemd unit that comes with this release (see docs/deploying.md), because the settings in older units block bubblewrap'
   const isRestricted = existsSync(APPARMOR) && readFileSync(APPARMOR, 'latin1').trim() === '1'
   return isRestricted
     ? 'give bubblewrap an AppArmor profile that allows user namespaces (see "AppArmor" in docs/deploying.md)'

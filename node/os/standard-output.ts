@@ -30,7 +30,7 @@ export class StandardOutput {
     await new Promise((resolve) => setImmediate(resolve))
     if (this.#failure === undefined) return code
     const name = errorCode(this.#failure) ?? this.#failure.name
-    const text = `${program}: ${name}: the output could not be written: ${obstacle(this.#failure)}; free some space, or redirect the output elsewhere`
+    const text = `${program}: ${name}: the output could not be written: ${obstacle(this.#failure)}; free up some space, or redirect the output elsewhere`
     process.stderr.write(`${text}\n`)
     return code === 0 ? 1 : code
   }

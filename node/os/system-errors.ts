@@ -14,13 +14,13 @@ const WORDS: Readonly<Record<string, string>> = {
   EPERM: 'permission denied',
   EROFS: 'the file system is read-only',
   ENOSPC: 'the disk is full',
-  EDQUOT: 'the disk quota is exceeded',
+  EDQUOT: 'the disk quota has been exceeded',
   EADDRINUSE: 'another program is already listening there',
   EADDRNOTAVAIL: 'that address is not currently assigned to this host',
   EAGAIN: 'this user has reached the process limit (see ulimit -u, and TasksMax under systemd)',
   EMFILE: 'this process has reached its open file limit (see ulimit -n)',
   ENFILE: 'this host has reached its open file limit',
-  ENOMEM: 'this host has no memory left',
+  ENOMEM: 'this host is out of memory',
   ECONNREFUSED: 'connection refused',
   EHOSTUNREACH: 'no route to that host',
   ENETUNREACH: 'no route to that network'
@@ -69,7 +69,8 @@ const isDiskFailure = (error: unknown): boolean =>
 export function blamingDisk(error: unknown): unknown {
   if (!(error instanceof Refusal) || error.code !== 'Usage') return error
   const { problem, cause } = error
-  if (lacksSpace(cause)) return new Refusal('NoSpace', problem, { fix: 'free space on that disk and try again', cause })
+  if (lacksSpace(cause))
+    return new Refusal('NoSpace', problem, { fix: 'free up space on that disk and try again', cause })
   const fix = 'mount the disk read-write or check the system log for disk errors, then try again'
   return isDiskFailure(cause) ? new Refusal('DiskFailure', problem, { fix, cause }) : error
 }
@@ -84,7 +85,9 @@ export function namingFullDisk(cause: unknown): never {
 export function unreadable(path: string, remedy: string): (cause: unknown) => never {
   return (cause) => {
     const usual = hasCode(cause, 'EACCES', 'EPERM') ? 'make it readable by the user that runs this program' : remedy
-    const fix = path.startsWith('~/') ? `"~" is only expanded by a shell; write ${homedir()}${path.slice(1)}` : usual
+    const fix = path.startsWith('~/')
+      ? `"~" is only expanded by a shell; write ${homedir()}${path.slice(1)} instead`
+      : usual
     throw new Refusal('Usage', `${path}: cannot be read: ${obstacle(cause)}`, { fix, cause })
   }
 }

@@ -19,7 +19,7 @@ export async function showUnit<Name extends string>(
     const why =
       cause.code === 'ENOENT' ? 'systemctl is not installed' : (cause.stderr ?? cause.message).split('\n', 1)[0]
     throw new Refusal('Usage', `unit ${unit} cannot be read: ${why}`, {
-      fix: 'run the command on the host of the service',
+      fix: 'run the command on the host that runs the service',
       cause
     })
   })

@@ -88,7 +88,7 @@ export class HeldPorts {
     const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
       if (!known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
-        return `port ${inner}, which the server needs, is in use${describeHolder(inner)}; free that port`
+        return `port ${inner}, which the server needs, is in use${describeHolder(inner)}; free up that port`
       for (const address of held.has(outer) ? [] : this.#addresses) {
         const server = createServer()
         const error = await this.#listen(server, address, outer)
@@ -269,7 +269,7 @@ function describeHolder(port: number): string {
 function describeFailure(error: NodeJS.ErrnoException, address: string, port: number): string {
   const problem = `the peer cannot listen on port ${port} of ${address}`
   if (error.code === 'EADDRINUSE')
-    return `${problem}, because the port is in use${describeHolder(port)}; free that port`
+    return `${problem}, because the port is in use${describeHolder(port)}; free up that port`
   if (error.code === 'EACCES')
     return `${problem}; to allow that port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}"`
   return `${problem}: ${obstacle(error)}; correct the peer's --ports-address`

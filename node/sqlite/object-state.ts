@@ -354,7 +354,7 @@ export class ObjectState implements ChainStore {
   #refused(cause: unknown): Error {
     const hasRoom = !isCausedByFullDisk(cause, this.#directory)
     const why = hasRoom ? (cause as Error).message : 'it is full, or a quota is exceeded'
-    const fix = hasRoom ? 'check the system log for disk errors' : 'free some space'
+    const fix = hasRoom ? 'check the system log for disk errors' : 'free up some space'
     const text = `the disk refused a write (${why}); ${fix}`
     this.#failure = hasRoom ? new Error(text, { cause }) : noSpace(text, this.#bulk, cause)
     return this.#failure
@@ -417,7 +417,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
     const id = readPragma(db, 'application_id')
     const { tables } = db.prepare('SELECT count(*) AS tables FROM sqlite_schema').get() as { tables: number }
     if (id !== APPLICATION_ID && (id !== 0 || tables !== 0)) {
-      throw new Refusal('DamagedStore', `${file} is the database of another program`, {
+      throw new Refusal('DamagedStore', `${file} is a database that belongs to another program`, {
         fix: 'move that file to another directory'
       })
     }
@@ -445,7 +445,7 @@ function open(file: string, bulk: boolean): DatabaseSync {
     if (errcode === SQLITE_BUSY) throw new Refusal('Locked', `${file} is open in another process`, { cause })
     if (isCausedByFullDisk(cause, dirname(file)))
       throw noSpace(
-        `${file} cannot be opened, because the disk is full or a quota is exceeded; free some space`,
+        `${file} cannot be opened, because the disk is full or a quota is exceeded; free up some space`,
         bulk,
         cause
       )

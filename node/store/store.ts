@@ -251,7 +251,7 @@ class SqliteStore implements Store {
     try {
       accessSync(this.#file, constants.W_OK)
     } catch (denied) {
-      const fix = `use "chown -R" to give ${this.#directory} to the account that the peer runs as`
+      const fix = `use "chown -R" to change the owner of ${this.#directory} to the account that the peer runs as`
       return new Refusal('Usage', `${this.#file} cannot be written: ${obstacle(denied)}`, { fix, cause })
     }
     return this.#damaged(`is damaged (${cause.message})`, cause)
@@ -285,7 +285,7 @@ class SqliteStore implements Store {
 }
 
 const noSpace = (file: string, cause: unknown): Refusal =>
-  new Refusal('NoSpace', `no space left for ${file}`, { fix: 'free some space and try again', cause })
+  new Refusal('NoSpace', `no space left for ${file}`, { fix: 'free up some space and try again', cause })
 
 const checksum = (key: string, value: Uint8Array): number => crc32(value, crc32(key))
 

@@ -348,7 +348,7 @@ export class ServiceAdoption {
     if (plan.port !== null && !(await pollUntil(() => this.#isServiceBack(), POLL_MS, waitMs)))
       throw new Refusal(
         'Usage',
-        `the service has its data, but is not listening on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
+        `the service has its data back, but is not listening on port ${plan.port} (--start: ${failure ?? 'it succeeded'})`,
         { fix: 'start the service manually, then run the command again' }
       )
     const backAt = performance.now()
@@ -426,7 +426,7 @@ export class ServiceAdoption {
   #checkNotEmpty({ bytes }: Mirrored): void {
     if (bytes > 0 || this.#bytes === 0) return
     throw new Refusal('Usage', `${this.#paths.join(', ')} was empty after the service stopped`, {
-      fix: 'check that the disk with the data is still mounted'
+      fix: 'check that the disk that holds the data is still mounted'
     })
   }
 
@@ -459,7 +459,9 @@ export class ServiceAdoption {
     say(`copied ${sayBytes(first.bytes)} in ${formatElapsed(first.ms)}`)
     const last = await catchUp(first, async () => {
       const next = await copy()
-      say(`${sayBytes(next.changedBytes)} changed in the meantime and was copied in ${formatElapsed(next.ms)}`)
+      say(
+        `${sayBytes(next.changedBytes)} changed in the meantime; the changes were copied in ${formatElapsed(next.ms)}`
+      )
       return next
     })
     this.#bytes = last.bytes
@@ -468,7 +470,7 @@ export class ServiceAdoption {
 
   #checkPause({ ms }: Mirrored): void {
     const { atMostMs, say } = this.#init
-    const text = `the pause will take about ${formatElapsed(ms)} for the final copy, plus the time to stop and start`
+    const text = `the pause will take about ${formatElapsed(ms)} for the final copy, plus the time needed to stop the service and start its replacement`
     say(text)
     if (atMostMs === null || ms <= atMostMs) return
     throw new Refusal('Usage', `${text}, which exceeds --at-most ${formatElapsed(atMostMs)}; nothing was stopped`, {
@@ -480,7 +482,7 @@ export class ServiceAdoption {
     const { atMostMs } = this.#init
     const ms = performance.now() - begun
     if (atMostMs === null || ms <= atMostMs) return
-    throw new Refusal('Usage', `the copy was not complete within --at-most ${formatElapsed(atMostMs)}`, {
+    throw new Refusal('Usage', `the copy did not finish within --at-most ${formatElapsed(atMostMs)}`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
   }

@@ -49,7 +49,7 @@ export class OldServer {
       if (other === undefined) continue
       const holder = `process ${other.pid} (${other.name}), which is not part of the service`
       throw new Refusal('AddressInUse', `${name} needs port ${port}, but that port belongs to ${holder}`, {
-        fix: 'free that port, or change "ports" in the recipe'
+        fix: 'free up that port, or change "ports" in the recipe'
       })
     }
     const usedMib = Math.floor(Math.max(0, ...this.#pids.map(residentOf)) / 2 ** 20)

@@ -35,7 +35,7 @@ export async function runCommand(command: string, log: string): Promise<string |
 
 /** Returns why this process cannot see who has files open below these paths, or undefined if it can. */
 export function hiddenProcesses(paths: readonly string[]): string | undefined {
-  if (process.platform !== 'linux') return 'this system does not show which processes have files open'
+  if (process.platform !== 'linux') return 'this system does not report which processes have files open'
   const user = process.getuid?.()
   if (user === 0 || paths.every((path) => statSync(path).uid === user)) return undefined
   return 'the data belongs to another user, whose processes only root can inspect'

@@ -25,7 +25,7 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
     const needed = bytes + HOST_DEFAULTS.reserveBytes
     if (bytes <= 0 || free >= needed) continue
     const text = `the copy needs ${sayBytes(needed)}, but only ${sayBytes(free)} are free at ${place}`
-    throw new Refusal('NoSpace', text, { fix: 'free some space, then run the command again' })
+    throw new Refusal('NoSpace', text, { fix: 'free up some space, then run the command again' })
   }
 }
 

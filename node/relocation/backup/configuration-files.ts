@@ -36,7 +36,9 @@ export function copyConfiguration(data: string, draft: string, hints: PeerHints 
   const owner = statSync(data)
   const seen = existsSync(hints.data) ? statSync(hints.data) : undefined
   if (Object.keys(hints.files).length > 0 && (seen?.dev !== owner.dev || seen.ino !== owner.ino))
-    return lacking(`the peer saw its data directory at a different path (${hints.data}), as it does in a container`)
+    return lacking(
+      `the peer saw its data directory at a different path (${hints.data}), which happens if it runs in a container`
+    )
   const copied: CopiedConfiguration = { paths: {}, notes: [] }
   for (const name of NAMES) {
     const path = hints.files[name]

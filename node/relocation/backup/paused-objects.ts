@@ -119,7 +119,7 @@ function stop(one: number): void {
   try {
     signal(one, 'SIGSTOP')
   } catch (cause) {
-    throw new Refusal('Usage', `the objects of the peer cannot be stopped for the copy: ${obstacle(cause)}`, {
+    throw new Refusal('Usage', `the peer's objects cannot be stopped for the copy: ${obstacle(cause)}`, {
       fix: 'run the command from the account that the peer runs as',
       cause
     })

@@ -196,7 +196,7 @@ function checkReplaced(data: string, replace: boolean): void {
   lockStore(data)()
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
-  throw new Refusal('Usage', `${data} already holds the data of a peer, and the restore would delete that data`, {
+  throw new Refusal('Usage', `${data} already holds a peer's data, and the restore would delete that data`, {
     fix: 'add --replace to overwrite the data, or choose another directory with --data'
   })
 }

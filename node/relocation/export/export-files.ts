@@ -72,7 +72,7 @@ export function mark(data: string, services: Mark): void {
   } catch (cause) {
     if (!lacksSpace(cause)) throw cause
     throw new Refusal('NoSpace', `${join(data, MARK)}: ${obstacle(cause)}`, {
-      fix: `free some space in ${data}`,
+      fix: `free up some space in ${data}`,
       cause
     })
   }

@@ -95,7 +95,7 @@ export class Export {
     await this.draft.prepare(held, this.#init.ports)
     const plans = this.#plansOf(held)
     await checkSpace(plans.flatMap(({ pairs }) => pairs.filter(({ from }) => existsSync(from))))
-    say('copying before the peer leaves')
+    say('copying the data before the peer leaves')
     await catchUp(await this.#copy(plans), () => this.#copy(plans))
     // Copy the packages now, because they take a long time and do not change.
     for (const plan of plans) await this.#completeFiles(plan)
@@ -286,7 +286,7 @@ function describeEntries(className: string, written: WrittenEntries & { file: st
     others > unreadable &&
       `${file} has ${others - unreadable} entries that are visible only to callers of other versions of ${className}`,
     unreadable > 0 &&
-      `${file} has ${unreadable} values that this version of ${className} cannot read, each with its form and the error`
+      `${file} has ${unreadable} values that this version of ${className} cannot read; each is listed with its form and the error`
   ].filter((note) => note !== false)
 }
 

@@ -87,7 +87,7 @@ export async function abandonExport(data: string): Promise<string[]> {
   if (to === undefined || services.length === 0) return []
   if (!existsSync(to))
     return [
-      `${to} no longer exists. If you moved the export, disable its units. Otherwise they will take the ports of ${services.join(', ')} at the next boot`
+      `${to} no longer exists. If you moved the export, disable its units. Otherwise they will take over the ports of ${services.join(', ')} at the next boot`
     ]
   const about = readExportMetadata(to)
   checkStopped(about, to)
@@ -177,7 +177,7 @@ function otherPairs(
   const found = held.objects.find(({ className }) => className === one.class)
   if (found === undefined)
     throw new Refusal('Usage', `the peer of ${data} has no class ${one.class}`, {
-      fix: `inject an upgrade that adds the class, using the code of the exported version ${one.version}. Stop the peer once the class is running`
+      fix: `inject an upgrade that adds the class, using the code from the exported version ${one.version}. Stop the peer once the class is running`
     })
   if (isSameFormat !== true) checkFormat(one, found, about.fleet === held.fleet)
   const files = filesOf(found.directory, OWN)
@@ -213,7 +213,7 @@ function checkFormat(exported: ExportMetadata['objects'][string], found: HeldObj
   const difference = code === undefined ? 'may have different code' : 'has different code'
   throw new Refusal(
     'Usage',
-    `the export has the data of version ${version} of ${name}, but version ${found.version} on this peer ${difference} and could misread that data. Nothing was copied`,
+    `the export contains data from version ${version} of ${name}, but version ${found.version} on this peer ${difference} and could misread that data. Nothing was copied`,
     {
       fix: `import the data into a peer that runs the code of the exported version, and upgrade that peer afterwards. If both versions store their data in the same format, add --same-format instead`
     }

@@ -86,7 +86,7 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
   const notes = [
     ...Object.entries(ports).map(
       ([outer, inner]) =>
-        `port ${outer} is now closed, because the peer provided it. Clients of ${name} must now use port ${inner}, unless you change the server's port to ${outer}. Also check which addresses the server listens on`
+        `port ${outer} is now closed, because it was the peer that listened on it. Clients of ${name} must now use port ${inner}, unless you change the server's port to ${outer}. Also check which addresses the server listens on`
     ),
     ...(recipe.alive === undefined
       ? []
@@ -193,11 +193,11 @@ function listProgramNotes(
   return [
     called !== '' && `${name} calls ${called} through its peer; those calls will fail from now on`,
     early === true &&
-      `${name} opens its state only when it receives "POST /start". The peer used to send that request, so add it to the unit`,
+      `${name} opens its state only when it receives "POST /start". The peer used to send that request, so make the unit send it instead`,
     port !== null &&
       known === undefined &&
       `if clients reached ${name} on a port other than ${port}, change PORT in its unit`,
-    typeof listen === 'number' && port !== listen && `if ${name} does not read PORT, it listens on ${listen}`,
+    typeof listen === 'number' && port !== listen && `if ${name} ignores PORT, it will listen on ${listen}`,
     ...nodeNotes(name, command)
   ].filter((note) => note !== false)
 }

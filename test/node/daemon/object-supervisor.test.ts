@@ -372,7 +372,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await mkdir(join(directory, OBJECT, '1'), { recursive: true })
     const [, told] = await scarce.run(start, warm)
     assert.ok(told?.type === 'done' && !told.ok && told.again === true, JSON.stringify(told))
-    assert.match(told.reason, /free some space/)
+    assert.match(told.reason, /free up some space/)
     assert.equal(await scarce.hosting.call(OBJECT, call), NULL)
     await scarce.hosting.close(100)
   })

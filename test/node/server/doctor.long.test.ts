@@ -43,7 +43,7 @@ describe('what ready and doctor say of servers (SPEC X; real peers)', function (
     try {
       await host.inject(2, { ports: { [port]: host.inner } })
       await untilFound('bad', new RegExp(`needs port ${port}, but process ${process.pid}`))
-      await untilFound('bad', /version 2 waits.*free that port/)
+      await untilFound('bad', /version 2 waits.*free up that port/)
     } finally {
       other.close()
     }

@@ -92,7 +92,7 @@ describe('upstart leave --export, in every state of a peer', function () {
     try {
       writeFileSync(join(data, 'filler'), Buffer.alloc(4096))
       const marked = () => mark(data, { format: 1, at: '', to: '/elsewhere', services: [] })
-      assert.throws(marked, { code: 'NoSpace', fix: `free some space in ${data}` })
+      assert.throws(marked, { code: 'NoSpace', fix: `free up some space in ${data}` })
     } finally {
       spawnSync('umount', ['-l', data])
     }
