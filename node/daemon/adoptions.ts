@@ -27,15 +27,15 @@ import type { PeerChanges } from './peer-changes.ts'
 import type { ReturningService } from './returning-service.ts'
 import type { TrialStart } from './trial-start.ts'
 
-/**
- * Two polling intervals. The first applies to a port that the service is about to release. The second applies to the check that
- * the command is still running.
- */
+/** The polling intervals for a port that the service is about to release, and for checking that the command is still running. */
 const [PORT_POLL_MS, COMMAND_POLL_MS] = [5, 1_000]
 /** The polling interval for requests when none has arrived within `ACTIVE_MS`. */
 const IDLE_POLL_MS = 250
 const ACTIVE_MS = 60_000
-/** How long a pre-started object process waits for the data to be copied. Without that process, installation is slightly slower. */
+/**
+ * How long a pre-started object process waits for the data to be copied. If it gives up, the installation starts a new process
+ * and takes slightly longer.
+ */
 const PREPARED_MS = 600_000
 
 export interface AdoptionRequestsInit {
@@ -46,7 +46,10 @@ export interface AdoptionRequestsInit {
   loop: Pick<EventLoop, 'adopt'>
   changes: Pick<PeerChanges, 'notify'>
   listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf' | 'adopt'>
-  /** For each adopted class, the service that is taking its data back. `AdoptionRequests` writes the map, and the HTTP routes read it. */
+  /**
+   * For each class whose adoption is being undone, the service that is taking the data back. `AdoptionRequests` writes the map,
+   * and the HTTP routes read it.
+   */
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
@@ -144,8 +147,8 @@ export class AdoptionRequests {
   }
 
   /**
-   * Cancels preparations that have timed out. If the command is killed, an object process keeps waiting for data and blocks
-   * other upgrades on this peer.
+   * Cancels preparations that have timed out. Otherwise a killed command would leave behind an object process that waits for
+   * data and blocks other upgrades on this peer.
    */
   #endPreparations(): void {
     if (performance.now() < this.#askedAt + PREPARED_MS) return
@@ -358,7 +361,10 @@ export class AdoptionRequests {
 /** Returns true if the operating system denied this user permission to bind the port. */
 const isForbidden = ({ cause }: Refusal): boolean => hasCode(cause, 'EACCES')
 
-/** The fix suggests a sysctl rather than a capability, because bubblewrap refuses to start with capabilities. */
+/**
+ * The fix suggests a sysctl rather than granting the peer a capability, because bubblewrap refuses to start in a process that
+ * has capabilities.
+ */
 const lowPort = (port: number): Refusal =>
   new Refusal('Usage', `only root may listen on port ${port}`, {
     fix: `to let other users listen on the port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}". Add the same setting to /etc/sysctl.d to make it permanent`

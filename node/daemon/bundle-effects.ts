@@ -147,8 +147,8 @@ export interface UploadsInit {
 }
 
 /**
- * Uploads pieces. With a bandwidth limit, each upload waits until the previous upload's share of time has elapsed. The limit
- * does not apply to gossip or calls.
+ * Uploads pieces. If there is a bandwidth limit, each upload waits for as long as the previous upload would take at that rate.
+ * The limit does not apply to gossip or calls.
  */
 export class Uploads {
   /** The number of bytes uploaded to other peers since startup. */

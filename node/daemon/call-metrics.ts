@@ -76,7 +76,10 @@ export class CallMetrics {
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
   }
 
-  /** Flushes the window when a process stops for an upgrade. Its last calls are part of the baseline for the next version. */
+  /**
+   * Flushes the window when a process stops for an upgrade, because its last calls belong to the baseline against which the
+   * next version is compared.
+   */
   onStopped(object: string, attempt: number): void {
     this.#flush(object, this.#callsOf(object, attempt))
     this.#objects.delete(object)

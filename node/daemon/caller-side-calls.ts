@@ -19,7 +19,7 @@ import type { GuestCount } from '../operator/status.ts'
 import { type CallerPlacement, CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 import type { BundlePath } from './chain-plan.ts'
 
-/** The maximum number of placements to try for one call if the callee keeps changing the versions that it serves. */
+/** How many times one call may be placed in total. It is placed again whenever the callee changes the versions that it serves. */
 const MAX_PLACEMENTS = 4
 /** The maximum number of entries in the caches of served versions and of moved SOs. */
 const MAX_CACHE_ENTRIES = 1_000
@@ -82,7 +82,7 @@ export class CallerSideCalls {
   readonly #processes: CallerSideProcesses
   readonly #runs = new Map<number, Run>()
   readonly #counted = new Map<string, GuestCount>()
-  /** Caches the versions that a callee does serve, keyed by callee, object and requested version. */
+  /** Caches the range of versions that a callee serves instead of the requested version, keyed by callee, object and requested version. */
   readonly #servedInstead = new Map<string, ServedRange>()
   /** SO methods that were declared stateless but turned out to use state, keyed by log entry and method. */
   readonly #notStateless = new Set<string>()

@@ -21,7 +21,7 @@ export async function currentLink(
   return { version, className, role: 'current', module, interface: upgrade.interface, intercepts: [] }
 }
 
-/** Plans the simulation object for an older version. Its code is in the bundle of the upgrade that followed that version. */
+/** Plans the simulation object for an older version. Its code is in the bundle of the upgrade that replaced that version. */
 async function pastLink(schema: Schema, object: string, version: number, path: BundlePath): Promise<LinkPlan> {
   const { className, upgrade: own } = known(schema, object, version)
   const successor = schema.next(object, version)

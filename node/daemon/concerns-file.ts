@@ -27,7 +27,7 @@ export function keepConcernsFile(data: string, log: Logger, status: () => Status
   const warning = `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`
   const file = new ReportFile<ConcernsReport>({
     path: join(data, FILE),
-    // A stale report might claim that everything is healthy.
+    // Remove a report that cannot be updated, because it might wrongly claim that everything is healthy.
     removesStale: true,
     failed: (error) => log.warn({ reason: obstacle(error) }, warning)
   })

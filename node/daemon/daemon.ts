@@ -82,7 +82,8 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
     await daemon.start()
     return daemon
   } catch (error) {
-    // Record the error only if the store was opened, because an open store serves as the lock on the data directory.
+    // Record the error only if the store was opened. The open store is the lock on the data directory, so without it this
+    // process must not write there.
     if (!opened.isEmpty && error instanceof Refusal) recordRefusal(data, error, options.log)
     await (daemon ?? opened).close()
     throw error
@@ -212,7 +213,7 @@ class Daemon implements StartedPeer {
     this.#stopTasks.push(watchReturn(data, rejoin))
   }
 
-  /** Yields to another process with the same identity. This process stops its objects and responds only to operators. */
+  /** Yields to another process with the same identity. This process stops its objects, and from then on responds only to operators. */
   #onWithdrawn(reason: string, duplicates: readonly string[]): void {
     const { options, network, core, loop, joining, settings, stopObjects } = this.#parts
     const withdraw = async (): Promise<void> => {

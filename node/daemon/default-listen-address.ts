@@ -19,7 +19,7 @@ import { repeat } from '../os/repeating.ts'
 import type { Store } from '../store/store.ts'
 
 const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
-/** The port that the documentation uses. Preferring it lets one firewall rule cover all hosts. */
+/** The port used in the documentation. Peers prefer this port, so that one firewall rule works for all hosts. */
 const USUAL_PORT = 4001
 /** The store key for the chosen port. The port is reused after a restart, because other peers keep dialling it. */
 const PORT_KEY = 'port'

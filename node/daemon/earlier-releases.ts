@@ -7,7 +7,7 @@ export const hasJoinedUnderEarlierRelease = (snapshot: ReadonlyMap<string, unkno
   [...snapshot.keys()].some((key) => key.startsWith('entry/'))
 
 /**
- * Returns an object's failure rate as earlier releases read it, because they do not know the annex field `traffic`.
+ * Returns an object's failure rate in the format that earlier releases read, since they do not know the annex field `traffic`.
  * @param round rounds a percentage, so that the annex rarely changes
  */
 export function failingField(

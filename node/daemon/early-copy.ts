@@ -10,22 +10,22 @@ import { within } from '../host-protocol/deadlines.ts'
 import type { FollowingCopy, ObjectProcess } from '../host-protocol/host.ts'
 import { repeatWithoutOverlap } from '../os/repeating.ts'
 
-/** This number of changes can be applied so quickly that callers do not notice. */
+/** Up to this many changes can be applied so quickly that callers do not notice. */
 const FEW = 200
 /** A round of file copying that takes at most this many milliseconds is too short for callers to notice. */
 const SHORT_MS = 100
 /** Another round of file copying runs only if the last round took at most this fraction of the previous round's time. */
 const SHRINKING = 0.75
 /**
- * The timeout for the final round, in milliseconds. An abort cannot interrupt the final round. It can interrupt the fallback,
- * which converts the whole state.
+ * The timeout for the final round, in milliseconds. It is needed because an abort cannot interrupt that round. The fallback,
+ * which converts the whole state, can be interrupted.
  */
 const LAST_ROUND_MS = 60_000
 /** How often the copy is refreshed while it waits for its upgrade, in milliseconds. */
 const FOLLOW_MS = 1_000
 /** How often the object's change list is drained during the initial copy and conversion, in milliseconds. */
 const DRAIN_MS = 100
-/** Up to this many changes are left in the object's change list, where repeated changes to one entry cost nothing extra. */
+/** Up to this many changes are left in the object's change list, because the list merges repeated changes to the same entry. */
 const UNDRAINED = 5_000
 /** Files are compared at most every `FILES_MS`, and the comparison may use at most `FILES_SHARE` of the time. */
 const FILES_MS = 30_000
@@ -41,8 +41,8 @@ export type FollowedObject = ObjectProcess & Required<Pick<ObjectProcess, 'relea
 type Phase = 'new' | 'converting' | 'following' | 'complete' | 'refused' | 'ended'
 
 /**
- * Thrown if a call held the store for so long that the store's file could not be prepared for copying. Only the object's files
- * were copied.
+ * Thrown if a call held the store for so long that the store's file could not be prepared for copying. In that case the copy
+ * has the object's files but not its store.
  */
 export class StoreHeld extends Error {}
 
@@ -73,8 +73,8 @@ export class EarlyCopy {
   }
 
   /**
-   * Creates the copy, or brings it up to date.
-   * @returns the estimated time for the work that was left when the rounds stopped getting shorter, in milliseconds
+   * Creates the copy, or brings it up to date. Rounds are repeated until they stop getting shorter.
+   * @returns the estimated time for the remaining work, in milliseconds
    * @throws StoreHeld, the transform function's error, or another error; the copy is then unusable
    */
   async catchUp(progress: (fraction: number) => void): Promise<number> {

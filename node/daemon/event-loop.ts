@@ -91,7 +91,7 @@ export class EventLoop {
   #closed = false
   #timer: NodeJS.Timeout | undefined
   #held: HeldBatch | undefined
-  /** The message that tells other peers about the held batch. */
+  /** The message that tells other peers that this peer is holding a batch because its disk is full. */
   #notice: Message | undefined
   /** This peer's annex after the last batch that was stored. */
   #durableAnnex: AnnexFields = {}
@@ -224,7 +224,8 @@ export class EventLoop {
     if (persist === undefined) return true
     const failure = attempt(() => this.#init.store.commit(persist))
     if (failure instanceof Refusal && failure.code !== 'NoSpace') throw failure
-    // Expendable keys may be lost. A full disk makes calls fail, and the peer must still be able to report the failed calls.
+    // Continue even if a write of only expendable keys has failed. A full disk makes calls fail, and the peer must still be
+    // able to report those failures.
     return failure === undefined || [...persist.delete, ...persist.put.map(([key]) => key)].every(isExpendable)
   }
 

@@ -32,7 +32,7 @@ export class HeldBatch {
       this.#annex = { ...this.#annex, ...event.fields }
       return
     }
-    // The core never learns of a session that began and ended in the meantime.
+    // If a session both began and ended while the batch was held, the core is never told about it.
     if (event.type === 'disconnected' && this.#events.delete(`connected ${event.peer}`)) return
     const key = subjectKey(event)
     const earlier = this.#events.get(key)

@@ -63,7 +63,7 @@ export function keepPeerHints({ core, post, options, store, listeners }: HintWri
   const files = Object.fromEntries(given.flatMap(([name, path]) => (path == null ? [] : [[name, resolve(path)]])))
   let written: PeerHints | undefined
   const update = (): void => {
-    // A peer that has left keeps the hints that it had in its fleet.
+    // Once a peer has left its fleet, its hints are no longer updated.
     if (core.isAway) return
     const kept = findKept(core)
     const keeps = kept.length === 0 ? undefined : kept.slice(-MAX_KEPT_BUNDLES).map(({ version }) => version)

@@ -18,14 +18,14 @@ import type { ReturningService } from './returning-service.ts'
 import type { RunningCore } from './running-core.ts'
 import { candidates } from './service-directory.ts'
 
-/** The maximum waits for a process to restart and for a simulation object to start, in milliseconds. */
+/** How long to wait at most for a process to restart and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 
 export interface HttpRoutesInit
   extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
     Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
-  /** For each adopted object, the service that is taking its data back. */
+  /** For each object whose adoption is being undone, the service that is taking the data back. */
   returning: ReadonlyMap<string, ReturningService>
 }
 
@@ -138,7 +138,7 @@ export class HttpRoutes {
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
     // A direct connection would still serve a retired version, whereas a call is refused with `Retired` (SPEC R6).
     if (version < hosted.record().lowest) return { by: 'calls', peer: core.id }
-    // The object runs one upgrade, and the clients know a different upgrade that has the same version number.
+    // After a fork, the same version number may mean one upgrade to the object and a different upgrade to its clients.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }

@@ -141,7 +141,8 @@ export class IdentityConflict {
     if (role !== 'stopped') return post({ type: 'annex', fields: { duplicates } })
     this.#isWithdrawn = true
     const kept = attempt(() => store.commit({ put: [[HAS_YIELDED, true]], delete: [] }))
-    // Without this flag, the next start may displace the other process. Withdraw even if the flag could not be stored.
+    // If the flag could not be stored, this process may displace the other process after a restart. It still has to withdraw
+    // now.
     if (kept instanceof Refusal)
       log.warn({ reason: kept.message }, 'could not record that this process has yielded to another process')
     withdrawn(this.#reason, duplicates)

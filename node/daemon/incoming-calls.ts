@@ -24,8 +24,8 @@ import { absenceOf, knownClasses } from './service-directory.ts'
  */
 const START_MS = 1_000
 /**
- * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. The delay exceeds the time
- * for which a caller keeps retrying a single peer.
+ * The suggested retry delay for a class that this peer is not configured to host, in milliseconds. It is longer than a caller
+ * is willing to keep retrying one peer.
  */
 const EXCLUDED_RETRY_MS = 60_000
 const HOUR_MS = 3_600_000
@@ -112,7 +112,10 @@ export class IncomingCalls {
     }
   }
 
-  /** Counts a call after it has returned, because a call that waited for an upgrade was served by the new version. */
+  /**
+   * Counts a call. This is done after the call has returned, because a call that waited for an upgrade must be counted for the
+   * new version.
+   */
   #count(object: string, version: number, caller: number | null): void {
     const running = this.#init.peer.objects.get(object)?.state.current?.version ?? 0
     const key = `${object} ${version} ${running} ${caller}`

@@ -227,7 +227,7 @@ export interface JoiningInit {
 
 /** The store key that records whether the peer has joined. */
 const JOINED = 'joined'
-/** If a new peer has no other neighbours, a member accepts it within this time. */
+/** The time within which a member normally accepts a new peer that has no other neighbours. */
 const ACCEPT_MS = 15_000
 
 /** Returns true if the store shows that the peer has joined before. @param snapshot the contents of the store at startup */
@@ -243,10 +243,7 @@ export class Joining {
   readonly joined = this.#settle.promise
   readonly #init: JoiningInit
   #hasJoined: boolean
-  /**
-   * The time, in milliseconds, since which the peer has been connected without being accepted as a neighbour. It is null if the
-   * peer is not in that state.
-   */
+  /** When the peer became connected without being accepted as a neighbour, in milliseconds, or null if it is not in that state. */
   #unacceptedAt: number | null = null
   #timer: NodeJS.Timeout | undefined
 
@@ -266,7 +263,7 @@ export class Joining {
     return this.#hasJoined || this.#init.bootstrap.addresses.length === 0
   }
 
-  /** The reason why this peer has not joined, worded to follow "this peer", or undefined if it has joined. */
+  /** The reason why this peer has not joined, or undefined if it has joined. The text completes a sentence that starts with "this peer". */
   get obstacle(): string | undefined {
     if (this.isIn) return undefined
     const causes = this.#init.bootstrap.problems().map(({ value, cause }) => `${value}: ${cause}`)

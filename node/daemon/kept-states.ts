@@ -101,7 +101,8 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   const { RECORD, installedLinks } = await import('../library/program/installation.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
-  // With one-second timestamps, a write in the same second is indistinguishable from an earlier write, so keep the state.
+  // If timestamps have a resolution of one second, a write in the same second as the marker may have come before or after it.
+  // Keep the state in that case.
   const after = since % 1_000_000_000n === 0n ? since - 1n : since
   // The package symlinks are recreated at every start, so they do not count as changes.
   const relinked = new Set(installedLinks(files).flatMap((path) => [join(files, path), dirname(join(files, path))]))

@@ -14,7 +14,10 @@
 import type { Peer } from '../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../src/overlay/protocol/annex.ts'
 
-/** A running peer refutes a claim at its next poll, which happens within 10 s. The remaining time allows for gossip in both directions. */
+/**
+ * The time that a peer has to refute a claim. A running peer does so at its next poll, within 10 s. The rest of the time allows
+ * for gossip in both directions.
+ */
 const REFUTATION_MS = 20_000
 
 export interface LostPeersInit {

@@ -80,8 +80,8 @@ async function main(args: string[]): Promise<void> {
         import('../files/whole-file.ts')
       ])
       const text = givenAsFile(configuration, sources, read, /\.json$/i.test(target))
-      // The root user may be writing the file, but the peer's user must be able to read it. The file contains the paths of keys
-      // and tickets, not their contents.
+      // The file must be readable by the peer's user even if root writes it. That is safe, because it contains only the paths
+      // of keys and tickets, not their contents.
       await writeWhole(target, Buffer.from(text), 0o644)
       return await print(`${target} written\n`)
     }

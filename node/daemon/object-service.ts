@@ -174,7 +174,7 @@ export class ObjectService {
   readonly #init: ObjectServiceInit
   readonly #gate: CallQueue
   #state: ServiceState = { name: 'down' }
-  /** The process that serves, or that served last. */
+  /** The process that is serving the object, or that served it most recently. */
   #last: Running | undefined
   readonly #tunnelled = new TunnelledRequests()
   readonly #unavailableMs: number[] = []
@@ -256,7 +256,10 @@ export class ObjectService {
     await this.stop(boundMs)
   }
 
-  /** Resolves when the queued calls have completed. The core's commits and messages would otherwise delay those calls. */
+  /**
+   * Resolves when the queued calls have completed. The core is notified only afterwards, because its commits and messages would
+   * delay those calls.
+   */
   catchUp(): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, CATCH_UP_MS)

@@ -93,7 +93,10 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   kept?: KeptStates
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
-  /** Sets on which addresses, and for how long, the peer holds connections to a server. @default on loopback, for five minutes */
+  /**
+   * Returns the addresses on which the peer accepts connections for a server, and how long it holds those connections.
+   * @default on loopback, for five minutes
+   */
   ports?(object: string): Partial<HeldPortsInit>
   /** Returns true if a member of the object's cluster is upgrading. @default false */
   isRollingOut?(object: string): boolean
@@ -105,7 +108,7 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
    * release (SPEC J14).
    */
   replaced?(): string | undefined
-  /** Called when an object has to start but cannot until the daemon is restarted. */
+  /** Called when an object has to start, but cannot do so until the daemon is restarted. */
   mustEnd?(reason: string): void
   /** Called when calls were aborted because they exceeded the drain timeout. Their callers receive OutcomeUnknown. */
   cut?(object: string, calls: number): void
@@ -156,7 +159,8 @@ export class ObjectSupervisor {
     }
     hosted.commands += 1
     hosted.queue = hosted.queue.then(async () => {
-      // Load the server here rather than in a concurrent command, because its attempt must exist before the next command runs.
+      // Load the server module here rather than inside a concurrent command, because the server's attempt must exist before the
+      // next command runs.
       const needsServer =
         hosted.server === undefined && 'version' in command && this.#isServer(hosted.name, command.version)
       const failure = needsServer ? await this.#loadServer(hosted).then(() => undefined, asError) : undefined
@@ -421,7 +425,8 @@ export class ObjectSupervisor {
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const cut = await stopped
     if (cut > 0) this.#init.cut?.(name, cut)
-    // If there is no attempt, the object is stopping permanently, and the service that takes its data back needs the ports.
+    // Without an attempt, this stop is not for an upgrade: the object is stopping permanently, and the service that takes its
+    // data back needs the ports.
     if (next === undefined) await server?.ports.close()
   }
 
@@ -481,8 +486,8 @@ export class ObjectSupervisor {
   async #clean(hosted: Hosted, keep: number): Promise<void> {
     const directory = join(this.#init.directory, hosted.name)
     makeDirectories(directory)
-    // The peer may have been killed before it could abandon an attempt. Committed attempts no longer have a marker, so they are
-    // skipped.
+    // Look for attempts that the peer could not abandon because it was killed. Committed attempts no longer have a marker, so
+    // they are skipped.
     const attempts = (await readdir(directory)).map(Number).filter(Number.isInteger)
     for (const attempt of attempts.sort((a, b) => a - b))
       if (attempt !== keep && attempt !== hosted.next?.number)

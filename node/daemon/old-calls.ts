@@ -38,8 +38,8 @@ export class OldCalls {
   /** Called at most once an hour for each version. */
   onCalled(object: string, version: number): void {
     const hour = Math.floor(this.#init.core.now / HOUR_MS)
-    // Readers ask for the last call to a given version or any older version, so this call supersedes earlier calls to newer
-    // versions.
+    // Readers only ask when a given version or any older version was last called. This call therefore makes the records of
+    // earlier calls to newer versions redundant.
     const isOwn = (one: OldCall): boolean => one.object === object
     if (this.#calls.some((one) => isOwn(one) && one.version <= version && one.hour >= hour)) return
     this.#calls = [{ object, version, hour }, ...this.#calls.filter((one) => !isOwn(one) || one.version < version)]

@@ -37,13 +37,13 @@ const FULL_BYTES = 8 * MIB
 /** Even the upgrade of a small state may need this much free space. */
 const LEAST_FREE_BYTES = 256 * MIB
 const FEW_FREE_BYTES = 2048 * MIB
-/** On a small disk, this fraction of its size is enough free space. */
+/** On a small disk, free space is sufficient if it is at least this fraction of the disk's size. */
 const FEW_FREE_SHARE = 0.1
 /** A disk fault clears only when free space exceeds the threshold by this factor, so that the fault does not flap. */
 const MARGIN = 1.25
 /** A bootstrap address is reported only after failing for this long, because addresses fail briefly while their peers restart. */
 const LASTING_MS = 60_000
-/** An object has recovered once its uptime is this many times the longest gap between two of its restarts. */
+/** An object counts as recovered once it has been up for this many times as long as the longest gap between its restarts. */
 const RECOVERY_FACTOR = 3
 const LEAST_RECOVERY_MS = 60_000
 
@@ -84,8 +84,8 @@ export function roomIn(directory: string, published?: Fault['grade']): Room {
 }
 
 /**
- * Grades free space with hysteresis. To leave a published grade, the free space must reach `MARGIN` times the threshold for
- * entering that grade.
+ * Grades free space with hysteresis. A published grade improves only when the free space reaches `MARGIN` times the threshold
+ * for that grade.
  */
 export function roomGrade(freeBytes: number, allBytes: number, published?: Fault['grade']): Room['grade'] {
   const few = Math.max(LEAST_FREE_BYTES, Math.min(FEW_FREE_BYTES, FEW_FREE_SHARE * allBytes))
@@ -177,8 +177,8 @@ export class OwnAnnex {
   }
 
   /**
-   * Called when the process of an object has died. Counts a restart, unless it was caused by a full disk. A full disk is reported separately. A process that was killed from
-   * outside counts too, because a memory leak may have provoked the kill.
+   * Called when an object's process has died. Counts a restart unless the cause was a full disk, which is reported separately.
+   * A process that was killed by another program also counts, because a memory leak may have provoked the kill.
    */
   onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
     const current = this.#init.core.objects.get(object)?.state.current

@@ -40,7 +40,7 @@ export async function loadEntitlement(configuration: Configuration, trust: Trust
     const why = `this fleet is private, and peer ${peer} has no ticket`
     throw new Refusal('NotAdmitted', why, { fix: `${fix}, then pass the ticket with --ticket FILE` })
   }
-  // The fix includes the peer id, because an operator has no other message from which to learn the id of a new peer.
+  // The fix includes the peer id, because this is the only message that tells an operator the id of a new peer.
   const ticket = await chooseTicket(path, configuration.data, fix, (text) => {
     const opened = trust.openTicket(text)
     checkTicket(opened, { peer, labels, objects: classes ?? [] })

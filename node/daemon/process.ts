@@ -76,7 +76,7 @@ export function notifySystemd(environment: NodeJS.ProcessEnv, status: string, lo
   if (everyMs > 0) setInterval(() => notify(environment, log, 'WATCHDOG=1'), everyMs).unref()
 }
 
-/** Asks systemd for more time than the unit's `TimeoutStopSec`, because the author of a server decides how long its stop may take. */
+/** Asks systemd for more time than the unit's `TimeoutStopSec`, because a server's recipe may allow it to take longer to stop. */
 export function extendStop(environment: NodeJS.ProcessEnv, ms: number, log: Logger): void {
   if (environment['NOTIFY_SOCKET']) notify(environment, log, `EXTEND_TIMEOUT_USEC=${1000 * ms}`)
 }

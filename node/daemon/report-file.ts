@@ -16,7 +16,7 @@ export interface ReportFileInit {
   path: string
   /** Whether to remove the previous report if a new report cannot be written. */
   removesStale: boolean
-  /** Called for the first of a series of failed writes. */
+  /** Called when a write fails, unless the previous write failed too. */
   failed(error: unknown): void
 }
 

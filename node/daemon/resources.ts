@@ -34,7 +34,11 @@ export interface PeerOptions extends Configuration {
   sources?: Sources
   /** The configuration file, which the peer reads again when it changes. @default none */
   source?: ConfigurationSource | undefined
-  /** Whether to start, and retry later, if a listener's address is missing or a --gateway or --proxy port is in use. @default false */
+  /**
+   * Whether to start anyway and retry later if the host lacks a listener's address, or if a --gateway or --proxy port is in
+   * use.
+   * @default false
+   */
   awaitsPorts?: boolean
   /** The `Host` that runs the objects. If it is set, the peer uses it instead of child processes. */
   host?: Host

@@ -51,7 +51,8 @@ export class ReturningService implements Service {
 
   async connect(): Promise<Socket> {
     const { host, port } = this.#place as { host: string; port: number }
-    // With Node's default timeout, a pause of this process or a connection delayed by `adopt --hold` looks like a dead address.
+    // With Node's default timeout, the address would be given up as dead if this process is paused or `adopt --hold` delays the
+    // connection.
     const patient = { autoSelectFamilyAttemptTimeout: 10_000 }
     const socket = connect({ host: isWildcard(host) ? 'localhost' : host, port, ...patient })
     // Pause the socket, so that no data is consumed before the caller reads it.

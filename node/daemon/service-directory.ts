@@ -24,7 +24,7 @@ export function candidates(
     if (typeof to === 'object' && 'peer' in to && to.peer !== record.peer) continue
     if (typeof to === 'object' && 'group' in to && to.group !== record.group) continue
     if (hasLeft(record)) continue
-    // Read this peer's live state, because the view holds its record only as last published.
+    // Use this peer's live state, because the view only has the record that was last published.
     const hosted = (record.peer === peer.id ? peer.objectRecords : record.objects)[object]
     if (hosted === undefined || hosted.version === 0) continue
     const next = schema.next(object, hosted.version)

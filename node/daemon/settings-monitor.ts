@@ -47,8 +47,8 @@ const POLL_MS = 10_000
 
 /** Returns the name by which the user knows a setting: a flag, an environment variable, a line in a file, or a `createPeer` option. */
 export function sourceOf(sources: Sources | undefined, field: FieldName): string {
-  // The daemon always has a source for its root. Without any sources the peer is embedded, so the option name is the right
-  // name.
+  // The daemon always records at least where its root setting came from. If there are no sources, the peer must be embedded,
+  // and the user knows the setting by its option name.
   if (sources === undefined || sources.size === 0) return field
   return sources.get(field) ?? `--${FIELDS.find(({ name }) => name === field)!.flag}`
 }
@@ -135,8 +135,8 @@ export class SettingsMonitor {
     this.#problems.add(() => bootstrap.problems().map((one) => ({ ...one, fault: { kind: 'bootstrap' } })))
     this.#problems.add(() => this.#ticketProblems())
     this.#problems.add(() => pathProblems(this.#sourceOf('allow'), this.#followed.allow))
-    // This check comes second, because a later problem for a path overrides an earlier problem, and this check knows which
-    // class needs the path.
+    // Add this check second, because the last problem reported for a path wins, and only this check knows which class needs the
+    // path.
     this.#problems.add(() => needProblems(core, this.#sourceOf('allow'), this.#followed.allow, sandbox.bwrap !== null))
     this.#problems.add(() => classProblems(core, this.#sourceOf('classes'), options.classes ?? []))
     this.#problems.add(() => groupProblems(core, this.#sourceOf('group'), options.group))

@@ -152,7 +152,8 @@ export class TicketService {
       post({ type: 'annex', fields: { operators } })
     const known = this.#operators.all()
     if (JSON.stringify(known) === this.#stored) return
-    // Only warnings after a restart depend on this write, and the next poll tries it again.
+    // A failure is harmless: the stored tickets are only used for warnings after a restart, and the next poll retries the
+    // write.
     const refusal = attempt(() => store.commit({ put: [[OPERATORS, known]], delete: [] }))
     if (refusal instanceof Refusal)
       options.log.debug({ reason: refusal.message }, 'could not store the known operator tickets')

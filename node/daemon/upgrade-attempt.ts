@@ -17,7 +17,8 @@ import type { Running } from './object-service.ts'
 
 /**
  * The copy strategies, indexed by the number of copies that were already lost for this version. The last strategy makes no
- * early copy, so it has no copy to lose. An object that keeps crashing therefore still gets the version that may fix it.
+ * early copy and so cannot fail in this way. This ensures that an object that keeps crashing still gets the version that may
+ * fix it.
  */
 const COPY_STRATEGIES = ['following', 'following', 'once', 'none'] as const
 type CopyStrategy = (typeof COPY_STRATEGIES)[number]
@@ -29,8 +30,9 @@ const AFTER_LOSS: Record<CopyStrategy, string> = {
 }
 
 /**
- * These constants estimate how long it would take to convert the whole store. A copy waits that long for a running mutator. If
- * the mutator is still running, the upgrade proceeds without the copy, since the drain aborts calls that never finish.
+ * These constants are used to estimate how long converting the whole store would take. A copy waits up to that long for a
+ * running mutator to finish. After that, the upgrade proceeds without the copy, and its drain aborts any call that never
+ * finishes.
  */
 const [LEAST_HELD_MS, CONVERTED_BYTES_PER_MS] = [1_000, 20_000]
 
@@ -144,7 +146,7 @@ export class UpgradeAttempt {
   /**
    * Preloads the code of the new version and of the transform function, and brings the copy up to date.
    * @param future the versions of the old object's future simulation objects
-   * @returns the estimated time for the changes that the copy could not catch up with, in milliseconds
+   * @returns the estimated time needed to apply the changes that the copy still lacks, in milliseconds
    */
   async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
     await this.#copying
@@ -241,8 +243,8 @@ export class UpgradeAttempt {
   }
 
   /**
-   * Returns true if an error fails the attempt before the object stops. Such errors would recur if the copy were made during
-   * the downtime.
+   * Returns true if an error should fail the attempt right away, before the object stops. Such an error would only recur if the
+   * copy were retried during the downtime.
    */
   #isFinal(error: Error): boolean {
     const isRefused = this.#state.name === 'following' && this.#state.copy.isRefused

@@ -7,9 +7,9 @@ import { LOCAL_SYSTEMS, syncFileSystemOf } from './file-sync.ts'
 const TICK_MS = 20
 
 /**
- * Returns the time until which another write could leave the file's ctime unchanged, in milliseconds. The timestamp resolution
- * is inferred from the ctime itself rather than from the file system type, because ext4 with 128-byte inodes stores only whole
- * seconds.
+ * Returns the end of the period, in milliseconds, during which another write might not change the file's ctime. The timestamp
+ * resolution is inferred from the ctime itself rather than from the file system type, because ext4 with 128-byte inodes stores
+ * only whole seconds.
  */
 const ambiguousUntil = ({ ctimeMs }: Stats): number => ctimeMs + TICK_MS + (hasWholeSeconds(ctimeMs) ? 1000 : 0)
 const hasWholeSeconds = (timeMs: number): boolean => timeMs % 1000 === 0
@@ -91,14 +91,15 @@ export class CopiedFiles {
     if (this.#device !== undefined && status.dev !== this.#device) return
     // The stamp is taken before the sync, because a page that is written again during the sync may still get the same ctime.
     const source = stampOf(status)
-    // A write through a memory mapping updates the timestamps only if earlier writes have reached the disk.
+    // Sync the file, because a write through a memory mapping updates the timestamps only if earlier writes have reached the
+    // disk.
     if (file !== undefined && ambiguousUntil(status) >= this.#syncedAt) fsyncSync(file)
     if (source !== undefined) this.#stamps.set(path, { source })
   }
 
   /**
-   * Stamps a completed copy. This assumes that other programs do not write to the copy within the same clock tick. They may
-   * write to it within the same second.
+   * Stamps a completed copy. This assumes that no other program writes to the copy within the same clock tick, although a write
+   * within the same second is allowed.
    */
   noteCopy(path: string, status: Stats): void {
     const known = this.#stamps.get(path)

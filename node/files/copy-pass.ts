@@ -39,7 +39,7 @@ import { packagesIn } from './state-files.ts'
 export interface Mirrored {
   /** The size of all files. */
   bytes: number
-  /** The size of the parts that differed. */
+  /** The total size of the parts that differed between the source and the copy. */
   changedBytes: number
   changedFiles: number
   /** Sockets, FIFOs and devices, which are not copied. */
@@ -70,7 +70,8 @@ export interface CopyInit extends ContentsInit {
   /** Whether to keep entries that exist only in the target. @default false */
   isMerged?: boolean
   /**
-   * Who owns new files when root copies: the owner of the source, the owner of their parent directory, or a given user.
+   * The owner of new files if the copier runs as root: the owner of the source, the owner of their parent directory, or a given
+   * user.
    * @default 'directory'
    */
   owner?: 'original' | 'directory' | Owner
@@ -147,7 +148,10 @@ export class Pass {
   /** The copies of hard-linked files, keyed by the device and inode of the source. */
   readonly #linked = new Map<string, LinkedCopy>()
   readonly #linkedInodes = new Set<number>()
-  /** The eventual owners of directories. A directory's owner is set last, but its entries may need to inherit that owner earlier. */
+  /**
+   * The owner that each directory will eventually get. A directory's owner is set last, but its entries may need to inherit
+   * that owner earlier.
+   */
   readonly #ownersToBe = new WeakMap<HeldDirectory, Owner>()
   readonly #roots: string[] = []
   readonly #moves: readonly Move[]
@@ -369,7 +373,7 @@ export class Pass {
   *#isUpdatedInPlace(file: HeldFile, { to, source }: Copying, present: Stats): Steps<boolean> {
     if (this.#init.replacesFiles === true && isReplacedFaster(source, present)) return false
     if (present.nlink === 1) return true
-    // A write would also change the other hard links of the copy.
+    // Writing in place would also change the copy's other hard links, so keep the copy only if it is already identical.
     using copy = openReadable(to.directory.at(to.name))
     return yield* hasSameContents(file.descriptor, copy.descriptor)
   }
@@ -500,7 +504,10 @@ function findFinishedAncestor(path: string): string {
   return path === '/' || (status !== undefined && !isUnfinished(status)) ? path : findFinishedAncestor(dirname(path))
 }
 
-/** Converts a system error into a Refusal with the real path. Node's message has a path under /proc, which means nothing to an operator. */
+/**
+ * Converts a system error into a Refusal that names the real path. Node's message names a path under /proc, which means nothing
+ * to an operator.
+ */
 function toRefusal(error: NodeJS.ErrnoException, from: Place, to: Place): Refusal {
   const { syscall = '', path } = error
   const isTarget =

@@ -59,9 +59,9 @@ export function copyAttributes(
     }
   }
   const { uid, gid } = owner ?? now
-  // Set the owner first, because changing the owner clears the setuid bit. The user and the group are set in one call, because
-  // the next pass changes neither once the file no longer belongs to root. The second call sets only the group, in case the
-  // user is unchanged or cannot be set.
+  // Set the owner before the mode, because changing the owner clears the setuid bit. The user and the group are set in one
+  // call: if this pass were interrupted between two calls, the file would no longer belong to root, and the next pass would not
+  // correct its group. The second call sets only the group, in case the user is unchanged or cannot be set.
   if (uid !== now.uid) attempt('the owner', () => fchownSync(copy, uid, gid))
   if (gid !== now.gid) attempt('the group', () => fchownSync(copy, -1, gid))
   const calls = fileCalls()

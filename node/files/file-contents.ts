@@ -21,7 +21,10 @@ import { allocatedBytes } from './state-files.ts'
 export const BLOCK_BYTES = 64 * 1024
 const CHUNK_BYTES = 16 * BLOCK_BYTES
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
-/** Data is synced after this many bytes, because a process cannot exit while it waits for a long sync. */
+/**
+ * Data is synced each time this many bytes have been written. This keeps every sync short, which matters because a process
+ * cannot exit during a sync.
+ */
 const UNSYNCED_BYTES = 256 * 1024 * 1024
 /**
  * A smaller limit on unsynced data, used while an object is serving from the same disk. The object's commits have to wait for
@@ -133,7 +136,7 @@ const sharing = new Map<string, boolean>()
 /** Below this size, comparing a file is as fast as replacing it. */
 const LEAST_REPLACED_BYTES = 8 * CHUNK_BYTES
 
-/** Whether a new reflink of a changed file would take less time than finding the differences. */
+/** Returns whether replacing the copy with a new reflink would be faster than finding the differences. */
 export const isReplacedFaster = (source: Stats, copy: Stats): boolean =>
   source.size >= LEAST_REPLACED_BYTES && sharing.get(`${source.dev} ${copy.dev}`) === true
 

@@ -10,7 +10,7 @@ import { openReadable, walk, withPlace } from './held-directory.ts'
 export const LOCAL_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342, 0x9123683e])
 /** With this many files or more, `syncfs` is faster, even though it also waits for the writes of other programs. */
 const MANY = 256
-/** This many files are synced in parallel. That fills the queue of a disk, and stays well below the limit on open files. */
+/** This many files are synced in parallel, which is enough to fill a disk's queue and is well below the open file limit. */
 const SYNC_WIDTH = 16
 /** Up to this many files are synced sequentially, because the first sync does most of the work for the rest. */
 const FEW = 8

@@ -26,13 +26,13 @@ export interface Pair {
   to: string
   /** Whether the source may be missing. The target is then removed. */
   isOptional?: boolean
-  /** The owner of new files when root copies. By default the owner given for the whole copy is used. */
+  /** The owner of new files if the copier runs as root. By default the owner given for the whole copy is used. */
   owner?: Owner
 }
 
 /** The suffixes of the files that SQLite keeps next to a database. */
 const COMPANIONS = ['-wal', '-shm', '-journal']
-/** Without this limit, the loop might never end for a service that writes as fast as its data is copied. */
+/** Without this limit, the pre-copy loop might never end if a service writes data as fast as it is copied. */
 const MAX_PASSES = 5
 
 /** Returns the pair together with optional pairs for SQLite's WAL, shared memory and journal files. Directories get no extra pairs. */

@@ -1,6 +1,7 @@
 /**
- * Lets root work safely in other users' directories. The owner can replace any file with a symlink at any moment, so root
- * accesses such directories with the owner's permissions, and trusts only files that nobody but root can modify.
+ * Lets root work safely in other users' directories. A directory's owner can replace any file in it with a symlink at any
+ * moment. Root therefore accesses such directories with the owner's permissions, and trusts only files that no other user can
+ * modify.
  */
 
 import { realpathSync, type Stats, statSync } from 'node:fs'

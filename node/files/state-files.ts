@@ -86,7 +86,7 @@ export async function sizeOf(tree: string, except?: string): Promise<number> {
       if (status?.isDirectory() === true)
         size += await measure(() => directory.openChild(name)).catch(onCode(0, ...UNREADABLE))
       if (status?.isFile() !== true) continue
-      // A file with several hard links takes its space only once.
+      // A file with several hard links is counted only once.
       const id = `${status.dev} ${status.ino}`
       if (status.nlink === 1 || !seen.has(id)) size += allocatedBytes(status)
       if (status.nlink > 1) seen.add(id)

@@ -25,7 +25,7 @@ import { removeFile } from './removed-trees.ts'
 export interface DraftInit {
   /** The permissions of the file, regardless of the umask. @default 0o644, subject to the umask */
   mode?: number | undefined
-  /** The owner of the file, if root writes it. @default root */
+  /** The owner to give the file if this process runs as root. @default root */
   owner?: Owner | undefined
   /** Whether the file has to survive a power failure. If false, a power failure may leave the file empty. @default true */
   isDurable?: boolean

@@ -22,8 +22,8 @@ const PAUSE_MS = 1
 /** How long a measured rate stays valid after the load has dropped, in milliseconds. */
 const KNOWN_MS = 1_000
 /**
- * If shrinking the window lowers the rate below this fraction of the previous rate, the window grows again. The rate drops in
- * this way when calls wait together for a shared resource such as a disk.
+ * If shrinking the window lowers the rate below this fraction of the previous rate, the window grows again. Such a drop happens
+ * if concurrent calls share their wait for a resource such as a disk.
  */
 const KEPT_SHARE = 0.75
 /** The number of samples to wait before trying a smaller window again. */
@@ -32,7 +32,7 @@ const HELD_SAMPLES = 100
 const WAIT_SHARE = 1 / 3
 /** The time reserved for executing a call and returning its response, as a fraction of its timeout and as a minimum in milliseconds. */
 const [ANSWER_SHARE, LEAST_ANSWER_MS] = [0.1, 10]
-/** The memory limit for queued calls. Each call counts with the size of its arguments plus an estimated overhead of `CALL_BYTES`. */
+/** The memory limit for queued calls. Each call is counted as the size of its arguments plus an estimated overhead of `CALL_BYTES`. */
 const MOST_WAITING_BYTES = 64 * 1024 * 1024
 const CALL_BYTES = 1024
 /** The bounds of the retry-after hint. A shorter hint would only attract more calls while the object is overloaded. */
@@ -61,8 +61,8 @@ export class CallLane {
   /** New callers that have not had a turn yet. The most recent caller is served next. */
   readonly #fresh: Caller[] = []
   /**
-   * All other callers, served round-robin. A caller stays for one more round after its last call, so that it is not mistaken
-   * for a new caller.
+   * All other callers, served round-robin. A caller stays in the set for one more round after its last call, so that it is not
+   * mistaken for a new caller if it calls again.
    */
   readonly #served = new Set<Caller>()
   #waiting = 0

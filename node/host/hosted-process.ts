@@ -188,8 +188,8 @@ export class HostedProcess {
   }
 
   /**
-   * Kills the process and resolves as soon as its code can no longer run. The kernel needs about as long to free the process's
-   * memory as Node needs to start, and an upgrade does not have to wait until the memory is freed.
+   * Kills the process and resolves as soon as its code can no longer run, without waiting for the kernel to free its memory.
+   * Freeing the memory takes about as long as starting Node, and an upgrade does not need to wait for it.
    */
   async halt(reason: string): Promise<void> {
     if (process.platform !== 'linux') return await this.kill(reason)
@@ -303,7 +303,8 @@ export class HostedProcess {
     const { maxProcessors, directory } = settings
     if (maxProcessors === Number.POSITIVE_INFINITY) return
     const resume = async (go: () => void): Promise<void> => {
-      // If the lock cannot be taken because the disk is full, a backup cannot hold the lock either, so it is safe to continue.
+      // If a full disk prevents this process from taking the lock, no backup can be holding it either, so it is safe to
+      // continue.
       const endTurn = await takeTurn(directory).catch(() => () => undefined)
       go()
       endTurn()

@@ -18,7 +18,7 @@ export const HOST_DEFAULTS = {
    * The maximum size of a message to or from a hosted process, in bytes. It limits the arguments and the result of a call.
    */
   maxFrameBytes: 8 * MIB,
-  /** How many bytes of calls may be queued for a process that is not reading. Further calls fail with `Unavailable`. */
+  /** How many bytes of calls may be queued for a process that is not reading its input. Further calls fail with `Unavailable`. */
   maxQueuedBytes: 32 * MIB,
   /**
    * A process is killed if its resident memory exceeds this many bytes. The limit must be larger than the object's working

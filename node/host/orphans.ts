@@ -44,7 +44,7 @@ type ProcessRecord = z.infer<typeof recordSchema>
 
 interface FoundRecord extends ProcessRecord {
   file: string
-  /** The user whose processes this record may refer to, or undefined if there is no restriction. */
+  /** The user that must own the process in this record, or undefined if there is no restriction. */
   user: number | undefined
 }
 
@@ -74,7 +74,10 @@ export class ProcessRecords {
     return () => removeTree(file)
   }
 
-  /** Returns the leaders of the recorded process groups that are still running. Other programs on the peer's host may call this too. */
+  /**
+   * Returns the leaders of the recorded process groups that are still running. This method may also be called from programs
+   * other than the daemon.
+   */
   async running(): Promise<number[]> {
     const names = await readdir(this.#directory).catch(onCode([], 'ENOENT'))
     const pids: number[] = []
@@ -85,7 +88,7 @@ export class ProcessRecords {
     return pids
   }
 
-  /** Kills the recorded processes that are still running. Resolves with their number once all of them have exited. */
+  /** Kills the recorded processes that are still running. Resolves with the number of killed processes once all of them have exited. */
   async end(): Promise<number> {
     makeDirectories(this.#directory)
     let ended = 0

@@ -102,7 +102,7 @@ const delegateCallSchema = z.strictObject({
   timeoutMs: z.number().min(0)
 })
 
-/** The paths and permissions that a process gets in addition to those of every hosted process. */
+/** The paths and permissions that a process gets on top of the defaults for all hosted processes. */
 interface Places {
   writable: string[]
   readable: string[]

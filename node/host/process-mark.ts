@@ -42,8 +42,8 @@ export function markOfHost(directory: string): ProcessMark {
 }
 
 /**
- * Derives the digits from the directory's device and inode. The digits are the same through any path and in any container, but
- * differ for a copy of the directory.
+ * Derives the digits from the directory's device and inode. They are therefore the same no matter which path or container the
+ * directory is accessed from, but differ for a copy of the directory.
  */
 function digitsOf(directory: string): string | undefined {
   const status = statSync(directory, { throwIfNoEntry: false })

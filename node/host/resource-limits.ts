@@ -47,7 +47,7 @@ export class ProcessFamily {
   }
 }
 
-/** How often shared memory is measured again while the total resident size stays above the limit. */
+/** How often shared memory is remeasured for as long as the total resident size exceeds the limit. */
 const SHARED_POLL_MS = 5_000
 
 /**

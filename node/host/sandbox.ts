@@ -58,7 +58,7 @@ const CERTIFICATES = ['/etc/pki/tls/certs', '/etc/pki/ca-trust/extracted']
 /** This directory holds the private keys of the host's own servers, so it is never mounted. */
 const PRIVATE = '/etc/ssl/private'
 
-/** The timeout for the trial run. It is longer than startup takes on any working host. */
+/** The timeout for the trial run. Any working host starts the sandbox in less time than this. */
 const TRIAL_MS = 30_000
 /**
  * This file contains 1 on hosts where only programs with an AppArmor profile may create user namespaces, such as Ubuntu 23.10

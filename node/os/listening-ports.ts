@@ -72,7 +72,7 @@ export const covers = (host: string, address: string): boolean =>
   (host === '0.0.0.0' && isIPv4(address)) ||
   (host === 'localhost' && (address === '127.0.0.1' || address === '::1'))
 
-/** Removes each address that another address in the list covers, because the two addresses could not be bound at the same time. */
+/** Removes addresses that are covered by another address in the list, because both could not be bound at the same time. */
 export const withoutCovered = (addresses: readonly string[]): string[] =>
   [...new Set(addresses)].filter((address) => !addresses.some((host) => host !== address && covers(host, address)))
 

@@ -57,8 +57,8 @@ export class LogOutput {
   #reason: string | undefined
 
   /**
-   * @param descriptor must be non-blocking if it is a pipe or socket, because a write blocked in a thread keeps the process
-   * from exiting
+   * @param descriptor must be non-blocking if it is a pipe or socket, because a write that blocks in a worker thread would keep
+   * the process from exiting
    */
   constructor(descriptor: number) {
     this.#descriptor = descriptor

@@ -28,7 +28,7 @@ export interface ProcessStatus {
 export function statusOf(task: number | string): ProcessStatus | null {
   const text = unlessGone(() => readFileSync(`/proc/${task}/stat`, 'latin1'))
   if (text === null) return null
-  // The name in parentheses may contain anything.
+  // Skip past the process name, which is in parentheses and may contain any character.
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
   const ticks = fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0)
   const [parent, group, flags] = [fields[1], fields[2], fields[6]].map(Number) as [number, number, number]

@@ -1,6 +1,6 @@
 /**
- * Runs periodic tasks from one shared timer. Their times are aligned, because an idle process spends more CPU time on waking up
- * than on the tasks themselves.
+ * Runs periodic tasks from one shared timer. The tasks are aligned so that they run together, because an idle process spends
+ * more CPU time on waking up than on the tasks themselves.
  */
 interface Work {
   everyMs: number

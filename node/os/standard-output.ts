@@ -26,7 +26,7 @@ export class StandardOutput {
   /** Waits until all output has been written, and returns the final exit code. @param program the name to use in an error message */
   async finish(program: string, code: number): Promise<number> {
     await new Promise<void>((resolve) => process.stdout.write('', () => resolve()))
-    // The stream reports an error after the callback of the write that failed.
+    // Wait one more turn, because the stream emits its error only after calling the callback of the failed write.
     await new Promise((resolve) => setImmediate(resolve))
     if (this.#failure === undefined) return code
     const name = errorCode(this.#failure) ?? this.#failure.name

@@ -63,8 +63,8 @@ const isDiskFailure = (error: unknown): boolean =>
   error instanceof Error && (hasCode(error, 'EIO', 'EROFS', 'ESTALE') || isDiskFailure(error.cause))
 
 /**
- * Reclassifies a `Usage` refusal as `NoSpace` or `DiskFailure` if the disk caused it. An unusable path is otherwise assumed to
- * be a mistake in the command.
+ * Reclassifies a `Usage` refusal as `NoSpace` or `DiskFailure` if the disk caused it. By default, an unusable path is assumed
+ * to be a mistake in the command.
  */
 export function blamingDisk(error: unknown): unknown {
   if (!(error instanceof Refusal) || error.code !== 'Usage') return error

@@ -43,7 +43,7 @@ function pass(bytes: Buffer, from: Socket, to: Socket): false {
   to.write(bytes)
   if (to.writableLength === 0) return false
   from.pause()
-  // Most writes complete immediately, so the cost of a callback is paid only for writes that did not.
+  // Most writes complete immediately, so register a callback only for the writes that do not.
   to.write(NOTHING, (error) => (error ? undefined : from.resume()))
   return false
 }

@@ -33,8 +33,8 @@ export interface HeldPortsInit {
 }
 
 /**
- * When the server is about to stop, connections younger than this many milliseconds get up to this long to finish, because they
- * probably carry a single request.
+ * Before the server stops, connections younger than this many milliseconds are given the same amount of time to finish, because
+ * they probably carry a single request.
  */
 const SHORT_MS = 500
 /**
@@ -42,10 +42,7 @@ const SHORT_MS = 500
  * clients.
  */
 const KEEP_ALIVE_MS = 60_000
-/**
- * The number of held connections that are released at first, and the number of milliseconds after which that number doubles if
- * no connection has closed.
- */
+/** How many held connections are released at first, and after how many milliseconds without a closed connection that count doubles. */
 const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
 const BACKLOG = 4096
 const LOOPBACK = ['127.0.0.1', '::1']
@@ -83,8 +80,8 @@ export class HeldPorts {
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
     }
     const held = new Set([...this.#listeners.values()].map(({ port }) => port))
-    // Skip the ports that are known to belong to the peer or its server. Finding a port's owner scans all of /proc, and this
-    // member holds the upgrade permit in the meantime. A server that is receiving connections owns its ports.
+    // Skip the ports that are known to belong to the peer or its server, because finding a port's owner means scanning all of
+    // /proc while this member holds the upgrade permit. A server that is receiving connections is known to own its ports.
     const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
       if (!known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))

@@ -26,8 +26,8 @@ const QUIET_MS = 5_000
 /** How long a previously ready server may be unready before that counts as a fault, in milliseconds. Leader elections take less time. */
 const LAPSE_MS = 10_000
 /**
- * The minimum interval between reports in which only the hook's output has changed, in milliseconds. Each report is sent to
- * other peers.
+ * The minimum interval between reports in which only the hook's output has changed, in milliseconds. Reports are limited
+ * because each one is sent to other peers.
  */
 const OUTPUT_MS = 2_000
 

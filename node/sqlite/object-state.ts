@@ -26,11 +26,14 @@ const FORMAT = 1
 const BUSY_TIMEOUT_MS = 2000
 const PAGE_ROWS = 256
 /**
- * A transform reads smaller pages. Rows that survive two minor garbage collections stay in memory, with their values, until a
- * major collection.
+ * A transform reads fewer rows at a time to save memory. Rows that survive two minor garbage collections stay in memory, with
+ * their values, until the next major collection.
  */
 const BULK_PAGE_ROWS = 32
-/** A transform commits after this many writes to limit the size of the WAL. Nobody reads its output until it is complete. */
+/**
+ * A transform commits after this many writes to limit the size of the WAL. Partial commits are safe, because nobody reads the
+ * output until it is complete.
+ */
 const BULK_WRITES = 10_000
 /**
  * The page size of new files, in bytes. With SQLite's default of 4 KB, an entry of 1 KB would need an overflow page of its own,
@@ -63,8 +66,8 @@ export function filesOf(directory: string, space: string): string {
 }
 
 /**
- * Returns whether a key contains a lone surrogate. No stored key contains a lone surrogate, and SQLite would look up a
- * different key, in which U+FFFD replaces the surrogate.
+ * Returns whether a key contains a lone surrogate. Such a key is never stored and must not be looked up, because SQLite would
+ * replace the surrogate with U+FFFD and so look up a different key.
  */
 const isIllFormed = (key: string): boolean => typeof key === 'string' && !key.isWellFormed()
 
@@ -332,8 +335,8 @@ export class ObjectState implements ChainStore {
   }
 
   /**
-   * After some failures, such as a full disk, SQLite rolls back the whole transaction by itself. A later write would be committed at
-   * once, as part of an operation that has failed.
+   * After some failures, such as a full disk, SQLite rolls back the whole transaction by itself. Without this check, a later
+   * write by the same failed operation would be committed immediately.
    */
   #checkOpen(): void {
     if (!this.#db.isTransaction) throw this.#failure ?? new Error('the store cannot be written outside a transaction')

@@ -221,8 +221,8 @@ function replaceByRestored(directory: string): void {
   }
   for (const name of readdirSync(restored)) if (name !== SWEPT) move(join(restored, name), join(directory, name))
   syncNow(directory)
-  // Rename the directory before deleting it. An empty copy without its marker would be mistaken for a restore that has not
-  // started.
+  // Rename the directory before deleting it. Otherwise a crash could leave an empty copy without its marker, which would be
+  // mistaken for a restore that has not started.
   const done = join(directory, DONE)
   removeTreeSync(done)
   moveDurably(restored, done)
@@ -232,7 +232,8 @@ function replaceByRestored(directory: string): void {
 /** Creates an empty store if there is none. It is built under a temporary name, so that a crash cannot leave a partial store. */
 export function createDatabase(directory: string): void {
   const file = storeFile(directory)
-  // Check the owner file before the store. A process that is creating the store concurrently writes the owner file afterwards.
+  // Check the owner file before the store. Another process may be creating the store right now, and it writes the owner file
+  // last, so in this order a new store is never mistaken for a lost one.
   const used = existsSync(join(directory, OWNER))
   if (existsSync(file)) return
   if (used) {

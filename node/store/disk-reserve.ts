@@ -14,7 +14,7 @@ import { removeFile } from '../files/removed-trees.ts'
 import { allocatedBytes, freeBytes } from '../files/state-files.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 
-/** This is enough for dozens of commits, and for the previous version of an object to reopen its state. */
+/** The size of the reserve. It is enough for dozens of commits, and for the previous version of an object to reopen its state. */
 const RESERVE_BYTES = 4 * 1024 * 1024
 /** The free space required before the reserve is recreated, so that the reserve itself does not fill the disk. */
 const FREE_BYTES = 4 * RESERVE_BYTES

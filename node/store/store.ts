@@ -246,7 +246,7 @@ class SqliteStore implements Store {
     return new Refusal('DiskFailure', `${this.#file}: the disk failed to read or write (${what})`, { fix, cause })
   }
 
-  /** Explains why SQLite considers the file read-only. Either another user restored it, or a corrupt header marks it as read-only. */
+  /** Explains why SQLite considers the file read-only: either the file was restored by another user, or its header is corrupt. */
   #readOnly(cause: Error): Refusal {
     try {
       accessSync(this.#file, constants.W_OK)

@@ -41,7 +41,7 @@ export function asPeer<T>(data: string, act: (data: string) => T): T {
 
 /** Writes a JSON file atomically. @param isDurable whether the file must survive a power failure. @default true */
 export function writeJson(file: string, value: unknown, isDurable = true): void {
-  // The owner matters for a peer that runs as root in the directory of another user.
+  // Give the file the directory's owner. This matters if the peer runs as root in a directory that belongs to another user.
   const owner = statSync(dirname(file))
   writeAtomically(file, `${JSON.stringify(value, null, 2)}\n`, { mode: 0o600, owner, isDurable })
 }

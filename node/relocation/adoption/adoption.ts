@@ -97,7 +97,7 @@ export class ServiceAdoption {
   #owner: Owner | undefined
   /** The files that earlier passes have copied, so that the next pass can skip them. */
   #copied: CopiedFiles | undefined
-  /** The directory that the copy will be in when the class starts on it. */
+  /** The directory to which the copy will be moved before the class starts on it. */
   #place: string
   /** Whether the peer binds the port as soon as the service releases it. Earlier releases do not. */
   #isPortAwaited = false
@@ -142,7 +142,7 @@ export class ServiceAdoption {
       begun = performance.now()
       await this.#holdClients()
       await this.#stopService()
-      // A server's port opens only after the commit, so its clients are released later.
+      // A server's port opens only after the commit, so clients of a server are released at that point instead.
       if (!isServer) await this.#init.hold?.clients.releaseWhenOpen(this.#isPortAwaited ? PORT_MS : 0)
       copied = await this.#copyToPeer()
       this.#checkNotEmpty(copied)
@@ -273,7 +273,7 @@ export class ServiceAdoption {
           fix: 'if that process is the old service, stop it. Otherwise, change the recipe to refer to the data by a relative path'
         }
       )
-    // A server that is not ready may not listen yet.
+    // Probe only a ready server, because any other server may not be listening yet.
     const addresses = server.isReady ? await probeAddresses(this.#init.plan.addresses ?? [], false) : []
     return { ...outcome, addresses, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
   }
@@ -352,8 +352,7 @@ export class ServiceAdoption {
         { fix: 'start the service manually, then run the command again' }
       )
     const backAt = performance.now()
-    // Make the result durable before the journal records the next step. Until the journal does so, a rerun would enable the
-    // service again.
+    // Sync before the journal records the next step, because after that a rerun would no longer re-enable the service.
     await this.#run('sync', 'sync')
     this.#enter('copying')
     return backAt
@@ -507,7 +506,7 @@ export class ServiceAdoption {
       throw new Refusal('Usage', `${unit} could not be disabled (${failure})`, {
         fix: 'run the command as root'
       })
-    // The service must stay disabled after a power failure. Otherwise it would run in addition to the object.
+    // Sync, so that the service stays disabled after a power failure. Otherwise it would run alongside the object.
     await this.#run('sync', 'sync')
   }
 

@@ -26,7 +26,7 @@ export class ClientHold {
   private constructor(port: number) {
     this.#port = port
     this.#table = `inet upstart_adopt_${process.pid}`
-    // Without a home directory nft writes no history file. A separate session protects it from Ctrl-C.
+    // Omit HOME, so that nft writes no history file. Run nft in a separate session to protect it from Ctrl-C.
     const env = { PATH: `${process.env['PATH']}:${SYSTEM_PATH}`, HOME: '/nonexistent' }
     const nft = spawn('nft', ['--interactive'], { env, detached: true })
     this.#nft = nft

@@ -63,8 +63,8 @@ export interface KnownJournal {
 }
 
 /**
- * A stub in the adoption's directory that points to a journal stored elsewhere by root. The stub's format number makes earlier
- * releases refuse to continue.
+ * A stub in the adoption's directory that points to a journal that root has stored elsewhere. Earlier releases do not recognize
+ * the stub's format number, so they refuse to continue.
  */
 interface Pointer {
   format: 2

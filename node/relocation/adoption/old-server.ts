@@ -16,7 +16,7 @@ export interface OldServerInit {
   /** The name of the class. */
   name: string
   server: ServerView
-  /** Where the old service has its data. */
+  /** The paths of the old service's data. */
   paths: readonly string[]
   unit: string | undefined
   /** The port that the operator has specified. */
@@ -82,8 +82,8 @@ function isKept(address: string, { addresses }: ServerView): boolean {
 }
 
 /**
- * Returns the processes that write to these paths, and the processes that both have their working directory there and listen on
- * a port. The second rule finds a server that has no file open. It requires a listening port so that shells are not matched.
+ * Returns the processes that either write to these paths, or have their working directory there and listen on a port. The
+ * second rule finds a server that has no file open, and the port requirement keeps it from matching shells.
  */
 export function usersOf(paths: readonly string[]): number[] {
   if (process.platform !== 'linux') return []
@@ -102,8 +102,8 @@ export function usersOf(paths: readonly string[]): number[] {
  * @throws Refusal
  */
 export function checkUntouched(name: string, paths: readonly string[], sinceMs: number): void {
-  // Require both timestamps to be newer. `chown` and `chmod` change only the ctime, and a file may have had an mtime in the
-  // future.
+  // Require both timestamps to be newer, because either can be newer without a write: `chown` and `chmod` update the ctime, and
+  // a file's mtime may have been set to a future time.
   const isWritten = (status: Stats): boolean => status.isFile() && Math.min(status.mtimeMs, status.ctimeMs) > sinceMs
   const findWritten = (path: string): string | undefined => {
     const status = lstatSync(path, { throwIfNoEntry: false })

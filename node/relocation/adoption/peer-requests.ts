@@ -51,14 +51,14 @@ export interface Trial {
 
 /** The additional information that the peer reports for a server (SPEC X15). */
 export interface ServerView {
-  /** The `ports` of the recipe: the port of the peer, and the port of the server. */
+  /** The recipe's `ports`, as pairs of the peer's port and the server's port. */
   ports: [number, number][]
   /** The addresses on which the peer listens on those ports. An empty list means loopback. */
   addresses: readonly string[]
   memoryLimitMib: number | null
   /** Whether the `ready` hook passes. */
   isReady: boolean
-  /** Whether the server has exited by itself recently. */
+  /** Whether the server has recently exited without being asked to. */
   hasCrashed: boolean
   /** The reason why the server is not ready. */
   reason: string
@@ -120,8 +120,8 @@ const requestFile = (data: string, name: string): string => join(directoryOf(dat
 const answerFile = (data: string, name: string): string => join(directoryOf(data, name), 'answer.json')
 
 /**
- * Reads a request or a response. An unparsable file is ignored, because a power failure can leave the file empty, and after a
- * power failure the sender is no longer running.
+ * Reads a request or a response. An unparsable file is ignored: a power failure can leave the file empty, and in that case its
+ * sender is no longer running anyway.
  */
 function received<T>(file: string): T | undefined {
   try {

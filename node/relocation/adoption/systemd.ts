@@ -62,7 +62,7 @@ export function buildUnitPlan(unit: Unit, triggers: readonly Unit[]): UnitPlan {
   const all = [unit, ...triggers]
   const names = (units: readonly Unit[]): string => units.map(({ Id }) => `'${Id}'`).join(' ')
   const active = all.filter(({ ActiveState }) => /^(active|activating|reloading)$/.test(ActiveState))
-  // If no unit is active, an earlier run of the command has stopped the units, so fall back to the service and its enabled
+  // If no unit is active, an earlier run of the command must have stopped them. In that case use the service and its enabled
   // triggers.
   const started = active.length > 0 ? active : all.filter((one) => one === unit || one.UnitFileState === 'enabled')
   const directories = all.map(({ Id }) => `/etc/systemd/system/${Id}.d`)

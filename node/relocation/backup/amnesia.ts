@@ -1,4 +1,4 @@
-/** The warning that restores and returns print if they reset a server to an earlier state (SPEC X16). */
+/** The warning that is printed if a restore or `upstart return` resets a server to an earlier state (SPEC X16). */
 
 /**
  * Returns the warning for one server. The peer cannot tell whether the server uses a

@@ -30,7 +30,7 @@ import { hasObjects, pauseObjects } from './paused-objects.ts'
  * recreates them.
  */
 const COPIED = ['objects', 'bundles', 'adoptions', 'logs', 'peer.key', 'delivered.ticket']
-/** The copy is retried if an upgrade makes progress between two reads of the store. */
+/** The maximum number of attempts. The copy is retried if an upgrade makes progress between two reads of the store. */
 const MAX_TRIES = 20
 const RETRY_MS = 100
 

@@ -30,7 +30,7 @@ const LARGE_HOLES = 64 * 1024 * 1024
 
 const aboutSchema = z.looseObject({
   format: z.int().min(1),
-  /** When the copy was made, by the clock of its host. */
+  /** When the copy was made, according to the clock of the peer's host. */
   at: z.iso.datetime(),
   peer: z.string(),
   fleet: z.string(),

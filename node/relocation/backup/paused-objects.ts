@@ -16,7 +16,7 @@ import { obstacle } from '../../os/system-errors.ts'
 import { findUnmarkedProcesses } from './earlier-releases.ts'
 
 const POLL_MS = 2
-/** A process stops immediately unless it is waiting for disk I/O. */
+/** How long to wait for the processes to stop. A process stops immediately unless it is waiting for disk I/O. */
 const STOP_TIMEOUT_MS = 10_000
 /** The pause must be shorter than 30 seconds, after which the peer restarts an unresponsive object. */
 const LONGEST_PAUSE_MS = 25_000

@@ -37,7 +37,7 @@ export interface RestoreInit {
   data: string
   /** Whether existing peer data in the directory may be deleted. */
   replace: boolean
-  /** Backups of the other group members, for the case that every member has lost its state. */
+  /** Backups of the other group members, which are used if every member has lost its state. */
   members: readonly string[]
   /** The owner of the data directory if it has to be created. By default it gets the owner of its parent. */
   owner?: Owner | undefined
@@ -86,8 +86,8 @@ export async function restore(init: RestoreInit): Promise<Restored> {
   try {
     return await withUnfinishedFile(draft, async () => {
       await asOwner(() => removeTree(draft))
-      // If the peer's user cannot reach the directory, root has to open the files by path, so keep the draft private to root
-      // until it is complete.
+      // If the peer's user cannot reach the directory, root has to open the files by path. Keep the draft accessible only to
+      // root until it is complete, so that nobody can plant a symlink in it.
       if (!isReached) mkdirSync(draft, { mode: 0o700 })
       const writer = isReached ? owner : ROOT
       say('copying')

@@ -110,7 +110,7 @@ function* inBatches<Item>(items: Iterable<Item>): Iterable<Item[]> {
   yield batch
 }
 
-/** Yields the unreadable values, the state of simulation objects, and the extra data that forms keep for other versions. */
+/** Yields the unreadable values, the state of simulation objects, and the extra data that replicated values carry for other versions. */
 function* readOtherEntries(
   state: ObjectState,
   own: KeyValueStore,

@@ -70,7 +70,8 @@ export class ExportDraft {
       ports[key] = findPort(className, version) ?? ports[key]
     }
     this.#progress = { peer, classes, ports }
-    // Save only if the classes have changed. The stamps can be large, and the service may be down at this point.
+    // Save only if the classes have changed, because the file stamps can take a while to write and the service may be down at
+    // this point.
     if (!isDeepStrictEqual(classes, before?.classes)) this.saveProgress()
   }
 

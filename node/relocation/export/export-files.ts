@@ -30,8 +30,8 @@ const aboutSchema = z.looseObject({
       unit: z.string().nullable(),
       server: z.literal(true).optional(),
       /**
-       * For a class, the digest of its author's code, by which another fleet recognizes the data format. Earlier releases did
-       * not write it.
+       * For a class, a digest of the code that its author wrote. Another fleet uses the digest to recognize the data format.
+       * Earlier releases did not write it.
        */
       code: z.string().optional()
     })

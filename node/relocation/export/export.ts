@@ -153,7 +153,7 @@ export class Export {
       const owner = this.#ownerOf(held)
       const own = filesOf(attempt, spaceOf('current', 0))
       const pair = (from: string, to: string): Pair => ({ from, to, isOptional: true, ...(owner && { owner }) })
-      // The directory is optional until the peer has left, because a migration may still replace it.
+      // The directory may be missing until the peer has left, because a migration may still replace it.
       if (server !== undefined)
         return { held, program, server, directory, owner, pairs: [{ ...pair(own, directory), isOptional: !isAway }] }
       const packages = (program?.packed?.trees ?? []).map((tree) =>
@@ -250,7 +250,7 @@ export class Export {
     writeFileSync(join(this.draft.path, unit.file), unit.text)
     if (unit.variables !== undefined)
       writeFileSync(join(this.draft.path, unit.variables.file), unit.variables.text, { mode: 0o600 })
-    // The peer has already left, so report problems as notes. Failing here would withhold the data from its owner.
+    // The peer has already left, so report problems as notes. Failing now would leave the operator without the exported data.
     notes.push(...this.#verify(plan, peer), ...unit.notes)
     about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
     const exported = { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }

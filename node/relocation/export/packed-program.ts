@@ -24,7 +24,10 @@ export interface PackedProgram {
 
 type Node = ParseResult['program']['body'][number] | { type: string }
 
-/** `pack` gives every program's module this suffix. The suffix is not conclusive, because the author of a class may use it too. */
+/**
+ * `pack` gives every program's module this suffix. The suffix does not prove that a module is a program, because a class's
+ * module may have it too.
+ */
 const PROGRAM_SUFFIX = '.object.js'
 
 /**

@@ -99,7 +99,7 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
 
 const unitName = (name: string): string => name.replace(/([a-z\d])([A-Z])/g, '$1-$2').toLowerCase()
 
-/** What differs between the units of programs and servers. */
+/** The parts of a unit that differ between programs and servers. */
 interface UnitParts {
   command: readonly string[]
   environment: ObjectProgram['environment']
@@ -119,7 +119,7 @@ function formatUnit(
   }
   const variables = { PATH, HOME: directory, LANG: 'C.UTF-8', ...fixed }
   const { corrected, obstacles } = compareReadings(environment, fixed)
-  // Add a suffix, because the originally adopted unit may have the plain name and is still disabled.
+  // Add a suffix, because the plain name may belong to the unit of the adopted service, which is still disabled.
   const base = `${unitName(name)}-exported`
   const own =
     corrected.length === 0 ? undefined : { file: `${base}.env`, text: CORRECTIONS + formatVariables(corrected) }
@@ -155,9 +155,9 @@ const CORRECTIONS =
   '# These values match what the peer gave the program. systemd would read the original environment file differently.\n'
 
 /**
- * Finds the variables that systemd would set differently from the peer. A peer accepts lines that begin with `export` in an
- * environment file. Also, the variables that a peer sets override the file, whereas in a unit the file overrides
- * `Environment=`.
+ * Finds the variables that systemd would set differently from the peer. There are two causes. First, only a peer accepts lines
+ * that begin with `export` in an environment file. Second, the variables that a peer sets override the file, whereas in a unit
+ * the file overrides `Environment=`.
  * @param fixed the variables that the peer sets
  * @returns the differing variables, with the values that the peer gave them
  */

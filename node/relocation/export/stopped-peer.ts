@@ -12,9 +12,8 @@ import { StoredPeer } from '../../store/stored-peer.ts'
 import { asPeer } from '../adoption/adoption-directory.ts'
 
 /**
- * Opens the store of a stopped peer as its user, and commits the change that `decide` returns, if any.
- *
- * @returns false if the peer is running, and so owns its store
+ * Opens a stopped peer's store with the permissions of the peer's user, and commits the change that `decide` returns, if any.
+ * @returns false if the peer is running and therefore holds the lock on its store
  * @throws Refusal
  */
 export function changeStopped(data: string, decide: (stored: StoredPeer) => Persist | undefined): boolean {
