@@ -15,7 +15,7 @@ import { PythonTypes } from './python-types.ts'
 
 /** Inside a Python class, a method with one of these names shadows the built-in type in type hints. */
 const BUILT_IN = ['bool', 'bytes', 'dict', 'float', 'int', 'list', 'str']
-const HIDDEN_BIGINT = 'a parameter's type is too complex to determine which of its integers are bigints'
+const HIDDEN_BIGINT = 'the type of a parameter is too complex to determine which of its integers are bigints'
 
 const capitalized = (name: string): string => name[0]!.toUpperCase() + name.slice(1)
 
