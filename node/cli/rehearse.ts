@@ -182,7 +182,7 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       .argument('<upgrade>', 'upgrade file')
       .option(
         '--state <directory>',
-        'data directory of a stopped peer, or the state of one object, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
+        'a backup, the data directory of a stopped peer, or the state of one object, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
       )
       .option('--parent <file>', 'upgrade file of an earlier version (repeatable)', collect)
       .option(
@@ -199,7 +199,7 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--accept <prefix>',
-        "do not fail if the form's rule for this prefix of old keys changes values in a round trip, or matches no entry (repeatable)",
+        "do not fail if the form's rule for this prefix of old keys changes values in a round trip, or if no rule matches any entry (repeatable)",
         collect
       )
       .option('--record', 'write the measurements into the upgrade file')
