@@ -84,7 +84,7 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
 function readSources(data: string, texts: readonly string[] | undefined): Source[] {
   if (texts === undefined)
     throw new Refusal('Usage', '--from DIR is missing', {
-      fix: 'specify the directory that contains the data of the service'
+      fix: "specify the directory that contains the service's data"
     })
   const sources = texts.map((text): Source => {
     const [, path = text, name = ''] = existsSync(text) ? [] : (/^(.+)=([^=]+)$/.exec(text) ?? [])
@@ -106,7 +106,7 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
   const own = realpathSync(data) + sep
   const around = sources.find(({ path }) => own.startsWith(path + sep) || (path + sep).startsWith(own))
   if (around !== undefined)
-    throw new Refusal('Usage', `--from ${around.path} overlaps with the data directory of the peer`, {
+    throw new Refusal('Usage', `--from ${around.path} overlaps the peer's data directory`, {
       fix: 'move one of them'
     })
   checkSeparate(sources)
@@ -163,7 +163,7 @@ function findPort(
   const processes = unit === undefined ? usersOf(sources.map(({ path }) => path)) : processesOfUnit(unit)
   const ports = [...new Set(addressesOf(processes).map(({ port }) => port))]
   if (ports.length <= 1) return ports[0]
-  throw new Refusal('Usage', `the service listens on the ports ${ports.join(', ')}, and the peer takes over only one`, {
+  throw new Refusal('Usage', `the service listens on ports ${ports.join(', ')}, but the peer can take over only one`, {
     fix: 'specify the port that its HTTP clients use with --port'
   })
 }
@@ -200,7 +200,7 @@ function planText(
   const [tried, ...last] = isServer
     ? [
         `check the files of ${name} on the copy, and run its "check" command; the server itself is not started`,
-        `copy what has changed, check it again, and commit; after this step, only --undo gives the data back to the service`,
+        `copy what has changed, check it again, and commit; after this step, only --undo can give the data back to the service`,
         `start ${name}, and report whether it is ready`
       ]
     : [
@@ -222,7 +222,7 @@ function planText(
 }
 
 function outcomeText(done: string, { pauseMs, bytes, changedBytes, notes, server }: Outcome): string {
-  const pause = `the pause took ${formatDuration(Math.round(pauseMs / 100) * 100)}${server === undefined ? '' : ' until the start of the server'}`
+  const pause = `the pause took ${formatDuration(Math.round(pauseMs / 100) * 100)}${server === undefined ? '' : ' until the server started'}`
   const text = `${done}; ${pause}, with ${sayBytes(changedBytes)} of ${sayBytes(bytes)} to copy`
   return [text, ...noteLines(notes)].join('\n')
 }
@@ -331,7 +331,7 @@ const buildAnswer = ({ name, view }: Run, state: string, text: string, more: obj
 async function beginEmpty(run: Run, isUnderWay: boolean): Promise<Answer> {
   const { name, options } = run
   if (isUnderWay)
-    throw new Refusal('Usage', `${name} has adopted the data of a service, or is adopting it now`, {
+    throw new Refusal('Usage', `${name} has adopted the data of a service, or is in the process of doing so`, {
       fix: 'revert the adoption with --undo first'
     })
   await askPeer(options.data, name, { order: 'begin-empty' })
@@ -439,11 +439,11 @@ async function resume(run: Run, journal: Journal): Promise<Answer> {
     return buildAnswer(
       run,
       'planned',
-      `the adoption has been at the step "${step}" since ${since}; without --dry-run the command continues from that step`
+      `the adoption has been at the step "${step}" since ${since}; without --dry-run, the command continues from that step`
     )
   const adoption = begin(journal)
   if (step !== 'adopted') say(`resuming the run that started at ${since}`)
-  const returned = `the service has its data again, and ${name} waits for the next adoption`
+  const returned = `the service has its data again, and ${name} is waiting to be adopted again`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {
     const outcome = await adoption.undo(view, options.discardFuture === true)

@@ -14,7 +14,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .description(
         'replace a service on this host with a class that takes over its data; after a crash, run the command again'
       )
-      .argument('<class>', 'the class; start its peer with --adopt CLASS')
+      .argument('<class>', 'the class; the peer must be started with --adopt CLASS')
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
@@ -28,7 +28,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--start <command>', 'command that starts the service')
       .option(
         '--port <number>',
-        'port of the service; the server or a --proxy listener of the peer takes it over',
+        "port of the service, to be taken over by the server or by one of the peer's --proxy listeners",
         wholeNumber
       )
       .option(
@@ -38,7 +38,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--hold <duration>',
-        'time that the service gets to finish its requests before it stops, such as 2s; new clients wait until the port is handed over (needs root and nftables)',
+        'how long the service has to finish its requests before it is stopped, such as 2s; new clients wait until the port is handed over (needs root and nftables)',
         milliseconds
       )
       .addOption(

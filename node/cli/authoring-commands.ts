@@ -71,7 +71,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
     withServiceOptions(
       program
         .command('init')
-        .description('generate the sources of the first or the next version of a service')
+        .description('generate the sources for the first or next version of a service')
         .argument('[directory]', 'directory of the service, with one subdirectory per version', '.')
         .option('--class <name>', 'generate this class (repeatable; default: Notes, or all existing ones)', collect)
         .option('--replicated', 'generate classes that replicate their state to a majority of their group')
@@ -87,7 +87,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         .option('--running', "download the fleet's upgrade files, and generate the next version")
         .option(
           '--undo',
-          'with --parent or --running: generate a version that restores the code from before the newest version'
+          'with --parent or --running: generate a version that restores the code that ran before the newest version'
         )
         .option(
           '--again <version>',
@@ -116,7 +116,7 @@ export function packCommands(program: Command, terminal: Terminal): void {
       program
         .command('pack')
         .description('build an upgrade file from the sources in a directory, or from a single upgrade.ts')
-        .argument('<source>', 'directory of upgrade.ts, or the file itself')
+        .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
         .addOption(requiredRootOption())
         .option(
           '--parent <file>',
@@ -149,7 +149,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
     program
       .command('dev')
       .description('run the classes of a directory on this host without a fleet, and restart them after each change')
-      .argument('<source>', 'directory of upgrade.ts, or the file itself')
+      .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
       .option('--data <dir>', 'keep the state of the objects in this directory (default: discard it on exit)')
       .option(
         '--state <dir>',
@@ -162,7 +162,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--port <n>',
-        'port of the first class; further classes use the following ports (default: 4400, or free ones)',
+        'port of the first class; further classes use the following ports (default: 4400, or any free ports)',
         wholeNumber
       )
       .option(
@@ -177,9 +177,9 @@ export function checkCommands(program: Command, terminal: Terminal): void {
     program
       .command('check')
       .description(
-        'test that callers do not notice an upgrade or its rollback, and test the code against its specification if it has one'
+        'test that an upgrade and its rollback are invisible to callers, and test the code against its specification if it has one'
       )
-      .argument('<source>', 'directory of upgrade.ts, or the file itself')
+      .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
       .option('--parent <file>', 'upgrade file that contains the code of an earlier version (repeatable)', collect)
       .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
       .option(
@@ -187,7 +187,7 @@ export function checkCommands(program: Command, terminal: Terminal): void {
         'maximum number of steps in a random history (default: 60, 300 or 1000, depending on --effort)',
         wholeNumber
       )
-      .option('--seed <n>', 'seed of the random histories', '1')
+      .option('--seed <n>', 'seed for the random histories', '1')
       .option(...STRICT_OPTION)
       .option(...RETIRED_OPTION, wholeNumber)
       .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')

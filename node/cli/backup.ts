@@ -113,7 +113,7 @@ export async function restoreCommand(
     `the data belongs to ${await describeUser(owner)}, so run the peer as that user`,
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
-    ...(merged === 0 ? [] : [`${merged} values are from the backups of other members`]),
+    ...(merged === 0 ? [] : [`${merged} values came from other members' backups`]),
     ...noteLines(notes)
   ]
   return {
@@ -136,7 +136,7 @@ function adviseOnConfiguration(
     const missing = paths.filter((path) => !existsSync(path))
     return missing.length === 0
       ? []
-      : [`this host lacks ${missing.join(', ')}; to restore these files from the backup, add --configuration DIR`]
+      : [`this host is missing ${missing.join(', ')}; to restore these files from the backup, add --configuration DIR`]
   }
   if (paths.length === 0) return ['the backup has no configuration, root or ticket, so you have to provide them']
   const moved = paths.filter((path) => !written.includes(path))
@@ -181,15 +181,15 @@ const objectText = ({ object, version, groups }: RestoredObject): string =>
  */
 async function checkNotRunning(connect: Connect, { peer: id }: About, options: RestoreOptions): Promise<string[]> {
   const warning =
-    'if the peer still runs elsewhere, stop it before you start the restored copy, because only one of two peers with the same identity can serve'
+    'if the peer still runs elsewhere, stop it before you start the restored copy, because two peers with the same identity cannot both serve'
   if (!canConnect(options)) return [warning]
   const status = await fetchStatus(connect, options).catch(toUnreachable)
   if (status instanceof Refusal)
     return [`the fleet could not be reached to check whether the peer still runs elsewhere; ${warning}`]
   const running = status.peers.find((one) => one.peer === id && (one.self || one.connected) && !one.left)
   if (running === undefined) return []
-  const where = running.addresses[0] ?? 'an address that is not known'
+  const where = running.addresses[0] ?? 'an unknown address'
   throw new Refusal('Locked', `peer ${id} still runs, at ${where}`, {
-    fix: 'stop it first, or if it has just stopped, try again in a minute'
+    fix: 'stop it first; if it has only just stopped, try again in a minute'
   })
 }

@@ -32,7 +32,7 @@ export function changedNumeral(text: string): string | undefined {
 /** Parses an argument as JSON if possible, and otherwise treats it as a string: `call KV put name '{"a":1}'`. */
 export function argumentOf(text: string): Value {
   if (LIKE_A_HASH.test(text)) {
-    const choice = `for the string write '"${text}"', and for the number write ${Number(text)}`
+    const choice = `to send a string, write '"${text}"'; to send a number, write ${Number(text)}`
     throw new Refusal('Usage', `argument ${text} could be a string or a number`, { fix: choice })
   }
   const looksLikeJson = /^([[{"]|-?\d|(true|false|null)$)/.test(text)
@@ -116,7 +116,7 @@ async function call(
 }
 
 function version(text: string): number {
-  if (!/^[1-9]\d{0,5}$/.test(text)) throw new InvalidArgumentError('write a version from 1 to 999999.')
+  if (!/^[1-9]\d{0,5}$/.test(text)) throw new InvalidArgumentError('use a version from 1 to 999999.')
   return Number(text)
 }
 

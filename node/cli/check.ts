@@ -64,9 +64,9 @@ export async function checkSource(
 ): Promise<Checked> {
   const found = EFFORTS[effort]
   if (found === undefined) throw new Refusal('Usage', `--effort ${effort}: write ${Object.keys(EFFORTS).join(', ')}`)
-  if (!/^\d{1,9}$/.test(seed)) throw new Refusal('Usage', `--seed ${seed}: write a number from 0 to 999999999`)
+  if (!/^\d{1,9}$/.test(seed)) throw new Refusal('Usage', `--seed ${seed}: use a number from 0 to 999999999`)
   if (steps !== undefined && !(steps >= 1 && steps <= MAX_STEPS))
-    throw new Refusal('Usage', `--steps ${steps}: write a number from 1 to ${MAX_STEPS}`)
+    throw new Refusal('Usage', `--steps ${steps}: use a number from 1 to ${MAX_STEPS}`)
   const histories = await openKeptHistories(source)
   const known = await histories.all()
   return await withPlan(
@@ -138,7 +138,9 @@ async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly Cla
     const isSpecified = names.length > 0 && names.every(specified)
     return {
       chains: [],
-      lines: [`not checked: the packed upgrade and its rollback, because "upstart pack" refuses it: ${packed.message}`],
+      lines: [
+        `not checked: the packed upgrade and its rollback, because "upstart pack" refuses the upgrade: ${packed.message}`
+      ],
       wrong: isStrict || packed.code === 'CheckFailed' ? names : [],
       verdict: isSpecified ? undefined : 'inconclusive: no responses were compared'
     }

@@ -66,7 +66,7 @@ function finishEffect(upgrade: LoggedUpgrade, status: Status): CommandEffect {
   const { version, ordered } = upgrade
   if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
   const end = endOf(status, upgrade)
-  return end?.by === 'replacement' ? { none: `version ${version} is replaced by version ${end.version}` } : ACTS
+  return end?.by === 'replacement' ? { none: `version ${version} has been replaced by version ${end.version}` } : ACTS
 }
 
 function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
@@ -81,7 +81,7 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
     return what === 'abort' || fork.some(({ hash }) => hash === target)
       ? ACTS
       : {
-          none: `${nameOf({ peer })} knows no upgrade ${shortHash(target)}; "upstart history" lists the upgrades that it knows`
+          none: `${nameOf({ peer })} does not know upgrade ${shortHash(target)}; "upstart history" lists the upgrades that it knows`
         }
   const done = DONE[what]?.(command, upgrade, status)
   if (done !== undefined) return { already: done }

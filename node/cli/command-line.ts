@@ -196,7 +196,7 @@ function refuseVersion(program: Command, args: readonly string[]): void {
   const at = args.findIndex((one) => names.has(one))
   if (at === -1 || !args.slice(at).some((one) => /^--version\b/.test(one))) return
   throw new Refusal('Usage', `${args[at]} takes no --version: the version of an upgrade is set in its upgrade.ts`, {
-    fix: '"upstart --version" prints the release of upstart'
+    fix: '"upstart --version" shows which release of upstart is installed'
   })
 }
 

@@ -160,7 +160,9 @@ class Deployment {
     const path = this.#fileOf(version)
     if ((await readIntactEntry(path))?.hash === hash) return undefined
     if (existsSync(path)) {
-      this.#steps.say(`note: ${path} is not the fleet's version ${version}, so it is renamed to ${path}.unused`)
+      this.#steps.say(
+        `note: ${path} does not match the fleet's version ${version}, so it is being renamed to ${path}.unused`
+      )
       moveDurably(path, `${path}.unused`)
     }
     this.#steps.say(`> upstart fetch ${version} -o ${path}`)
@@ -197,7 +199,7 @@ class Deployment {
     } finally {
       removeFile(draft)
     }
-    const problem = `the fleet already has a version ${version}, but it does not match ${directory}: either the code differs, or it was packed with other flags or another release`
+    const problem = `the fleet already has a version ${version}, but it does not match ${directory}: either the code differs, or it was packed with different flags or by a different release`
     throw new Refusal('StaleParent', problem, {
       fix: `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
     })

@@ -45,7 +45,7 @@ async function findStatus(
     if (known !== undefined) return [status, known]
   }
   if (name!.length < LEAST_END)
-    throw new Refusal('Usage', `the queried peer knows no peer called ${name}`, {
+    throw new Refusal('Usage', `the queried peer does not know of a peer called ${name}`, {
       fix: `to select a peer by its id, use at least the last ${LEAST_END} characters`
     })
   refuseFormer(name!, first)
@@ -120,7 +120,7 @@ function describeActivity({ peers }: Status, peer: string, object: string): stri
   const record = known.objects[object]
   if (record === undefined) return known.connected ? 'connected' : 'not connected'
   const version = record.target > 0 ? `${record.version}→${record.target}` : `version ${record.version}`
-  const link = known.connected ? '' : ', not connected to the peer that was asked'
+  const link = known.connected ? '' : ', not connected to the queried peer'
   return `${object} ${version}, ${record.phase}${record.serving ? '' : ', not serving'}${link}`
 }
 
@@ -133,9 +133,7 @@ function explanationText(
 ): string {
   const labels = Object.entries(peer.labels).map(([label, value]) => `${label}=${value}`)
   const group = peer.group === null ? 'no group' : `group ${peer.group}`
-  const place = peer.self
-    ? 'the peer that was asked'
-    : `${peer.connected ? '' : 'not '}connected to the peer that was asked`
+  const place = peer.self ? 'the queried peer' : `${peer.connected ? '' : 'not '}connected to the queried peer`
   const name = peer.name == null ? '' : `${peer.name}  `
   const lines = [`${name}${peer.peer}`, [group, ...labels, place].join(', ')]
   if (peer.left) return [...lines, 'has left the fleet; to bring it back, run "upstart return" on its host'].join('\n')
@@ -159,7 +157,7 @@ function explanationText(
     for (const mend of one.mends) lines.push(`  ${mend}`)
   }
   if (objects.length === 0)
-    lines.push('hosts no object: it has received no upgrade yet, or is configured to host none of the classes')
+    lines.push('hosts no objects: it has not received an upgrade yet, or is not configured to host any of the classes')
   if (!peer.self)
     lines.push('', 'This is based on the latest record that the queried peer has received from this peer.')
   return lines.map((line) => wrapped(line, columns)).join('\n')

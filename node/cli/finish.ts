@@ -50,7 +50,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
     const hash = await findEntryHash(name, ask)
     const named = log.find((one) => one.hash === hash)
     if (named !== undefined) return named
-    throw new Refusal('Usage', `${name} is not in the upgrade log of the peer`, { fix: 'see "upstart history"' })
+    throw new Refusal('Usage', `${name} is not in the peer's upgrade log`, { fix: 'see "upstart history"' })
   }
   const standing = log.filter((one) => listObjects(one).length > 0 && !log.some((by) => by.replaces.includes(one.hash)))
   const isOpen = (one: LoggedUpgrade): boolean =>
@@ -73,7 +73,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   if (successor !== undefined)
     throw new Refusal(
       'Usage',
-      `version ${version} is replaced by version ${successor.version}, so it cannot be finished`,
+      `version ${version} has been replaced by version ${successor.version}, so it cannot be finished`,
       {
         fix: `follow that version with: upstart wait ${successor.version}`
       }
@@ -89,7 +89,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   const missing = [...behind, ...unknown.map((peer) => ({ peer }))]
   if (members.length === 0 || missing.length > 0) {
     const who = members.length === 0 ? 'no known peer runs it' : `${namePeers(missing)} must upgrade first`
-    throw new Refusal('Usage', `version ${version} does not run on all members yet: ${who}`, {
+    throw new Refusal('Usage', `version ${version} is not running on all members yet: ${who}`, {
       fix: `wait for the roll-out with "upstart wait ${version}", and then run this command again`
     })
   }

@@ -60,7 +60,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       )
       .argument(
         '[directory]',
-        'directory of the version to deploy, or of the service to deploy its newest version',
+        'directory of the version to deploy; for a service directory, the newest version is deployed',
         '.'
       )
       .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
@@ -73,11 +73,11 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
   withAction<RenewOptions>(
     withSigning(withFleet(program.command('renew')))
       .description('sign new tickets for all current members and for you, and deliver them through the fleet')
-      .option('--expires <time>', 'expiry of the new tickets, as a duration or a time', '90d')
+      .option('--expires <time>', 'when the new tickets expire, as a duration or a time', '90d')
       .option('--operator <file>', 'also renew the operator ticket in this file (repeatable)', collect)
       .option(
         '--ssh <destination>',
-        'also deliver tickets over ssh to this host, if the context file does not list it (repeatable)',
+        'also deliver tickets over ssh to this host, which need not be listed in the context file (repeatable)',
         collect
       )
       .option('--dry-run', 'only list the tickets that would be renewed'),
@@ -135,7 +135,7 @@ function hostCommands(program: Command, invocation: Invocation): void {
   )
   withAction<ReplaceOptions>(
     withPlacement(
-      hostCommand('replace', 'move a peer with its id and its data to another host, or restore it from a backup')
+      hostCommand('replace', 'move a peer to another host, keeping its id and data, or restore it from a backup')
     )
       .argument('<host>', 'name of the old host')
       .argument('<destination>', 'ssh destination of the new host')

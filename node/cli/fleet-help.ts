@@ -38,7 +38,7 @@ export const FLEET_ENTRIES = {
     answer: {
       expires: '',
       members: 'ids of the current members',
-      renewed: '`peer`, `name`, `number`, and `by` (how the ticket was delivered)',
+      renewed: 'for each ticket: `peer`, `name`, `number`, and `by` (how the ticket was delivered)',
       skipped: 'revoked and departed peers: `peer`, `name`, `reason`',
       failed: 'members that did not confirm: `peer`, `name`, `reason`',
       notes: ''
@@ -48,7 +48,7 @@ export const FLEET_ENTRIES = {
     summary: 'install and start peers',
     examples: {
       'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'set up a group of three replicas',
-      'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting of a host that was added before'
+      'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting on a host that has already been added'
     },
     answer: {
       hosts: '`name`, `address`, `group`, `ssh`',
@@ -83,7 +83,7 @@ export const FLEET_ENTRIES = {
     answer: { hosts: '`name`, `release`, `restarted`', notes: '' }
   },
   'host archive': {
-    summary: 'build the archive for hosts',
+    summary: 'build the archive that is installed on hosts',
     examples: {
       'host archive -o upstart-peer.tar.gz':
         'build the archive in advance, for hosts or operators without internet access'

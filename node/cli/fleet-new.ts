@@ -32,7 +32,7 @@ const IGNORED =
 export async function createFleet(invocation: Invocation, name: string, options: NewFleetOptions): Promise<Answer> {
   const { local } = options
   if (!peerNameSchema.safeParse(`${name}-${MAX_LOCAL_PEERS}`).success)
-    throw new Refusal('Usage', `${name} cannot be the name of a fleet`, { fix: 'use letters, digits and dashes' })
+    throw new Refusal('Usage', `${name} is not a valid fleet name`, { fix: 'use letters, digits and dashes' })
   if (local !== undefined && local > MAX_LOCAL_PEERS)
     throw new Refusal('Usage', `--local ${local}: a practice fleet has at most ${MAX_LOCAL_PEERS} peers`, {
       fix: 'to try a larger fleet, use "upstart sim"'
@@ -154,7 +154,7 @@ export async function stopPracticeFleet(context: FleetContext): Promise<Answer> 
   const records = (await readdir(context.pathOf(''))).filter((name) => name.endsWith('.process'))
   const names = records.map((name) => name.replace(/\.process$/, '')).sort()
   if (names.length === 0 && context.hosts.some(({ ssh }) => ssh !== undefined))
-    throw new Refusal('Usage', `${context.name} is not a practice fleet, and nothing was stopped`, {
+    throw new Refusal('Usage', `${context.name} is not a practice fleet, so nothing was stopped`, {
       fix: 'stop a peer on its host with "systemctl stop upstart-peer"'
     })
   const wereRunning = await Promise.all(names.map((name) => new LocalPeer(context.pathOf(name)).stop()))

@@ -64,7 +64,7 @@ const LOOK: Record<string, Entry> = {
     answer: { '…': 'a `Status`: [docs/api.md](api.md#status); with `--watch`, one per line' }
   },
   explain: {
-    summary: 'show why a peer waits, and what to do',
+    summary: 'show why a peer is waiting, and what to do about it',
     examples: {
       explain: 'explain the peer given by --peer',
       'explain web-2': 'explain another peer, given by its name or the end of its id'
@@ -81,7 +81,7 @@ const LOOK: Record<string, Entry> = {
       gone: 'whether it left or was excluded',
       faults: 'problems on its host: `kind`, `grade`, `text`, `fix`',
       objects:
-        '`version`, `target` (0: none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
+        'for each object: `version`, `target` (0 if none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
     }
   },
   wait: {
@@ -99,7 +99,7 @@ const LOOK: Record<string, Entry> = {
       of: 'number of peers that should run it',
       reason: '',
       canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
-      halt: 'why a guard halts the version (`cause`, `blamesVersion`, `text`, `peers`), or null'
+      halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null'
     }
   },
   doctor: {
@@ -167,7 +167,7 @@ const WRITE: Record<string, Entry> = {
       next: 'the commands to run next',
       replaces: 'aborted versions that this one replaces',
       notes,
-      data: 'with `--service`: `path` of its data, and its `name` in the state directory'
+      data: 'with `--service`: the `path` of each data file or directory, and its `name` in the state directory'
     }
   },
   pack: {
@@ -175,14 +175,14 @@ const WRITE: Record<string, Entry> = {
     examples: {
       'pack shop/v1 --sign alice -o v1.upgrade': 'pack and sign the first version',
       'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'pack the next version and sign it with two keys',
-      'pack shop/v2 --parent v1.upgrade --strict': 'refuse every change that callers notice, unless it is declared'
+      'pack shop/v2 --parent v1.upgrade --strict': 'refuse any undeclared change that callers can notice'
     },
     answer: {
       path,
       version,
       hash,
       parent: 'hash of the previous version',
-      classes: '`from` (null for a new class) and `to`',
+      classes: 'for each class: `from` (null for a new class) and `to`',
       bundle: '`length`, number of `pieces`, `sha256`',
       contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
       signatures,
@@ -224,9 +224,10 @@ const WRITE: Record<string, Entry> = {
       ok: 'whether the check passed',
       verdict: 'the last line of the report, which says what the result is based on',
       chains,
-      classes: '`matrix` of methods, `differences`, `check` (passes, and the shortest history with a violation)',
+      classes:
+        'for each class: `matrix` of methods, `differences`, and `check` (the passes, and the shortest history with a violation)',
       added: 'new classes',
-      undo: 'as `classes`, for the rollback in the upgrade'
+      undo: 'like `classes`, but for the rollback packed with the upgrade'
     }
   },
   rehearse: {
@@ -234,7 +235,7 @@ const WRITE: Record<string, Entry> = {
     examples: {
       'rehearse v1.upgrade': 'test that a first version starts without any state',
       'rehearse v2.upgrade --state /var/lib/upstart-peer/data --parent v1.upgrade':
-        'rehearse on a copy of the state of a stopped peer',
+        "rehearse on a copy of a stopped peer's state",
       'rehearse v2.upgrade --state backup --parent v1.upgrade --record':
         'also record the measurements in the upgrade file',
       'rehearse v2.upgrade --state backup --parent v1.upgrade --requests requests.jsonl':
@@ -242,7 +243,8 @@ const WRITE: Record<string, Entry> = {
     },
     answer: {
       ok: 'whether every object upgraded',
-      objects: 'times in ms, disk space and memory in bytes, `failure`, and the same for the `rollback`',
+      objects:
+        'for each object: times in ms, disk space and memory in bytes, `failure`, and the same fields for the `rollback`',
       recorded: 'new hash with `--record`, or null'
     }
   },
@@ -266,7 +268,7 @@ const WRITE: Record<string, Entry> = {
       hash,
       present: signatures,
       threshold,
-      'needs?': 'for a root: `present` and `threshold`, by the old keys and by the new ones',
+      'needs?': 'for a root: `present` and `threshold`, counted separately for the old and the new keys',
       'notes?': notes
     }
   },
@@ -306,7 +308,8 @@ const ROLL_OUT: Record<string, Entry> = {
       answer,
       'already?': 'true if the peer already had the statement, or if it changes nothing',
       'injected?': 'false if the statement was not sent because it would have no effect',
-      'notes?': 'what prevents peers from installing it, such as labels in the schedule that no known peer has'
+      'notes?':
+        'anything that prevents peers from installing it, such as a label in the schedule that no known peer has'
     }
   },
   approve: statement('approve a waiting upgrade', {
@@ -342,7 +345,8 @@ const ROLL_OUT: Record<string, Entry> = {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries or delays'
   }),
   abort: statement('stop an upgrade permanently', {
-    'abort 2 --sign operator': 'stop more peers from installing version 2; peers that already run it are not affected'
+    'abort 2 --sign operator':
+      'stop any further peers from installing version 2; peers that already run it are not affected'
   }),
   retry: statement('try a failed upgrade again', {
     'retry 2 --sign operator': 'retry on every peer on which it failed',
@@ -374,7 +378,7 @@ const MEMBERS: Record<string, Entry> = {
     {
       'roster?': 'the result for the new roster, or null',
       'path?': 'the directory given by `--export`',
-      'objects?': 'the exported objects: `className`, `version`, and `unit` and `port`, or the number of `entries`',
+      'objects?': 'for each exported object: `className`, `version`, and `unit` and `port`, or the number of `entries`',
       'notes?': notes
     }
   ),
@@ -412,18 +416,18 @@ const MEMBERS: Record<string, Entry> = {
     answer: { data, state: '`joined`, or `stopped` if the peer is not running', notes }
   },
   ready: {
-    summary: 'wait until the servers of this host are ready',
+    summary: 'wait until the servers on this host are ready',
     examples: {
-      'ready --data /var/lib/upstart-peer/data --for 1h': 'wait after a restart, before you continue with the next host'
+      'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, wait before moving on to the next host'
     },
     answer: {
       outcome: '`done` or `time is over`',
-      servers: 'names of the servers of this peer',
+      servers: "names of this peer's servers",
       'reason?': 'why one of them is not ready'
     }
   },
   backup: {
-    summary: 'copy the data of a peer while it runs',
+    summary: "copy a peer's data while the peer is running",
     examples: {
       'backup /backups/p1-monday --data /var/lib/upstart-peer/data': 'write a backup with checksums to a new directory'
     },
@@ -432,11 +436,11 @@ const MEMBERS: Record<string, Entry> = {
       at: 'time of the copy',
       peer,
       fleet,
-      objects: '`version`, and `attempt` (the directory of its state)',
+      objects: 'for each object: `version`, and `attempt` (the directory of its state)',
       pauseMs: 'downtime in milliseconds',
       bytes: '',
       leftOut: 'sockets, FIFOs and devices',
-      unkept: 'what the target file system could not preserve, as sentences'
+      unkept: 'descriptions of anything that the target file system could not preserve'
     }
   },
   restore: {
@@ -452,13 +456,13 @@ const MEMBERS: Record<string, Entry> = {
       peer,
       at: 'time of the copy',
       owner: 'uid of the user who owns the data',
-      objects: '`version`, and the `groups` from which the object catches up before it votes',
-      merged: 'number of values from the backups of other members',
+      objects: 'for each object: `version`, and the `groups` from which it catches up before it votes',
+      merged: "number of values taken from other members' backups",
       notes
     }
   },
   lock: {
-    summary: 'postpone upgrades of the local peer',
+    summary: 'postpone upgrades on the local peer',
     examples: {
       'lock --data /var/lib/upstart-peer/data --reason backup --for 2h':
         'postpone upgrades for up to two hours during a backup'
@@ -507,21 +511,21 @@ const TRUST: Record<string, Entry> = {
       version,
       hash,
       parent: 'hash of the old root',
-      signatures: '`present` and `threshold`, by the old keys and by the new ones',
+      signatures: '`present` and `threshold`, counted separately for the old and the new keys',
       complete: 'whether it can be injected',
       entries: 'hashes of old upgrades that stay valid',
       statements: 'hashes of old statements that stay valid',
       left: 'number of upgrades and statements that become invalid unless another root confirms them',
-      revoke: 'ids of holders whose key was replaced; revoke their tickets with `upstart revoke`'
+      revoke: 'ids of holders whose keys were replaced; revoke their tickets with `upstart revoke`'
     }
   },
   'root show': {
-    summary: 'show which keys may do what',
+    summary: 'show what each key is allowed to do',
     examples: { 'root show': 'show the root file that UPSTART_ROOT points to' },
     answer: {
       fleet,
       roots:
-        '`version`, `hash`, `expires`, `keys` that signed it, `roles`, and the old `entries` and `statements` that it keeps valid',
+        'for each root: `version`, `hash`, `expires`, the `keys` that signed it, `roles`, and the old `entries` and `statements` that it keeps valid',
       'path?': path
     }
   },
@@ -537,7 +541,7 @@ const TRUST: Record<string, Entry> = {
     }
   },
   admit: {
-    summary: 'write the ticket of a peer or an operator',
+    summary: 'issue a ticket for a peer or an operator',
     examples: {
       'admit 12D3KooW… --sign admission -o p1.ticket': 'admit a peer by the id that "upstart-peer --peer-id" prints',
       'admit me.pub --operator --sign admission -o me.ticket': 'admit an operator by their public key file'

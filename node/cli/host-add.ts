@@ -78,7 +78,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   if (hasStore && peer === undefined)
     throw new Refusal(
       'Usage',
-      `${destination} has the data of a peer but not its key, which is the state after "upstart host replace"`,
+      `${destination} has a peer's data but not its key, as is the case after "upstart host replace"`,
       {
         fix: `move ${configuration!.data} aside on that host, and run this command again`
       }
@@ -91,9 +91,13 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
   const name = listed?.name ?? (hasStore ? configuration!.name : null) ?? setup.nameFor(remote)
   const other = hosts.find((host) => host !== listed && (host.name === name || host.ssh === destination))
   if (other !== undefined)
-    throw new Refusal('Usage', `the fleet already has a host ${other.name}, but its peer is not on ${destination}`, {
-      fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or choose another name with --set name=NAME`
-    })
+    throw new Refusal(
+      'Usage',
+      `the fleet already has a host named ${other.name}, but its peer is not on ${destination}`,
+      {
+        fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or choose another name with --set name=NAME`
+      }
+    )
   const present = hasStore ? configuration!.group : null
   if (present !== null && wantedGroup !== undefined && present !== wantedGroup)
     throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its membership`, {
@@ -146,9 +150,13 @@ async function admit(setup: HostSetup, { remote, state, name, listed }: Candidat
     // A compromised host can delete its ticket or forge one, so only a verified ticket can supersede a revocation.
     const number = isCovered ? ticket.number : 0
     if (history !== undefined && listRevocations(history, state.peer!).some((upTo) => upTo >= number))
-      throw new Refusal('NotAdmitted', `the ticket of ${name} was revoked, so it is not admitted again automatically`, {
-        fix: `if you trust the host, run "upstart host remove ${name} --failed" and add it again`
-      })
+      throw new Refusal(
+        'NotAdmitted',
+        `the ticket of ${name} was revoked, so the peer is not readmitted automatically`,
+        {
+          fix: `if you trust the host, run "upstart host remove ${name} --failed" and add it again`
+        }
+      )
     if (isCovered && ticket.expires > Date.now()) return
     if (isCovered)
       throw new Refusal('NotAdmitted', `the ticket of ${name} has expired`, { fix: 'run "upstart renew" first' })
@@ -169,7 +177,7 @@ async function admit(setup: HostSetup, { remote, state, name, listed }: Candidat
         'UnderThreshold',
         `a ticket needs ${threshold} signatures, but the keys on this machine provide only ${signatures}`,
         {
-          fix: `write one with "upstart admit ${state.peer}" and "upstart sign", copy it to ${state.ticketFile} on ${name}, and run this command again`
+          fix: `create the ticket with "upstart admit ${state.peer}" and "upstart sign", copy it to ${state.ticketFile} on ${name}, and run this command again`
         }
       )
     await remote.writeFile(state.ticketFile, await readFile(out))

@@ -25,7 +25,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   if (host.removed === true) return { json, text: `${host.name} was already removed from the fleet ${context.name}` }
   const peer = setup.addressesWithout(id)
   if (peer.length === 0)
-    throw new Refusal('StillNeeded', `${host.name} is the last host of the fleet`, {
+    throw new Refusal('StillNeeded', `${host.name} is the last host in the fleet`, {
       fix: 'to shut the fleet down, export its data with "upstart leave --export"; see docs/deciding.md'
     })
   const { isPrivate } = await readTrust(options.root)

@@ -45,13 +45,13 @@ export async function replaceHost(
   const isSameHost = old.ssh === destination
   const newName = isSameHost ? old.name : setup.nameFor(remote)
   if (context.hosts.some((host) => host !== old && (host.name === newName || host.ssh === destination)))
-    throw new Refusal('Usage', `${destination} is already a host of the fleet`, {
+    throw new Refusal('Usage', `${destination} is already a host in the fleet`, {
       fix: 'choose a host that has no peer'
     })
   setup.steps.say(`> examining ${destination}`)
   let state = await setup.inspect(remote)
   if (state.hasStore && state.peer !== id)
-    throw new Refusal('Usage', `${destination} has the data of another peer`, {
+    throw new Refusal('Usage', `${destination} already holds another peer's data`, {
       fix: `stop that peer, and move ${state.configuration!.data} aside on that host`
     })
 
@@ -84,7 +84,7 @@ export async function replaceHost(
   await setup.awaitPeer(host, options.force !== true)
   return {
     json: { host, peer: id, notes },
-    text: setup.withNotes([`the peer of ${named.name} now runs on ${destination} as ${host.name}`])
+    text: setup.withNotes([`the peer from ${named.name} now runs on ${destination} as ${host.name}`])
   }
 }
 
@@ -173,7 +173,7 @@ async function checkLost(
   ]
   const isConnected = !(fleet instanceof Refusal) && fleet.peers.some(({ peer, connected }) => peer === id && connected)
   if (!(own instanceof Refusal) || isConnected)
-    throw new Refusal('Locked', `the peer of ${old.name} is still running, and cannot be stopped over ssh`, {
+    throw new Refusal('Locked', `the peer on ${old.name} is still running, and cannot be stopped over ssh`, {
       fix: 'stop it first; if it has just stopped, run this command again in a minute'
     })
 }
@@ -219,6 +219,8 @@ async function checkTicket(setup: HostSetup, host: FleetHost, state: HostState):
   if ((ticket !== undefined && ticket.expires > Date.now()) || !(await readTrust(setup.options.root)).isPrivate) return
   throw new Refusal('NotAdmitted', 'the data is restored, but the backup has no valid ticket', {
     fix:
-      ticket === undefined ? `run "upstart host add ${host.ssh}"` : 'run "upstart renew", and then this command again'
+      ticket === undefined
+        ? `run "upstart host add ${host.ssh}"`
+        : 'run "upstart renew", and then run this command again'
   })
 }

@@ -74,14 +74,14 @@ export class HostSetup {
     const { hosts, removedHosts, name } = this.context
     const found = [...hosts, ...removedHosts].find((host) => host.name === text || host.ssh === text)
     if (found === undefined)
-      throw new Refusal('Usage', `${text} is not a host of the fleet ${name}`, {
+      throw new Refusal('Usage', `${text} is not a host in the fleet ${name}`, {
         fix:
           hosts.length === 0
-            ? 'add one with "upstart host add"'
+            ? 'add a host with "upstart host add"'
             : `its hosts are ${hosts.map((host) => host.name).join(', ')}`
       })
     if (found.ssh === undefined)
-      throw new Refusal('Usage', `${found.name} is a peer of a practice fleet, and has no host of its own`, {
+      throw new Refusal('Usage', `${found.name} belongs to a practice fleet, so it has no host of its own`, {
         fix: 'use "upstart leave" or "upstart fleet stop"'
       })
     return found
@@ -97,7 +97,7 @@ export class HostSetup {
   nameFor(remote: RemoteHost): string {
     const name = this.#setting('name') ?? remote.ssh.alias.replaceAll(':', '-').replace(/^-+/, '')
     if (peerNameSchema.safeParse(name).success) return name
-    throw new Refusal('Usage', `${name} cannot be the name of a peer`, {
+    throw new Refusal('Usage', `${name} is not a valid peer name`, {
       fix: 'choose another name with --set name=NAME'
     })
   }
@@ -129,7 +129,7 @@ export class HostSetup {
     if (state.hasStore && other !== undefined && other !== fleet)
       throw new Refusal(
         'WrongFleet',
-        `${destination} has a peer of another fleet (${shortHash(other)}), so nothing was changed there`,
+        `${destination} has a peer that belongs to another fleet (${shortHash(other)}), so nothing was changed there`,
         {
           fix: `stop that peer and move ${state.configuration!.data} away, or use another host`
         }

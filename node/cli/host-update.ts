@@ -68,7 +68,7 @@ async function updateHost(setup: HostSetup, host: FleetHost, isForced: boolean):
     if (!(error instanceof Refusal)) throw error
     const back = `ssh ${host.ssh} 'sh ${INSTALLER} --back && systemctl restart upstart-peer'`
     throw new Refusal(error.code, `the update stopped at ${host.name}: ${error.problem}`, {
-      fix: `${error.fix ?? 'run this command again'}; to go back to the previous release there, run: ${back}`,
+      fix: `${error.fix ?? 'run this command again'}; to return that host to the previous release, run: ${back}`,
       cause: error
     })
   }

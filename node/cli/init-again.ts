@@ -91,9 +91,9 @@ function corrected(text: string, again: number, version: number): { text: string
   // The copied version may itself have been created with `--again`, so any existing `again` field is removed first.
   const first = text.replace(/\s*\bagain:\s*\d+,?/, '')
   const numbered = first.replace(new RegExp(`\\bversion:\\s*${again}\\b`), `version: ${version},\n  again: ${again}`)
-  const notes = numbered === first ? [`write "version: ${version}, again: ${again}" into upgrade.ts`] : []
+  const notes = numbered === first ? [`write "version: ${version}, again: ${again}" in upgrade.ts`] : []
   if (/\b(replaces|ways):/.test(text))
-    notes.push(`version ${again} replaced others: remove "replaces" and "ways" from upgrade.ts`)
+    notes.push(`version ${again} replaced other versions, so remove "replaces" and "ways" from upgrade.ts`)
   return {
     text: numbered.replace(/(\bdescription:\s*(['"`]).*?)(?<!, corrected)(\2,?\s*\n)/, '$1, corrected$3'),
     notes

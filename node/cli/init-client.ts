@@ -40,7 +40,7 @@ export async function initClient(connect: Connect, options: ClientOptions, termi
   if (parent === undefined && running !== true)
     throw new Refusal(
       'Usage',
-      '--client needs the classes: add --running to read them from the fleet, or --parent with an upgrade file'
+      '--client needs the class definitions: add --running to read them from the fleet, or --parent with an upgrade file'
     )
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-client-'), async (work) => {
     const paths = parent ?? (await historyOfFleet(connect, work, options, terminal)).paths

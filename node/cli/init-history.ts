@@ -122,7 +122,7 @@ function forkNotes(fork: Status['fork']): string[] {
   if (fork.length === 0) return []
   const names = fork.map(({ hash }) => `'${hash.slice(0, 12)}'`).join(', ')
   return [
-    `two upgrades were signed as version ${fork[0]!.version}: write "replaces: [${names}]" into upgrade.ts, and pass the other upgrade file to "upstart pack" with --rival`
+    `two upgrades were signed as version ${fork[0]!.version}: write "replaces: [${names}]" in upgrade.ts, and pass the other upgrade file to "upstart pack" with --rival`
   ]
 }
 

@@ -33,7 +33,7 @@ export async function beginNextServers(
   const others = classes.filter(({ upgrade }) => findServer(upgrade) === undefined)
   if (others.length > 0) {
     const options = (some: readonly RunningClass[]) => some.map(({ upgrade }) => `--class ${upgrade.to}`).join(' ')
-    throw new Refusal('Usage', 'this command cannot generate one version for both servers and other classes', {
+    throw new Refusal('Usage', 'this command cannot generate a version that contains both servers and other classes', {
       fix: `pass either ${options(classes.filter((one) => !others.includes(one)))}, or ${options(others)}`
     })
   }

@@ -49,7 +49,7 @@ export interface DescribedServer {
 const isDirectory = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
 const RETITLED =
-  'the process has overwritten its command line, and perhaps its variables, too; add the variables that it needs with --env NAME=VALUE'
+  'the process has overwritten its command line, and possibly its environment too; add the variables that it needs with --env NAME=VALUE'
 
 /**
  * Combines the facts from the systemd unit with the facts from the running process. The unit says how the server is started,
@@ -104,7 +104,9 @@ async function readAnswers(options: ServiceOptions, facts: ServiceFacts, termina
   const flags = guesses.map((path) => `--writes ${quoted(path)}`).join(' ')
   const writes =
     options.writes ??
-    (isRunning ? (await ask('files and directories with its data', guesses.join(', '), flags)).split(/\s*,\s*/) : [])
+    (isRunning
+      ? (await ask('files and directories that hold its data', guesses.join(', '), flags)).split(/\s*,\s*/)
+      : [])
   if (missing.length === 0) return { command, port, program, own, writes: writes.filter((path) => path !== NOTHING) }
   const why =
     facts.isRetitled === true && (options.command ?? facts.command) === undefined
@@ -166,7 +168,7 @@ export async function describeServer(
     ]),
     ...ofProgram,
     ...adviseOnPlaces(service, needs),
-    `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; with "ports" the peer holds the connections instead, but ${LOCALHOST_WARNING}`
+    `the server listens on port ${ports.join(', ')} itself, so it refuses connections while it restarts; if you set "ports", the peer holds the connections instead, but ${LOCALHOST_WARNING}`
   ]
   const allowed = [...needs, ...(host === null ? [] : [host.file])]
   return { service, sources, notes, setup: describeSetup(service, allowed) }
@@ -203,7 +205,7 @@ function adviseOnPlaces(service: RunningService, needs: readonly string[]): stri
     .filter(({ path }) => !told.includes(path))
     .map(
       ({ path, name }) =>
-        `under a peer, the data in ${path} moves to ./${name}, but the command does not mention that path; set the new path in "command" or in the settings of the server, or the server will not find its data`
+        `when a peer runs the server, the data in ${path} moves to ./${name}, but the command does not mention that path; set the new path in "command" or in the settings of the server, or the server will not find its data`
     )
   for (const file of needs) {
     const text =

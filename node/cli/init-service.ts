@@ -148,7 +148,7 @@ async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Kno
     .filter((path) => existsSync(path) && !path.startsWith('/var/log/'))
     .map((path) => (own !== undefined && isInside(own, path) ? relative(own, path) : path))
   const names = found.length === 0 ? ['PATH'] : found
-  const question = `files and directories with its data ("${NOTHING}" if it has none)`
+  const question = `files and directories that hold its data ("${NOTHING}" if it has none)`
   const flags = names.map((name) => `--writes ${quoted(name)}`).join(' ')
   const writes = options.writes ?? (await ask(question, names.join(', '), flags)).split(/\s*,\s*/)
   const isOne =
@@ -233,7 +233,7 @@ export function checkService(service: RunningService): RunningService {
   if (command.trim() === '')
     throw new Refusal('Usage', '--command is empty', { fix: 'specify the command that starts the service' })
   if (!Number.isInteger(port) || port < 1 || port > MAX_PORT)
-    throw new Refusal('Usage', `--port ${port}: write a number from 1 to ${MAX_PORT}`)
+    throw new Refusal('Usage', `--port ${port}: use a number from 1 to ${MAX_PORT}`)
   const unknown = writes.find((path) => !existsSync(path))
   if (unknown !== undefined)
     throw new Refusal('Usage', `--writes ${unknown}: there is no such file or directory`, { fix: 'correct the path' })

@@ -271,7 +271,7 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
   if (files[0]!.envelope.content.version !== 1)
     throw new Refusal(
       'StaleParent',
-      'the rollback replaces a version, so all versions are needed; pass their upgrade files with --parent, starting with version 1, or use --running'
+      'a rollback can be generated only if all earlier versions are available; pass their upgrade files with --parent, starting with version 1, or use --running'
     )
   const before = classesAfter(files.slice(0, -1), [])
   const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
@@ -337,7 +337,7 @@ function replacementNote(version: number, replaces: readonly number[], { cause, 
       ? [`version ${replaces[0]} ${CAUSES[cause]}`, 'it']
       : [`versions ${replaces.join(', ')} were aborted`, 'them']
   const advice = isAdopted
-    ? 'fix the fault without changing the data format, because peers that have yet to adopt the data of a service start at this version'
+    ? "fix the fault without changing the data format, because peers that have not adopted the service's data yet will start at this version"
     : 'fix the fault, and check "ways" in upgrade.ts'
   return `${one}: version ${version} replaces ${them} on all peers. The new version starts with the same code, so ${advice}`
 }
@@ -527,7 +527,7 @@ function checkOneTask(options: InitOptions): void {
     throw conflict(`--${task} cannot be combined with the options that describe a running service`)
   if (tasks.length > 1) throw conflict(`--${tasks[0]} and --${tasks[1]} cannot be used together`)
   if (options.class !== undefined && options.again !== undefined)
-    throw new Refusal('Usage', '--again writes all classes of a version', { fix: 'omit --class' })
+    throw new Refusal('Usage', '--again always copies every class in the version', { fix: 'omit --class' })
 }
 
 async function writeVersion(
@@ -540,7 +540,7 @@ async function writeVersion(
   const { client } = options
   if (client !== undefined) return await initClient(connect, { ...options, client }, terminal)
   if (existsSync(join(service, 'upgrade.ts')))
-    throw new Refusal('Usage', `${service} is the directory of one version`, {
+    throw new Refusal('Usage', `${service} is the directory of a single version`, {
       fix: `specify the parent directory, which contains all versions: ${join(service, '..')}`
     })
   if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)

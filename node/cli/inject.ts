@@ -65,7 +65,7 @@ function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): strin
   if (held.length === 0) return []
   const names = formatSome(held.map(nameOf))
   return [
-    `the schedule limits the upgrades within each group, which blocks ${names}: these peers have no group, so restart them with --group`
+    `the schedule limits upgrades per group, which blocks ${names}; these peers have no group, so restart them with --group`
   ]
 }
 

@@ -133,7 +133,7 @@ async function waitForLeaveStatement(data: string): Promise<HeldData> {
 
 function checkHeld({ objects, peer, isAway }: HeldData, data: string, name: string | undefined): void {
   if (name !== undefined && !peer.endsWith(name))
-    throw new Refusal('Usage', `${data} belongs to peer ${peer}, and not to ${name}`, {
+    throw new Refusal('Usage', `${data} belongs to peer ${peer}, not to ${name}`, {
       fix: 'run the command on the host of the peer that should leave'
     })
   if (objects.length === 0)
@@ -212,7 +212,7 @@ function publicListeners(proxies: readonly string[], objects: Exported['objects'
     if ('path' in place || isOwnHost(place) || !objects.some((one) => one.className === name && one.unit !== null))
       return []
     return [
-      `clients on other hosts reached ${name} through the peer at ${text.split('=')[1]}; check that its program listens there itself`
+      `clients on other hosts reached ${name} through the peer at ${text.split('=')[1]}; check that the program itself now listens on that address`
     ]
   })
 }
@@ -260,7 +260,7 @@ function buildAnswer({ objects, notes }: Exported, { held, to, data, known, flee
   const isChangeable = objects.some(({ unit }) => unit !== null)
   const text = [
     ...noteLines(fleetNotes),
-    `${to}: the data of peer ${shortPeer(held.peer)} at the time it left`,
+    `${to}: the data of peer ${shortPeer(held.peer)} as it was when the peer left`,
     ...lines,
     ...callers,
     ...noteLines([...publicListeners((known ?? held).proxies, objects), ...notes]),

@@ -25,7 +25,7 @@ interface LockOptions extends ConnectionOptions {
 function lockMs(duration: string): number {
   const ms = parseDuration(duration) ?? 0
   if (ms < 1 || ms > MAX_LOCK_MS)
-    throw new Refusal('Usage', `--for ${duration}: write a duration of at most 7d, like 2h`, {
+    throw new Refusal('Usage', `--for ${duration}: use a duration of at most 7d, like 2h`, {
       fix: 'run the command again later to extend the lock'
     })
   return ms
@@ -64,7 +64,7 @@ async function listUnstoppableUpgrades(connection: Connection, peer: string): Pr
     if (version === 0) continue
     if (target > 0 && phase !== 'waiting' && phase !== 'fetching')
       notes.push(
-        `${name} is being upgraded to version ${target} (${phase}); wait until "upstart status" shows that it has ended`
+        `${name} is being upgraded to version ${target} (${phase}); wait until "upstart status" shows that the upgrade has ended`
       )
     const pending = log.filter((one) => one.version > version && one.classes.some(({ object }) => object === name))
     for (const one of pending) {
@@ -92,8 +92,8 @@ const respectsLocks = (schedule: Schedule): boolean =>
   [...conditionsOf(combinedCondition(schedule))].some(({ kind }) => kind === 'lock')
 
 const RETURN_TEXTS = {
-  joined: 'the peer takes part in its fleet again',
-  stopped: 'the peer takes part in its fleet again as soon as it is started'
+  joined: 'the peer is part of its fleet again',
+  stopped: 'the peer will rejoin its fleet as soon as it is started'
 } as const
 
 interface ReturnOptions {
@@ -152,7 +152,7 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
   withAction<ReturnOptions>(
     program
       .command('return')
-      .description('let the peer on this host join its fleet again after "upstart leave"')
+      .description('let the peer on this host rejoin its fleet after "upstart leave"')
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
@@ -192,7 +192,7 @@ function readyCommand(program: Command, terminal: Terminal): void {
   withAction<ReadyOptions>(
     program
       .command('ready')
-      .description('wait until the servers of the peer on this host are ready. Exit codes: 0 ready, 6 time is over')
+      .description("wait until the local peer's servers are ready. Exit codes: 0 ready, 6 time is over")
       .addOption(dataOption().makeOptionMandatory())
       .addOption(waitOption()),
     terminal,
@@ -210,7 +210,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .addOption(
         durationOption(
           '--at-most <duration>',
-          'maximum time for which the objects may be stopped; the backup is refused if it needs longer',
+          'how long the objects may be stopped; the backup is refused if it needs longer',
           '10s'
         )
       ),
@@ -220,7 +220,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
   withAction<RestoreOptions>(
     program
       .command('restore')
-      .description('restore a backup as the data of a stopped peer')
+      .description("restore a stopped peer's data from a backup")
       .argument('<backup>', 'directory that "upstart backup" wrote')
       .addOption(dataOption().makeOptionMandatory())
       .option(

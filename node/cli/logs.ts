@@ -36,7 +36,7 @@ async function findObject(directory: string, name: string): Promise<string> {
   const known = objects.length === 0 ? 'no object has started' : `the objects are ${objects.join(', ')}`
   throw new Refusal(
     'Usage',
-    `${name}: there is no output of this object in ${directory}; ${known}${didYouMean(name, objects)}`
+    `${name}: there is no output from this object in ${directory}; ${known}${didYouMean(name, objects)}`
   )
 }
 

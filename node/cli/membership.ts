@@ -68,7 +68,7 @@ async function buildRoster({ group, members, number, peer }: RosterOptions, stat
     const groups = [...new Set(peers.map((one) => one.group))].filter((one) => one !== null)
     throw new Refusal(
       'Usage',
-      `the peer knows no member of group ${group} (it knows ${groups.join(', ') || 'no group'})`,
+      `the peer does not know of any members of group ${group} (it knows ${groups.join(', ') || 'no group'})`,
       { fix: 'correct --group or pass --members' }
     )
   }
@@ -244,7 +244,11 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
       'peers by name or id, separated by commas (default: all known members that have not left or been excluded)',
       collect
     )
-    .option('--number <n>', 'number of the roster (default: one more than the newest that the peer knows)', wholeNumber)
+    .option(
+      '--number <n>',
+      'number of the roster (default: one higher than the newest roster known to the peer)',
+      wholeNumber
+    )
   statement<ExcludeOptions>(
     'exclude',
     'declare that a member failed permanently, so that its group does not wait for it',
@@ -254,7 +258,7 @@ function groupCommands(program: Command, terminal: Terminal, connect: Connect): 
     .requiredOption('--group <group>', 'name of the group')
     .option(
       '--roster <n>',
-      'exclude the member from rosters up to this number (default: the newest that the peer knows)',
+      'exclude the member from rosters up to this number (default: the newest roster known to the peer)',
       wholeNumber
     )
   withAction<LeaveOptions>(
@@ -283,7 +287,7 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
     withSigning(
       program
         .command('admit')
-        .description('write the ticket that a peer or an operator needs in a private fleet')
+        .description('issue the ticket that a peer or an operator needs in a private fleet')
         .argument('<peer>', 'id of the peer, as "upstart-peer --peer-id" prints it; for an operator, a public key file')
         .option(
           '--operator',
@@ -295,7 +299,7 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
           collect
         )
         .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)
-        .option('--expires <time>', 'expiry of the ticket, as a duration or a time', '90d')
+        .option('--expires <time>', 'when the ticket expires, as a duration or a time', '90d')
         .addOption(requiredRootOption())
         .addOption(peerOption())
         .addOption(outOption('ticket file to write').default('ticket.json'))

@@ -191,7 +191,7 @@ export function readLabels(texts: readonly string[]): Record<string, string> {
 }
 
 export function wholeNumber(text: string): number {
-  if (!/^[1-9]\d{0,6}$/.test(text)) throw new InvalidArgumentError('write a whole number from 1 to 9999999.')
+  if (!/^[1-9]\d{0,6}$/.test(text)) throw new InvalidArgumentError('use a whole number from 1 to 9999999.')
   return Number(text)
 }
 

@@ -54,7 +54,7 @@ async function checkBeforePacking(
     const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`
     const what = `${back.includes(wrong) ? 'the rollback to ' : ''}class ${wrong.becomes}`
     throw new Refusal('CheckFailed', `${what} violates its specification: ${historyText(wrong)}`, {
-      fix: `"${again}" shows more; to pack it anyway, pass --no-check`
+      fix: `"${again}" shows the details; to pack the upgrade anyway, pass --no-check`
     })
   }
   const passes = reports.flatMap((one) => one.check?.passes ?? [])
@@ -119,7 +119,7 @@ function scheduleNotes({ classes }: Manifest): string[] {
         first.length === 0
           ? []
           : [
-              `peers upgrade in the order of ${names}; if one of these labels matches no peer, the peers that come after it never upgrade`
+              `peers upgrade in this order: ${names}; if one of these labels matches no peer, the peers later in the order never upgrade`
             ]
       const blind = `these faults do not stop the roll-out: ${blindSpots(schedule).join('; ')}`
       return [...order, blind].map((text) => ({ to, text }))
@@ -154,12 +154,12 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   removeFile(path)
   const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
-    fix: 'to release it without one, omit --require-undo'
+    fix: 'to release it without a rollback, omit --require-undo'
   })
 }
 
 export async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
-  if (options.strict === true && !options.check) throw conflict('--strict needs the check that --no-check skips')
+  if (options.strict === true && !options.check) throw conflict('--strict requires the check, but --no-check skips it')
   if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
   const trust = await readTrust(options.root)
   const parents = await Promise.all((options.parent ?? []).map(readEntry))

@@ -229,7 +229,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     return { what: 'resume', lifts }
   }).argument(
     '[pause]',
-    'the version that is paused, or the hash of the pause or its first 8 or more characters (default: the only active pause)'
+    'the paused version, or the hash of the pause, which may be shortened to 8 or more characters (default: the only active pause)'
   )
   statement<ForceOptions & { upgrade: string }>(
     'hold',

@@ -36,7 +36,7 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
     const reason = isRunning ? waits.join('; ') : `the peer in ${data} is not running`
     if (reason === '') {
-      const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no server'
+      const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no servers'
       return { json: { outcome: 'done', servers }, text }
     }
     if (performance.now() >= end) {

@@ -66,7 +66,7 @@ function rehearsalText(one: Rehearsal): string {
 function requestsText({ played, refused, lacking }: NonNullable<Rehearsal['requests']>): string {
   const sent = `${played} sent, ${refused === 0 ? 'none newly refused' : `${refused} refused`}`
   if (lacking.length === 0) return sent
-  return `${sent}; others need ${lacking.join(', ')}: write NAME=VALUE lines into a file, and pass that file with --credentials`
+  return `${sent}; others need ${lacking.join(', ')}: put NAME=VALUE lines in a file, and pass that file with --credentials`
 }
 
 const entriesText = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`
@@ -86,7 +86,7 @@ function convertedLines({ rules, unmatched, files }: RehearsedForm): string[] {
 }
 
 function versionsText({ served, retired }: Rehearsal): string {
-  if (retired === null) return `${served.join(', ')}; this state does not show which of them are retired`
+  if (retired === null) return `${served.join(', ')}; the state does not record which of them are retired`
   return `${served.join(', ')}; retired, so not started: ${retired.join(', ')}`
 }
 
@@ -95,7 +95,7 @@ function describeVerdict({ converted, server, observed, requests }: Rehearsal): 
     return 'no step failed; the server was not started, so this does not show that it can open the data or join its cluster'
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
-    return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no entry to try`
+    return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no matching entry to test`
   const compared = (converted?.entries ?? 0) + (observed ?? 0) + (requests?.played ?? 0)
   if (compared === 0) return 'no step failed, but no values or responses were compared'
   return (converted?.changed ?? 0) > 0 ? 'no step failed, and the changed values were accepted' : 'it went well'
@@ -104,11 +104,11 @@ function describeVerdict({ converted, server, observed, requests }: Rehearsal): 
 async function rehearseCommand(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {
   const { state, parent = [], source, sandbox, allow = [], work, requests, credentials } = options
   if (!['auto', 'bwrap', 'none'].includes(sandbox))
-    throw new Refusal('Usage', `--sandbox ${sandbox}: write auto, bwrap or none`)
+    throw new Refusal('Usage', `--sandbox ${sandbox}: use auto, bwrap or none`)
   if (options.record === true) await checkUnsigned(upgrade)
   if (credentials !== undefined && requests === undefined)
     throw new Refusal('Usage', '--credentials applies only to recorded requests', {
-      fix: 'specify their file with --requests'
+      fix: 'specify the file of recorded requests with --requests'
     })
   const sent = requests === undefined ? undefined : await readRequests(requests, credentials)
   // This is loaded on demand. It imports the object runtime, which other commands do not need.

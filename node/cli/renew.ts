@@ -235,7 +235,7 @@ async function findHosts(invocation: Invocation, survey: TicketSurvey, destinati
       peer === undefined ||
       !tickets.some((text) => parseTicket(Buffer.from(text)).content.fleet === survey.trust.fleet)
     )
-      throw new Refusal('WrongFleet', `${destination} has no peer of this fleet`, {
+      throw new Refusal('WrongFleet', `${destination} has no peer that belongs to this fleet`, {
         fix: 'add it with "upstart host add"'
       })
     survey.find(peer).name ??= configuration?.name ?? host.ssh.alias
@@ -250,7 +250,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
   const { ticket, identity, peer: addresses = [] } = options
   if (!trust.isPrivate) throw new Refusal('Usage', 'the fleet is open, so it has no tickets to renew')
   if (ticket === undefined || identity === undefined || addresses.length === 0)
-    throw new Refusal('Usage', "renew needs a peer to ask, and an operator's ticket", {
+    throw new Refusal('Usage', "renewing tickets requires a peer to connect to and an operator's ticket", {
       fix: 'pass --peer ADDRESS, --ticket FILE and --identity KEYFILE, or run the command in the directory of the context file'
     })
   const signers = await readSigners(steps.signingFor('admission'))
@@ -265,7 +265,9 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     const now = chooseSigningTime(survey.first!, notes)
     const expiresMs = expiry(options.expires, now)
     if (expiresMs <= now)
-      throw new Refusal('Usage', `--expires ${options.expires}: this time has passed`, { fix: 'specify a later time' })
+      throw new Refusal('Usage', `--expires ${options.expires}: this time is in the past`, {
+        fix: 'specify a later time'
+      })
     const sender = new TicketSender(wires, credential)
     const renewal = new Renewal({ steps, survey, sender, signers, hosts, expiresMs })
     const members = await renewal.listMembers()

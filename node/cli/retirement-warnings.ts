@@ -142,7 +142,9 @@ function listDoubts(entry: LoggedUpgrade, status: Status): string[] {
     ),
     ...(missed.length === 0
       ? []
-      : [`${namesIn(status, missed)} cannot be reached, so recent clients there are unknown`]),
+      : [
+          `${namesIn(status, missed)} cannot be reached, so it is unknown whether any clients have called there recently`
+        ]),
     ...unobservedIn(status).map(({ text }) => text)
   ]
 }

@@ -138,7 +138,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   if (signed === undefined && options.lapseAll !== true && Object.keys(changes).some((role) => role !== 'root'))
     throw new Refusal(
       'Usage',
-      'documents signed by the old keys lapse unless the new root vouches for them: pass --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
+      'documents signed by the old keys will lapse unless the new root vouches for them: pass --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
     )
   const { lapsing, marks } = selectLapsing(signed ?? [], roles, trust, options)
   const { vouched, left } = limitVouched(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
@@ -163,7 +163,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   const more = left === 0 ? '' : `, and leaves ${left} to the next root`
   const then = complete
     ? `send it to a peer with "upstart inject ${out}"`
-    : `add the missing ones with "upstart sign ${out} --key KEYFILE"`
+    : `add the missing signatures with "upstart sign ${out} --key KEYFILE"`
   return {
     json: {
       path: out,
@@ -387,7 +387,7 @@ async function openVerified(
   if (root === undefined)
     throw new Refusal(
       'Usage',
-      `${path} follows another root: specify the earlier roots with --root FILE (or set UPSTART_ROOT)`
+      `${path} is not the first root; specify the earlier roots with --root FILE (or set UPSTART_ROOT)`
     )
   const { trust } = await readTrustAndSigned(connect, await readRoot(root), peer)
   return ofFile(path, () => trust.withRoot(bytes))
@@ -401,12 +401,12 @@ const withRoles = (command: Command, defaultOf: (role: RoleName) => string): Com
     (described, [option, role, may]): Command =>
       described.option(`--${option} <keys>`, `keys that may ${may} (default: ${defaultOf(role)})`),
     command.option('--open', 'admit every peer, and let all clients that reach a peer read the status and call objects')
-  ).option('--expires <time>', 'expiry of the root: a duration or a time', '365d')
+  ).option('--expires <time>', 'when the root expires, as a duration or a time', '365d')
 
 export function rootCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const root = program
     .command('root')
-    .summary('show or change which keys may do what')
+    .summary('show or change what each key is allowed to do')
     .description('create, change and show the trust root of a fleet, which defines what each key may do')
   withAction<NewOptions>(
     withSigning(
@@ -443,7 +443,7 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
         .option('--lapse-all', 'let all documents signed by the old keys lapse')
         .option(
           '--vouch',
-          `vouch for all documents signed so far, before you change keys; one root lists ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several roots`
+          `vouch for all documents signed so far, before you change keys; one root can list up to ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several roots`
         )
         .addOption(outOption('file to write (default: VERSION.root.json)'))
     ),
@@ -452,7 +452,7 @@ export function rootCommands(program: Command, terminal: Terminal, connect: Conn
   )
   withAction<ShowOptions>(
     withFleet(
-      root.command('show').description('show the roots of a fleet, from --root or, with --peer, from a peer')
+      root.command('show').description("show a fleet's roots, as read from --root or from the peer given by --peer")
     ).addOption(outOption('write all roots to one file, which --root accepts')),
     terminal,
     (options) => show(connect, options)

@@ -159,7 +159,7 @@ export function signCommands(program: Command, terminal: Terminal): void {
       .argument('<file>')
       .option(
         '--encrypt',
-        'encrypt the private key with a passphrase, from UPSTART_PASSPHRASE_FILE, UPSTART_PASSPHRASE or the terminal'
+        'encrypt the private key with a passphrase, which is read from UPSTART_PASSPHRASE_FILE, UPSTART_PASSPHRASE or the terminal'
       ),
     terminal,
     async ({ encrypt = false }, [file]) => {

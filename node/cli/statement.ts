@@ -90,7 +90,7 @@ export function statementCommand(program: Command, name: string, description: st
           .helpGroup(STATEMENT)
       : new Option(
           '--expires <time>',
-          'end of the pause: a duration like 2h, or a time like 2030-01-31T12:00:00Z'
+          'when the pause ends: a duration like 2h, or a time like 2030-01-31T12:00:00Z'
         ).default(duration)
   return withSigning(withFleet(program.command(name).description(description)))
     .addOption(outOption('write the statement to this file instead of sending it to a peer').helpGroup(STATEMENT))
@@ -176,7 +176,7 @@ export async function makeStatement(
     if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
     const expires = expiry(options.expires, now)
     if (body.data.what === 'pause' && expires <= now)
-      throw new Refusal('Usage', `--expires ${options.expires}: this time has passed, so nothing would be paused`, {
+      throw new Refusal('Usage', `--expires ${options.expires}: this time is in the past, so nothing would be paused`, {
         fix: 'specify a later time'
       })
     const bytes = signStatement(body.data, expires, signers)

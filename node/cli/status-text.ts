@@ -192,7 +192,7 @@ function endedLines(status: Status): string[] {
   for (const one of log.filter(({ aborted }) => aborted)) {
     const by = log.find((other) => other.replaces.includes(one.hash))
     if (by !== undefined && isPending(by, status))
-      lines.push(`version ${one.version} is replaced by version ${by.version}`)
+      lines.push(`version ${one.version} has been replaced by version ${by.version}`)
     const isTold = concerns.some(({ kind, version }) => kind === 'aborted' && version === one.version)
     if (by === undefined && !isTold)
       lines.push(`version ${one.version} is aborted; to continue, inject a version that replaces it`)
@@ -217,7 +217,7 @@ function relayLines({ peers, relayed }: Status): string[] {
   // A reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
   if (relayed == null || relayed.circuits.length === 0) return lines
   const connections = formatCount(relayed.circuits.length, 'connection')
-  return [...lines, `relays ${connections} between other peers, ${mebibytes(relayed.bytes)} since its start`]
+  return [...lines, `relays ${connections} between other peers, ${mebibytes(relayed.bytes)} since it started`]
 }
 
 const rehearsedLines = ({ version, rehearsed }: LoggedUpgrade): string[] =>
@@ -252,7 +252,7 @@ function knownText({ by, known, ageMs, newsMs, objects }: Tally): string {
     return `counts of the ${known} peers known here; the census of the whole fleet has not arrived yet`
   const missing = newsMs === undefined ? '' : `upgrades of the last ${formatDuration(newsMs)} may be missing, and `
   const census = `± 5 %; ${missing}peers that stopped in the last ${formatDuration(ageMs)} are still counted`
-  return `counts of about ${all} peers, by the census (${census}); phases and failures of the ${known} peers known here`
+  return `counts of about ${all} peers, according to the census (${census}); phases and failures of the ${known} peers known here`
 }
 
 function failedLines(peers: readonly PeerStatus[]): string[] {

@@ -126,7 +126,9 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('status')
-        .description('show how far each peer has upgraded, and why peers wait; for an exit code use "upstart wait"')
+        .description(
+          'show how far each peer has upgraded, and why peers are waiting; to get an exit code, use "upstart wait"'
+        )
     )
       .option('-w, --watch', 'refresh until interrupted')
       .option('-a, --all', 'list every object of every peer; without it, idle rows of a long table are collapsed')
@@ -138,7 +140,9 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('history')
-        .description('list the upgrades, statements and roots that a peer received, and its own upgrades')
+        .description(
+          'list the upgrades, statements and roots that a peer has received, and the upgrades that it has performed'
+        )
     ).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
     terminal,
     (options) => history(connect, options, columnsOf(terminal))
@@ -147,7 +151,9 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('explain')
-        .description('explain why a peer waits or failed, since when, for which peers, and what to do')
+        .description(
+          'explain why a peer is waiting or has failed, how long this has lasted, which peers it is waiting for, and what to do'
+        )
         .argument('[node]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
     ),
     terminal,

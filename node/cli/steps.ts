@@ -90,7 +90,7 @@ export class Steps {
     if (this.options.sign !== undefined || this.options.signWith !== undefined) return this.options
     const sign = this.#invocation.context()?.keysOf(role) ?? []
     if (sign.length > 0) return { sign }
-    throw new Refusal('Unsigned', `this command needs a key of the ${role} role, and none is on this machine`, {
+    throw new Refusal('Unsigned', `this command needs a key with the ${role} role, but there is none on this machine`, {
       fix: `pass --sign KEYFILE, or list the key under keys.${role} in the context file`
     })
   }

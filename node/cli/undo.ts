@@ -132,7 +132,7 @@ async function replacedBefore(
  */
 function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
   if (isRollback)
-    return new Refusal('Usage', `version ${version} is itself a rollback and has none of its own`, {
+    return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, {
       fix: `see its progress with "upstart wait ${version}"; to deploy a corrected version ${version - 1}, run: upstart init --again ${version - 1}`
     })
   const text = `version ${version} was packed without a rollback`

@@ -157,7 +157,7 @@ async function describeEffect(
 export function statementCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const statement = statementAdder(program, terminal, connect)
   const decisions = {
-    approve: 'approve an upgrade whose schedule waits for manual()',
+    approve: 'approve an upgrade whose schedule requires manual() approval',
     hasten: 'skip the conditions in the schedule of an upgrade; its constraints and pauses still apply',
     abort:
       'stop an upgrade and its successors permanently; peers that have already committed the upgrade are not affected'
@@ -213,7 +213,7 @@ export function finishCommand(program: Command, terminal: Terminal, connect: Con
     'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible'
   withAction<FinishOptions>(
     statementCommand(program, 'finish', description)
-      .argument('[upgrade]', 'version or entry hash (default: the version that waits to be finished)')
+      .argument('[upgrade]', 'version or entry hash (default: the version that is waiting to be finished)')
       .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
       .addOption(waitOption().implies({ wait: true }))
       .addOption(intervalOption()),

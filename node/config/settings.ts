@@ -93,7 +93,7 @@ const path = (message: string) =>
     .string(message)
     .min(1, message)
     .refine((text) => !/^~(\/|$)/.test(text), {
-      error: ({ input }) => `"~" is only expanded by a shell; write ${homedir()}${String(input).slice(1)}`
+      error: ({ input }) => `"~" is expanded only by a shell; write ${homedir()}${String(input).slice(1)}`
     })
 
 /** A label value must be a string. The error suggests quotes, because YAML would read 7 as a number, and 1.10 as 1.1. */
@@ -148,7 +148,7 @@ export const configurationSchema = z.strictObject({
   }),
   name: peerNameSchema.nullable().default(null).register(fieldHelp, {
     value: 'NAME',
-    about: 'name of this peer in "upstart status" and in arguments of commands',
+    about: 'name of this peer in "upstart status" and in command arguments',
     otherwise: "the host's name"
   }),
   group: groupSchema.nullable().default(null).register(fieldHelp, {
@@ -159,7 +159,7 @@ export const configurationSchema = z.strictObject({
     .record(z.string().min(1).max(64), labelValue)
     .refine((labels) => Object.keys(labels).length <= MAX_LABELS, `at most ${MAX_LABELS} labels are allowed`)
     .default({})
-    .register(fieldHelp, { flag: 'label', value: 'K=V', about: 'label by which schedules select peers' }),
+    .register(fieldHelp, { flag: 'label', value: 'K=V', about: 'label that schedules use to select peers' }),
   classes: z.array(nameSchema).max(MAX_CLASSES).nullable().default(null).register(fieldHelp, {
     flag: 'class',
     value: 'NAME',
@@ -180,7 +180,7 @@ export const configurationSchema = z.strictObject({
   }),
   sandbox: z.enum(['auto', 'bwrap', 'none'], 'must be auto, bwrap or none').default('auto').register(fieldHelp, {
     value: 'auto|bwrap|none',
-    about: 'how processes of hosted code are confined; auto uses bwrap if the host supports it'
+    about: 'how hosted processes are confined; auto uses bwrap if the host supports it'
   }),
   allow: z
     .array(z.string().refine(isAllowable, 'must be network, outside-network, or an absolute path without "." and ".."'))
@@ -199,7 +199,7 @@ export const configurationSchema = z.strictObject({
     .default(1024)
     .register(fieldHelp, {
       value: 'MIB',
-      about: 'resident memory at which a hosted process is killed; it does not apply to servers'
+      about: 'resident memory above which a hosted process is killed; this limit does not apply to servers'
     }),
   serverMemoryLimitMib: z
     .int('must be a whole number of MiB, at least 32')
@@ -209,12 +209,12 @@ export const configurationSchema = z.strictObject({
     .default(null)
     .register(fieldHelp, {
       value: 'MIB',
-      about: 'resident memory at which a server or its migration is killed',
+      about: 'resident memory above which a server or its migration is killed',
       otherwise: 'no limit'
     }),
   portsAddresses: z
     .array(
-      z.string().refine((text) => isIP(text) !== 0, 'write an IP address of this host, or 0.0.0.0 for all of them')
+      z.string().refine((text) => isIP(text) !== 0, "use one of this host's IP addresses, or 0.0.0.0 for all of them")
     )
     .max(8)
     .default([])
@@ -258,7 +258,7 @@ export const configurationSchema = z.strictObject({
     .default(null)
     .register(fieldHelp, {
       value: 'KIB',
-      about: 'limit on bundles sent to other peers, in KiB per second',
+      about: 'maximum rate at which bundles are sent to other peers, in KiB per second',
       otherwise: 'no limit'
     }),
   uploadHours: z
@@ -269,7 +269,7 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'HH:MM-HH:MM',
       about:
-        "send bundles to other peers only during these hours, in the host's time zone unless a zone follows the hours; this does not delay versions that replace a faulty version, or peers that have no version yet",
+        "send bundles to other peers only during these hours, in the host's time zone unless you add a zone; this does not delay versions that replace a faulty version, or peers that have no version yet",
       otherwise: 'at any time'
     }),
   /** If this is null, the peer relays for all members in a private fleet, and only for its own group in an open fleet. */
@@ -304,7 +304,7 @@ export const configurationSchema = z.strictObject({
         'address of the dashboard, metrics and health checks of this peer, as HOST:PORT, unix:PATH or off; with port 0, the peer selects a free port and prints it in the first line of output'
     }),
   libp2pMetrics: z.boolean('write true or false').default(false).register(fieldHelp, {
-    about: 'add the metrics of libp2p to /metrics; this makes startup slightly slower'
+    about: "add libp2p's metrics to /metrics; this makes startup slightly slower"
   }),
   gateway: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',

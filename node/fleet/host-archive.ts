@@ -74,7 +74,7 @@ export async function buildHostArchive({ out, architecture, packageFile, say }: 
     await mkdir(join(release, 'bin'))
     await copyPackage(packageFile, work, installed, say)
     const manifest = await readJson<PackageManifest>(join(PACKAGE_DIRECTORY, 'package.json'))
-    say(`installing the packages of the lock file for linux-${architecture}`)
+    say(`installing the packages in the lock file for linux-${architecture}`)
     const { modules, node } = await installLocked(manifest, architecture, join(work, 'locked'))
     move(join(modules, node, 'bin/node'), join(release, 'bin/node'))
     for (const unused of [node, '.bin', '.package-lock.json']) await removeTree(join(modules, unused))

@@ -151,10 +151,7 @@ export class RemoteHost {
 
   /** Generates the peer's key on the host. The key never leaves the host, except in a backup. @returns The ID of the peer. */
   async createKey(): Promise<string> {
-    return (await this.ssh.run('creating the key of the peer', `${AS_PEER} ${PEER} --peer-id`))
-      .trim()
-      .split('\n')
-      .at(-1)!
+    return (await this.ssh.run("creating the peer's key", `${AS_PEER} ${PEER} --peer-id`)).trim().split('\n').at(-1)!
   }
 
   /** Writes `upstart-peer` flags into the configuration file. @returns Whether the file changed. */

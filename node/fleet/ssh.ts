@@ -66,7 +66,7 @@ export class Ssh {
     const child = spawn('ssh', ['-G', '--', this.destination])
     const output = collect(child.stdout)
     child.stdin.end()
-    await this.#await(child, 'reading the configuration of ssh')
+    await this.#await(child, 'reading the ssh configuration')
     return /^hostname (\S+)$/m.exec(output())?.[1] ?? this.alias
   }
 

@@ -39,7 +39,7 @@ export async function readPassphrase(what: string, isNew = false): Promise<strin
   const passphrase = typed.get(what) ?? checked(await ask(`passphrase of ${what}: `), isNew, 'the passphrase')
   typed.set(what, passphrase)
   if (isNew && (await ask('repeat the passphrase: ')) !== passphrase)
-    throw new Refusal('Usage', 'the two passphrases differ, and nothing was written', { fix: 'try again' })
+    throw new Refusal('Usage', 'the passphrases do not match, so nothing was written', { fix: 'try again' })
   return passphrase
 }
 

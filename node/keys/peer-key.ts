@@ -69,7 +69,7 @@ const RESTORE =
   'restore the key from a backup. Otherwise move the whole directory away, start a new peer, and add that peer to the roster'
 
 function lost(path: string, what: string, known: string): Refusal {
-  return new Refusal('DamagedStore', `${path} ${what}, but its directory has been in use by peer ${known}`, {
+  return new Refusal('DamagedStore', `${path} ${what}, but its directory has been used by peer ${known}`, {
     fix: RESTORE
   })
 }
@@ -79,7 +79,7 @@ async function readSeed(path: string): Promise<Uint8Array | undefined> {
   if (text === undefined) return undefined
   const hex = text.trim()
   if (!/^[0-9a-f]{64}$/.test(hex)) {
-    throw new Refusal('DamagedStore', `${path} is not a peer key: 64 hex digits are expected`, { fix: RESTORE })
+    throw new Refusal('DamagedStore', `${path} is not a peer key: expected 64 hex digits`, { fix: RESTORE })
   }
   // If other users can read the key, the peer corrects the permissions instead of refusing to start.
   await chmod(path, 0o600)

@@ -81,7 +81,7 @@ function findUnreachablePeers(status: Known): Found[] {
   const cause = first.unreached?.text ?? null
   const peers = missed.map(({ peer }) => peer)
   if (missed.length > 1 && missed.length === others.length) {
-    const text = `the peer that was asked cannot reach any of the ${others.length} other peers`
+    const text = `the queried peer cannot reach any of the ${others.length} other peers`
     const fix = 'find the cause: upstart doctor'
     return [{ kind: 'isolated', grade: 'bad', text, cause, fix, peers, affectsClients: true }]
   }
@@ -103,7 +103,7 @@ function findIsolation({ peers, rosters, peer, upMs }: Known): Found[] {
   const group = peers[0]?.group
   const others = rosters.find((one) => one.group === group)?.members.filter((member) => member !== peer) ?? []
   if (others.length === 0 || upMs < JOINING_MS) return []
-  const text = `the peer that was asked knows no other peer, although its group has ${formatCount(others.length, 'other member')}`
+  const text = `the queried peer knows of no other peers, although its group has ${formatCount(others.length, 'other member')}`
   const fix = `restart the peer with --bootstrap and the address of another member. If the other members are gone permanently, run: upstart roster --group ${group} --members ${peer}`
   return [{ kind: 'isolated', grade: 'bad', text, fix, peers: others }]
 }

@@ -78,7 +78,7 @@ function findPendingDecisions(status: Known): Found[] {
     waits.filter(({ kind }) => kind === 'manual'),
     ({ target }) => target
   )) {
-    const text = `version ${version} waits for approval at ${countPeers(some)}`
+    const text = `version ${version} is waiting for approval on ${countPeers(some)}`
     found.push({
       kind: 'approval',
       grade: 'asks',

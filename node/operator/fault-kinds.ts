@@ -78,7 +78,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     fix: ({ address, isTaken }) =>
       isTaken
         ? `on its host, stop the program that listens on ${address}; the peer then opens the port within seconds`
-        : `on its host, correct the address ${address} in the configuration of the peer`,
+        : `on its host, correct the address ${address} in the peer's configuration`,
     affectsClients: always,
     isListedLocally: true
   }),
@@ -86,7 +86,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     concern: 'setting',
     fields: z.object({ object: nameSchema, class: nameSchema, newest: versionSchema, inUse: z.boolean() }),
     fix: (one) =>
-      `change the clients of that listener to version ${one.newest}, and write ${one.class}@${one.newest} in the configuration of the peer; if it has no clients, remove the listener`,
+      `move that listener's clients to version ${one.newest}, and write ${one.class}@${one.newest} in the peer's configuration; if it has no clients, remove the listener`,
     affectsClients: ({ inUse }) => inUse,
     isListedLocally: true
   }),
@@ -94,7 +94,7 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     concern: 'setting',
     fields: z.object({ newest: word.optional(), inUse: z.boolean() }),
     fix: ({ newest = 'CLASS@VERSION' }) =>
-      `if the listener is wrong, write ${newest} in the configuration of the peer, or whichever version its clients need. Otherwise inject the version that the listener refers to`,
+      `if the listener is wrong, write ${newest} in the peer's configuration, or whichever version its clients need. Otherwise inject the version that the listener refers to`,
     affectsClients: ({ inUse }) => inUse,
     isListedLocally: true
   }),

@@ -23,7 +23,7 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
-    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts a class of the upgrades'
+    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts any of the classes in the upgrades'
     return { ...calm, state: 'done', text }
   }
   const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`
@@ -31,7 +31,12 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   if (newest.run >= behind.peers && unready.length > 0) {
     const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
     const names = formatSome(unready.map(nameOf))
-    return { ...calm, state: 'moving', text: `${name} is installed everywhere, but not ready yet at ${names}`, cause }
+    return {
+      ...calm,
+      state: 'moving',
+      text: `${name} is installed everywhere, but is not ready yet on ${names}`,
+      cause
+    }
   }
   if (newest.run >= behind.peers)
     return {

@@ -57,8 +57,8 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
  */
 function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): string {
   if (isOfHost)
-    return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); see its fix: upstart status`
-  const behind = newest > version ? `, and version ${newest} waits behind it` : ''
+    return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); for the fix, run: upstart status`
+  const behind = newest > version ? `, and version ${newest} is waiting behind it` : ''
   const all = newest > version ? `${version} to ${newest}` : `${version}`
   return `version ${version} is faulty (${fault})${behind}. Stop it with "upstart abort ${version}", and then write an upgrade that replaces ${all}: upstart init --running`
 }
@@ -100,7 +100,7 @@ export function remediesOf(
   if (faultFix !== undefined) remedies.push(faultFix)
   else if (isDown(about))
     remedies.push(
-      `the peer restarts the object whenever it exits, and the log of the object shows the cause. If version ${current} is faulty, ${undo}stop it with "upstart abort ${current}" and replace it with "upstart init --running"`
+      `the peer restarts the object whenever it exits, and the object's log shows the cause. If version ${current} is faulty, ${undo}stop it with "upstart abort ${current}" and replace it with "upstart init --running"`
     )
   for (const { version } of failed) {
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)

@@ -190,7 +190,7 @@ function describeCanaries(
     return `it is unknown how many calls ${subject} ${has} served at version ${version}, because earlier releases of upstart-peer do not report calls`
   const calls = served === 0 ? '0 calls' : `at least ${formatCount(served, 'call')}`
   const notes = [
-    ...(unreported === 0 ? [] : [`not counting ${formatCount(unreported, 'peer')} of an earlier release`]),
+    ...(unreported === 0 ? [] : [`not counting ${formatCount(unreported, 'peer')} running an earlier release`]),
     ...(served === 0 && unreported === 0 ? ['so real traffic has not tested that version yet'] : []),
     ...(required !== null && served < required ? [`and the schedule requires ${required.toLocaleString('en')}`] : [])
   ]

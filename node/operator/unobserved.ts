@@ -10,7 +10,7 @@ export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | '
   unobserved ?? [
     {
       kind: 'release',
-      text: 'the peer that was asked runs an earlier release, so it does not know all problems and listeners of other peers',
+      text: "the queried peer runs an earlier release, so it may not report all of the other peers' problems and listeners",
       fix: `ask another peer, or ${INSTALL}`,
       peers: [peer]
     }
@@ -30,7 +30,7 @@ function incompleteReports(status: Status): Unobserved[] {
   const gaps: Unobserved[] = [
     {
       kind: 'release',
-      text: `problems and listeners of ${namesIn(status, earlier)} may be missing, because an earlier release runs there`,
+      text: `problems and listeners of ${namesIn(status, earlier)} may be missing, because an earlier release is running there`,
       fix: `${ask}, or ${INSTALL}`,
       peers: earlier
     },
@@ -48,7 +48,7 @@ function beyondView({ tally }: Status): Unobserved[] {
   if (tally.by === 'records') return []
   const all = Math.max(tally.known, ...tally.objects.map(({ peers }) => peers))
   const known = all > tally.known ? `${tally.known} of about ${formatCount(all, 'peer')}` : `${tally.known} peers`
-  const text = `the peer that was asked knows only ${known}, so it does not see the problems and listeners of the others`
+  const text = `the queried peer knows only ${known}, so it does not see the problems and listeners of the others`
   return [{ kind: 'view', text, fix: 'scrape the metrics of every peer, and use the alert rules', peers: [] }]
 }
 
@@ -56,7 +56,7 @@ function beyondView({ tally }: Status): Unobserved[] {
 function unseenPeers(status: Status): Unobserved[] {
   const { joined, tally, rosters, peers } = status
   if (joined === false) {
-    const text = 'the peer that was asked has not joined its fleet yet, so it knows nothing about other peers'
+    const text = 'the queried peer has not joined its fleet yet, so it knows nothing about other peers'
     return [{ kind: 'unseen', text, fix: 'ask another peer', peers: [] }]
   }
   const known = new Set(peers.map(({ peer }) => peer))
@@ -64,7 +64,7 @@ function unseenPeers(status: Status): Unobserved[] {
     members.filter((member) => !known.has(member) && !excluded.includes(member))
   )
   if (tally.by !== 'records' || unseen.length === 0) return []
-  const text = `the peer that was asked has no record of ${namesIn(status, unseen)}, although a roster lists them`
+  const text = `the queried peer has no record of ${namesIn(status, unseen)}, although a roster lists them`
   const fix = 'start the missing peers, or sign a roster without them: upstart roster --group GROUP'
   return [{ kind: 'unseen', text, fix, peers: unseen }]
 }

@@ -22,7 +22,7 @@ export function endText(status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): st
   if (end === undefined) return undefined
   const { version } = upgrade
   if (end.by === 'replacement')
-    return `version ${version} is replaced by version ${end.version}, so no peer will install it`
+    return `version ${version} has been replaced by version ${end.version}, so no peer will install it`
   const also = end.version === version ? '' : `, along with version ${version}`
   return `version ${end.version} is aborted${also}, so no peer will install it; to continue, inject a version that replaces ${end.version}: upstart init --running`
 }

@@ -38,7 +38,7 @@ function faultConcern(status: Known, lineage: LineageHealth, health: VersionHeal
   if (worst === undefined) return []
   const { object, className } = lineage
   const { version, run, well } = health
-  const everywhere = run === 1 ? 'the one peer that runs it' : `all ${run} peers that run it`
+  const everywhere = run === 1 ? 'the only peer that runs it' : `all ${run} peers that run it`
   const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
   const halted = haltOf(status, object, version) === undefined ? '' : ', and its roll-out is halted'
   return [

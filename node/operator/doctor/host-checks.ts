@@ -90,7 +90,7 @@ function checkDaemon(data: string): Finding {
     return bad(
       'daemon',
       `${file} cannot be read: ${obstacle(error)}`,
-      'start the peer; it reports how to fix the problem, and does not change the data'
+      'start the peer; it will report how to fix the problem without changing the data'
     )
   }
 }
@@ -110,7 +110,7 @@ async function readReportedFindings(data: string, asked: string | undefined): Pr
   const report = await readConcerns(data)
   if (report === undefined) {
     const text =
-      'the peer has written no report on its objects and its fleet: it is starting, cannot write, or runs an earlier release'
+      'the peer has not written a report on its objects and its fleet: it is still starting, cannot write to the directory, or runs an earlier release'
     return [poor('not known', text, 'ask the peer itself: upstart doctor --peer ADDRESS')]
   }
   if (report.peer === asked) return []
@@ -129,7 +129,7 @@ function checkFreeSpace(data: string): Finding {
 /** Warns if the optional native library for copying files is missing. */
 function checkCopyLibrary(): Finding[] {
   if (fileCalls() !== undefined) return []
-  const text = `copies of state lose extended attributes and ACLs, and the holes in sparse files are read like data: ${MISSING_LIBRARY}`
+  const text = `copies of state lose extended attributes and ACLs, and holes in sparse files are read as if they were data: ${MISSING_LIBRARY}`
   return [poor('copies', text, 'install upstart-peer again, without --omit=optional')]
 }
 

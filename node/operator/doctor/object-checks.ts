@@ -27,11 +27,11 @@ function checkServing(name: string, object: ExaminedObject): Finding[] {
     return entrance === 'none' ? [] : [good(name, `it serves version ${version}${only}`)]
   }
   if (isPlacedElsewhere(object)) return []
-  if (version === 0) return [poor(name, `it does not serve, because no version is installed yet${because}`, explain)]
+  if (version === 0) return [poor(name, `it is not serving, because no version is installed yet${because}`, explain)]
   if (isSwitching(object))
-    return [poor(name, `it does not serve while it is being upgraded (${phase})`, `if this persists, ${explain}`)]
-  if (isDown(object) && reason === '') return [poor(name, 'it does not serve yet', `if this persists, ${explain}`)]
-  return [bad(name, `it does not serve${because}`, `see its output: upstart logs ${name} --data DIR`)]
+    return [poor(name, `it is not serving while it is being upgraded (${phase})`, `if this persists, ${explain}`)]
+  if (isDown(object) && reason === '') return [poor(name, 'it is not serving yet', `if this persists, ${explain}`)]
+  return [bad(name, `it is not serving${because}`, `see its output: upstart logs ${name} --data DIR`)]
 }
 
 function checkListener(name: string, { className, version, entrance }: ExaminedObject): Finding[] {

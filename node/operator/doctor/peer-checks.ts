@@ -66,10 +66,10 @@ function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
   if (known === 0)
     return poor(
       'neighbours',
-      'it knows no other peer',
+      'it knows of no other peers',
       'unless this is the first peer, start it with --bootstrap and the address of another peer'
     )
-  return bad('neighbours', text, 'make the ports of other peers reachable from its host')
+  return bad('neighbours', text, "make sure that its host can reach the other peers' ports")
 }
 
 /**
@@ -174,7 +174,7 @@ function checkConfinement({ sandbox, unconfined }: Status): Finding {
 
 function checkBundleQuota({ bundles: { usedBytes, quotaBytes } }: Status): Finding {
   const share = Math.round((100 * usedBytes) / quotaBytes)
-  const text = `bundles take ${share} % of their quota`
+  const text = `bundles use ${share} % of their quota`
   return share < 90
     ? good('bundles', text)
     : poor('bundles', text, 'raise the quota with --bundle-quota, or remove old bundles: upstart forget')

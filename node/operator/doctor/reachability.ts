@@ -119,7 +119,7 @@ function explainReached(
   if (cause === 'silent')
     return {
       cause,
-      text: `does not receive packets to ${places.join(', ')}: they are dropped`,
+      text: `does not receive packets sent to ${places.join(', ')}: they are dropped`,
       fix: 'open that port in all firewalls between the hosts'
     }
   const text = `cannot be reached${failure === undefined ? ` by ${peersInReason(...missedBy)}` : `: ${failure.text}`}`
@@ -137,7 +137,7 @@ function explainDown(
   isCertain: boolean
 ): Explanation {
   const cause = failure?.cause ?? 'other'
-  const text = `cannot be reached: ${failure?.text ?? 'no peer that was asked is connected to it'}`
+  const text = `cannot be reached: ${failure?.text ?? 'none of the queried peers is connected to it'}`
   const gone = `if it will not return: ${exclusionCommand(peer, rosters)}`
   if (cause === 'other-peer')
     return { cause, text, fix: `if its host was reinstalled, the new peer replaces it; ${gone}` }
@@ -156,7 +156,7 @@ function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerS
     const fix = `start it, or sign a roster without it: upstart roster --group ${waiting[0]!.group}`
     const missedBy = [...new Set(waiting.map((one) => one.peer))]
     return [
-      { peer, missedBy, isReached: false, cause: 'never-seen', text: 'is on the roster, but was never seen', fix }
+      { peer, missedBy, isReached: false, cause: 'never-seen', text: 'is on the roster, but has never been seen', fix }
     ]
   })
 }

@@ -265,7 +265,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const { error } = await upstart('init disputed --running')
     assert.match(error, /Usage: .*version 3, .*"upstart fetch c{64}", "upstart fetch d{64}"/)
     const { notes } = await json('init disputed --parent v1.upgrade --class Cart')
-    assert.match(notes.join(), /write "replaces: \['c{12}', 'd{12}'\]" into upgrade.ts/)
+    assert.match(notes.join(), /write "replaces: \['c{12}', 'd{12}'\]" in upgrade.ts/)
     fleet.status = status
   })
 

@@ -125,9 +125,9 @@ describe('status and explain', () => {
     const second = { ...first!, version: 2, hash: '2'.repeat(64), aborted: true }
     fleet.status.log.push(second, { ...first!, version: 3, hash: '3'.repeat(64), replaces: [second.hash] })
     const [object] = fleet.status.tally.objects
-    assert.match(statusText(fleet.status), /^version 2 is replaced by version 3$/m)
+    assert.match(statusText(fleet.status), /^version 2 has been replaced by version 3$/m)
     object!.versions = [{ version: 3, run: 2, simulate: 0, failed: 0, phases: {} }]
-    assert.doesNotMatch(statusText(fleet.status), /is replaced by/)
+    assert.doesNotMatch(statusText(fleet.status), /has been replaced by/)
   })
 
   it('C8: shows which code runs without a sandbox, and why', () => {
@@ -156,7 +156,7 @@ describe('status and explain', () => {
     fleet.status.relayed.circuits.push({ from: OTHER, to: SECOND, bytes: 1 })
     const text = statusText(fleet.status)
     assert.match(text, new RegExp(`^reaches …${SECOND.slice(-8)} through relay …${OTHER.slice(-8)}$`, 'm'))
-    assert.match(text, /^relays 1 connection between other peers, 3 MiB since its start$/m)
+    assert.match(text, /^relays 1 connection between other peers, 3 MiB since it started$/m)
   })
 
   it('C8: shows the target, scope, expiry and signer of a pause', async () => {
@@ -257,7 +257,7 @@ describe('status and explain', () => {
     const said = (await upstart('status')).out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
-      /counts of about 10400 peers, by the census .* of the last 10m may be missing, .* in the last 2m are still counted\); phases and failures of the 2 peers known/
+      /counts of about 10400 peers, according to the census .* of the last 10m may be missing, .* in the last 2m are still counted\); phases and failures of the 2 peers known/
     )
     delete fleet.status.tally.newsMs
     assert.match(

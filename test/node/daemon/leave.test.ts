@@ -60,7 +60,7 @@ describe('upstart leave (real processes, SPEC O12, P11, C10)', function () {
       return http !== ''
     })
     assert.equal((await fetch(new URL('/readyz', http))).status, 503)
-    assert.match(await upstart('return', '--data', line.data), /takes part in its fleet again\n/)
+    assert.match(await upstart('return', '--data', line.data), /is part of its fleet again\n/)
     await until('it is back, with what it had', async () => allAt(await client.status(), 'IntSet', 2, 3), 60_000)
     assert.ok((await client.status()).peers.every(({ left }) => !left))
     const kept = { class: 'ColorSet', version: 2, method: 'contains', args: [7], to: { peer: leaver.peer } }

@@ -72,7 +72,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       await host.checkRefused(/--from DIR is missing/)
       await host.checkRefused(/--stop COMMAND is missing/, '--from', host.service.data)
       await host.checkRefused(/no listener for port 9/, ...flags, '--port', '9')
-      await host.checkRefused(/overlaps with the data directory/, ...flags.with(1, host.fleet.directory))
+      await host.checkRefused(/overlaps the peer's data directory/, ...flags.with(1, host.fleet.directory))
       const twice = ['a', 'b'].flatMap((name) => ['--from', `${host.service.data}=${name}`])
       await host.checkRefused(/=b and --from .*=a overlap/, ...twice)
       await host.checkRefused(/has not been adopted/, '--undo')
