@@ -47,7 +47,7 @@ export interface AdoptOptions extends Partial<Commands> {
   json?: boolean
 }
 
-/** How long to wait for an upgrade that the peer already knows to become installable. */
+/** How long to wait for an upgrade to become installable once the peer has received it. */
 const READY_MS = 15_000
 const READY_POLL_MS = 250
 /** The upper limit for `--hold`. Linux abandons a connection attempt after two minutes, and most clients time out sooner. */
@@ -60,7 +60,7 @@ type ServicePlan = Pick<Journal, 'commands' | 'unit'> & { notes: string[] }
 /**
  * Determines the commands that stop, disable, enable and start the service.
  * @param last The journal of an earlier run. The options override its commands.
- * @param isUnderWay Whether the unit may already be stopped, in which case only the journal knows what was active before.
+ * @param isUnderWay Whether the unit may already have been stopped. If so, only the journal records what was active before.
  */
 async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = false): Promise<ServicePlan> {
   const named = options.unit === undefined ? undefined : await planUnit(options.unit)
@@ -135,7 +135,10 @@ function checkSeparate(sources: readonly Source[]): void {
     }
 }
 
-/** Returns the port that clients use: the port of the server, or of the `--proxy` listener that takes over from the service. */
+/**
+ * Returns the port that clients use. This is either the server's port or the port of the `--proxy` listener that takes over
+ * from the service.
+ */
 function readPort(name: string, given: number | undefined, { listeners, server, isHttp }: View): number | null {
   if (server !== undefined) return given ?? server.ports[0]?.[0] ?? null
   const ports = listeners.flatMap(({ value }) => {
@@ -281,7 +284,7 @@ async function waitForUpgrade(data: string, name: string, first: View, options: 
 
 /**
  * Prepares `--hold`, which makes clients wait during the handover.
- * @throws Refusal if clients cannot be held. Nothing has been changed at that point.
+ * @throws Refusal if clients cannot be held, before anything has been changed.
  */
 async function prepareHold(
   name: string,
@@ -365,7 +368,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   for (const note of notes) say(`note: ${note}`)
   const outcome = await begin(plan).adopt(false)
   const answer = adoptedAnswer(run, outcome)
-  // The text output already printed these notes before anything was changed, so only the JSON needs them.
+  // In text output, these notes were printed before anything was changed, so they are added only to the JSON output.
   return view.server === undefined
     ? answer
     : { ...answer, json: { ...answer.json, notes: [...notes, ...outcome.notes] } }
@@ -383,8 +386,8 @@ async function readResumedJournal(
     const sources = options.undo === true ? sourcesToReturn(journal, options) : journal.sources
     return { ...journal, sources, ...(await readCommands(options, journal, true)) }
   }
-  // The user that runs the peer can modify the journal, so the root user must not trust the journal. The root user has to
-  // confirm its contents by passing them as options.
+  // The account that the peer runs as can modify the journal, so the journal cannot be trusted when this command runs as root.
+  // The operator has to confirm its contents by passing them as options.
   const missing = [
     ...(options.from === undefined ? journal.sources.map(fromFlag) : []),
     ...(options.unit === undefined ? COMMANDS : []).flatMap((one) =>
@@ -401,7 +404,7 @@ async function readResumedJournal(
 }
 
 /**
- * Returns the places to which `--undo` copies the data back. Earlier builds accepted overlapping sources, which left several
+ * Returns the paths that `--undo` copies the data back to. Earlier builds accepted overlapping sources, which left several
  * copies of the same data. Only one copy contains the later writes, so `--from` has to select that copy.
  */
 function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): Source[] {
@@ -417,8 +420,8 @@ function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): So
 const fromFlag = ({ path, name }: Source): string => `--from ${quoted(name === '' ? path : `${path}=${name}`)}`
 
 /**
- * Handles a peer that has adopted the data but whose journal is missing. For `--undo`, the options have to describe the
- * original service.
+ * Handles the case where the peer has adopted the data but the journal is missing. For `--undo`, the options have to describe
+ * the original service.
  */
 async function resumeWithoutJournal(run: Run): Promise<Answer> {
   const { name, options, view } = run

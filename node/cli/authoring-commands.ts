@@ -1,6 +1,6 @@
 /**
- * Defines the commands with which authors write an upgrade: `init`, `undo`, `pack`, `dev` and `check`. Each implementation is
- * loaded only when its command runs, because it imports the compiler or the object runtime, which other commands do not need.
+ * Defines the commands for writing an upgrade: `init`, `undo`, `pack`, `dev` and `check`. Each implementation is loaded only
+ * when its command runs, because it imports the compiler or the object runtime, which other commands do not need.
  */
 import type { Command } from 'commander'
 import type { CheckOptions } from './check.ts'

@@ -147,7 +147,7 @@ function adviseOnConfiguration(
 
 const run = promisify(execFile)
 
-/** Looks up a user with `id`, because the user may exist only in a directory service such as LDAP. */
+/** Looks up a user with the `id` command, because the user may exist only in a directory service such as LDAP. */
 async function lookUpUser(name: string): Promise<Owner> {
   const ask = (flag: string): Promise<number> => run('id', [flag, '--', name]).then(({ stdout }) => Number(stdout))
   try {

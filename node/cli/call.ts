@@ -103,7 +103,8 @@ async function call(
     ...(options.id === undefined ? {} : { id: options.id })
   }
   const result = await withConnection(connect, options, async (connection) => {
-    // This request fails immediately if the peer is down or belongs to another fleet. A call would retry until its timeout.
+    // Request the status first, because that fails immediately if the peer is down or belongs to another fleet. A call would
+    // keep retrying until it timed out.
     const status = await connection.status()
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
     return await connection.call({ ...request, to: named }).catch((error: unknown) => {

@@ -31,7 +31,7 @@ export interface CheckOptions {
   retired?: number | undefined
 }
 
-/** The number of histories per effort level for the check that needs no specification. Each history runs on three or four peers. */
+/** The number of histories that the check without a specification runs at each effort level. Each history runs on three or four peers. */
 const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 50, normal: 500, long: 10_000 }
 
 export const chainEffort = (effort: string, seed: number): ChainEffort => ({
@@ -158,8 +158,8 @@ export async function checkCommand(source: string, options: CheckOptions, termin
   const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
   const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired
   const again = `upstart check ${source}${parents} --effort ${options.effort} --seed ${options.seed}`
-  // No `--replay` option is suggested for the history of a rollback, because a replay would require the packed upgrade that is
-  // being rolled back.
+  // `--replay` is not suggested for a rollback's history, because replaying it would require the packed upgrade that is being
+  // rolled back.
   const replayOf = (one: ClassReport) =>
     there.includes(one) && kept.has(one.becomes) ? `${again} --replay ${kept.get(one.becomes)}` : again
   const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)

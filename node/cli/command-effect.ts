@@ -55,13 +55,16 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
 }
 
 /**
- * Returns the upgrade that a statement finishes, or undefined unless the statement is the special `approve` that `upstart
- * finish` sends.
+ * If the statement is the special `approve` that `upstart finish` sends, returns the upgrade that it finishes. Otherwise
+ * returns undefined.
  */
 export const findFinished = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
   command.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === command.target) : undefined
 
-/** `finish` has no effect only if the version has been replaced. Members that run an aborted version can still finish it. */
+/**
+ * The only case in which `finish` has no effect is when the version has been replaced. Members that run an aborted version can
+ * still finish it.
+ */
 function finishEffect(upgrade: LoggedUpgrade, status: Status): CommandEffect {
   const { version, ordered } = upgrade
   if (ordered?.includes('finish') === true) return { already: `"upstart finish ${version}" has already been run` }
@@ -88,8 +91,8 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
   const end = endOf(status, upgrade)
-  // A version that is blocked by an earlier aborted version can still be aborted. Its own abort stays in effect when the
-  // earlier version is replaced.
+  // A version can be aborted even if an earlier aborted version already blocks it, because its own abort stays in effect after
+  // the earlier version is replaced.
   if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return { none: endText(status, upgrade)! }
   return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
@@ -123,7 +126,10 @@ const DONE: Partial<Record<UpgradeCommand['what'], Done>> = {
   }
 }
 
-/** A retry applies only to failures that have already happened, because each failure records the number of retries at that time. */
+/**
+ * A retry applies only to failures that have already happened, because each failure records how many retries had been issued
+ * when it occurred.
+ */
 function retryEffect({ peer, discardFuture }: Command<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
   if (discardFuture === true) return ACTS
   const names = new Set(classes.map(({ object }) => object))

@@ -144,7 +144,7 @@ function findCommand(args: readonly string[], program: Command): { name: string;
   return name === '' ? undefined : { name, command }
 }
 
-/** For an option that was written before its command, returns the name of that command. */
+/** If an option was placed before the command that it belongs to, returns the name of that command. */
 function commandOfOption(program: Command, args: readonly string[], long: string | undefined): string | undefined {
   const at = args.findIndex((one) => one === long || one.startsWith(`${long}=`))
   const after = at === -1 ? [] : args.slice(at + 1)
@@ -188,8 +188,8 @@ function withoutHelp(program: Command, args: readonly string[]): readonly string
 }
 
 /**
- * Rejects `pack --version 2` and similar attempts to set the version of an upgrade. Commander would print the release of
- * upstart instead.
+ * Rejects `pack --version 2` and similar attempts to set the version of an upgrade. Otherwise Commander would just print
+ * upstart's own release number.
  */
 function refuseVersion(program: Command, args: readonly string[]): void {
   const names = new Set(program.commands.map((command) => command.name()))

@@ -42,12 +42,12 @@ export interface Terminal {
   /** Returns the terminal width in characters, or undefined if the output is a pipe. */
   columns?(): number | undefined
   rows?(): number | undefined
-  /** Shows a task and its completed fraction (0 to 1) on one line, which the next call overwrites. Does nothing in a pipe. */
+  /** Shows a task and its progress (0 to 1) on one line, which the next call overwrites. Does nothing if the output is a pipe. */
   progress?(text: string, share?: number): void
   /** Prompts the user. Returns the input, `otherwise` if the input is empty, or undefined if the terminal is not interactive. */
   ask?(question: string, otherwise: string): Promise<string | undefined>
   colours?(): boolean
-  /** Aborted when the reader closes the output. Commands that would otherwise print forever stop on this signal. */
+  /** Fires when the reader closes the output. Commands that would otherwise print forever stop on this signal. */
   closed?: AbortSignal
   /** Receives the result of a command that runs as a step of another command. */
   onAnswer?(answer: Answer): void

@@ -39,7 +39,7 @@ export async function connected<Result>(
   peers: readonly string[] | undefined,
   use: (connection: Connection) => Promise<Result>
 ): Promise<Result> {
-  // `--peer "$PEER"` with an unset variable gives an empty address.
+  // `--peer "$PEER"` produces an empty address if the variable is unset.
   const named = (peers ?? []).filter((address) => address !== '')
   if (named.length === 0) {
     throw new Refusal('Usage', 'no peer to connect to: pass --peer ADDRESS (or set UPSTART_PEER)', {
@@ -64,7 +64,7 @@ export const withConnection = async <Result>(
 export const fetchStatus = (connect: Connect, options: ConnectionOptions): Promise<Status> =>
   withConnection(connect, options, (connection) => connection.status())
 
-/** Returns whether a command that can also work offline was given a root and a peer to ask. */
+/** Returns whether both a root and a peer were specified. It is used by commands that can also work offline. */
 export const canConnect = (options: Partial<ConnectionOptions>): options is ConnectionOptions =>
   options.root !== undefined && options.peer?.some((address) => address !== '') === true
 

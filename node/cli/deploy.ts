@@ -44,7 +44,10 @@ interface Sources {
   version: number
 }
 
-/** Finds the sources to deploy. `path` is the directory of one version, or of a service, in which case its newest version is used. */
+/**
+ * Finds the sources to deploy. `path` is either a version's directory or a service's directory. For a service, the newest
+ * version is used.
+ */
 async function findSources(path: string): Promise<Sources> {
   const isVersion = (directory: string) => ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
   const describe = async (service: string, directory: string): Promise<Sources> => {
@@ -76,7 +79,10 @@ function isSameUpgrade(a: Manifest, b: Manifest): boolean {
   return hashOf(a) === hashOf(b)
 }
 
-/** Adds the flags of `deploy` to a failed check. The original advice mentions flags of `pack`, which `deploy` does not have. */
+/**
+ * Rewrites the advice for a failed check to use the flags of `deploy`. The original advice mentions `pack` flags that `deploy`
+ * does not have.
+ */
 function adviseDeployFlags(error: unknown): never {
   if (!(error instanceof Refusal) || error.code !== 'CheckFailed') throw error
   const fix =
@@ -205,7 +211,10 @@ class Deployment {
     })
   }
 
-  /** Packs and checks the sources on every run. An existing file with the same contents is kept, because others may have signed it. */
+  /**
+   * Packs and checks the sources on every run. An existing file with the same contents is kept, because other people may
+   * already have signed it.
+   */
   async #pack(): Promise<void> {
     const { directory } = this.#sources
     const { strict, undo } = this.#options
@@ -301,7 +310,7 @@ class Deployment {
       text: `${failed.text}\nversion ${version} was not rolled back: ${why}`,
       next
     })
-    // `undo` acts on the newest version, which may be somebody else's by now.
+    // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
     const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
     const origins = health.flatMap(({ versions }) =>

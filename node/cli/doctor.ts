@@ -24,7 +24,7 @@ interface DoctorOptions extends Partial<ConnectionOptions> {
 
 /** Fetches the status and estimates how far the peer's clock is ahead. It assumes that the response is half a round trip old. */
 async function timedStatus(connection: Pick<Connection, 'status'>): Promise<Clock> {
-  // The first request also opens the connection, so its time is not measured.
+  // The first request also has to open the connection, so it is not timed.
   await connection.status()
   const begun = Date.now()
   const status = await connection.status()
@@ -39,7 +39,8 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
   const unreached = others.filter((one) => !one.connected && one.missed)
   const [neighbours, found] = await Promise.all([
     askEach(connect, root, near.slice(0, MAX_NEIGHBOURS), timedStatus),
-    // If a member responds to this host, it is running, and only the network path from the peer is broken.
+    // If a member responds to this host, the member is running, and only the network path from the peer to the member is
+    // broken.
     askEach(connect, root, unreached.slice(0, MAX_UNREACHED), (connection) => connection.status())
   ])
   return { own, neighbours, found, release }

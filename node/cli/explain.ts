@@ -1,6 +1,6 @@
 /**
- * Implements `explain` (SPEC C14). It shows why a peer is waiting or has failed, since when, which peers it waits for, and what
- * an operator can do.
+ * Implements `explain` (SPEC C14). It shows why a peer is waiting or has failed, how long this has lasted, which peers it is
+ * waiting for, and what an operator can do.
  */
 
 import { Refusal, toRefusal } from '../../src/errors.ts'
@@ -17,12 +17,12 @@ import { findNamed, LEAST_END, refuseFormer, similarPeer } from './named-peer.ts
 import { readRoot } from './options.ts'
 import { pausedText } from './status-text.ts'
 
-/** The maximum number of neighbours to ask when the peer given with `--peer` does not know the peer that the user asked about. */
+/** The maximum number of neighbours to query if the `--peer` peer has no record of the peer to be explained. */
 const MAX_ASKED = 8
 
 /**
- * Finds the named peer in the status of the peer given with `--peer`, or in the status of one of its neighbours. Returns the
- * matching status and the named peer's entry in it.
+ * Looks up the named peer in the status reported by the `--peer` peer or by one of its neighbours. Returns that status and the
+ * named peer's entry in it.
  */
 async function findStatus(
   connect: Connect,

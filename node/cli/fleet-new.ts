@@ -150,7 +150,8 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
 }
 
 export async function stopPracticeFleet(context: FleetContext): Promise<Answer> {
-  // A peer's process file is written before the context file lists the peer, so the process files are the complete list.
+  // Each peer's process file is written before the peer is added to the context file, so only the process files are sure to
+  // cover every peer.
   const records = (await readdir(context.pathOf(''))).filter((name) => name.endsWith('.process'))
   const names = records.map((name) => name.replace(/\.process$/, '')).sort()
   if (names.length === 0 && context.hosts.some(({ ssh }) => ssh !== undefined))

@@ -25,7 +25,10 @@ export interface FleetOptions extends ConnectionOptions, SigningOptions {
 
 export type StepOptions = { [Name in keyof FleetOptions]?: FleetOptions[Name] | undefined }
 
-/** The role whose keys each command takes from the context file. All other commands that sign a statement use the operator role. */
+/**
+ * Maps each command to the role whose keys it takes from the context file. All other commands that sign a statement use the
+ * operator role.
+ */
 const ROLES: Readonly<Record<string, SigningRole>> = {
   deploy: 'release',
   undo: 'release',
@@ -35,8 +38,8 @@ const ROLES: Readonly<Record<string, SigningRole>> = {
 }
 
 /**
- * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead. That option is
- * recognized by the fact that it has no environment variable.
+ * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead, and can be
+ * told apart because it has no environment variable.
  */
 const takesRoot = (command: Command): boolean =>
   command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
@@ -110,7 +113,8 @@ export class FleetSelection {
     const root = command.getOptionValue('root') as string | undefined
     if (!takesRoot(command) || root === undefined) return
     const found = this.#found
-    // Without a context file, the fleet is printed only on a terminal, so that the output stays the same for existing scripts.
+    // Without a context file, the line that identifies the fleet is printed only on a terminal, so that existing scripts see
+    // the same output as before.
     const isNamed = changesFleet(command) && (found !== undefined || this.#terminal.columns?.() !== undefined)
     if (found === undefined && !isNamed) return
     const { fleet } = await readTrust(root)
@@ -173,7 +177,7 @@ export class FleetSelection {
   }
 }
 
-/** Forces the fleet options of a command that runs as a step of another command. Environment variables cannot override them. */
+/** Sets the fleet options of a command that runs as a step of another command. Environment variables cannot override them. */
 export function imposeFleet(program: Command, options: StepOptions): void {
   program.hook('preSubcommand', (_, command) => {
     for (const one of [command, ...command.commands].filter(takesRoot))

@@ -12,7 +12,7 @@ export interface Entry {
   examples: Readonly<Record<string, string>>
   /** Maps each field of the `--json` output to its meaning. A name that ends in `?` marks an optional field. */
   answer: Readonly<Record<string, string>>
-  /** Another command whose options this command also accepts. docs/commands.md refers to it instead of repeating them. */
+  /** Another command whose options this command also accepts. docs/commands.md refers to that command instead of repeating the options. */
   like?: string
 }
 

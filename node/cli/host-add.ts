@@ -109,7 +109,8 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
 /** Installs upstart-peer on a host, issues its ticket, and records the host in the context file. */
 async function prepare(setup: HostSetup, candidate: Candidate): Promise<FleetHost> {
   const { remote, name, group, listed } = candidate
-  // A peer that has already run keeps its release, because changing the release needs the precautions of `host update`.
+  // If the peer has run before, its release is left unchanged, because changing it requires the precautions that `host update`
+  // takes.
   const isInstalled = candidate.state.hasStore ? false : await setup.install({ name }, remote, candidate.state)
   if (isInstalled) candidate.state = await setup.inspect(remote)
   const { state } = candidate
@@ -198,7 +199,8 @@ async function start(
     setup.say(host, restarts ? 'restarting the peer' : 'starting the peer')
     await remote.start()
   }
-  // Only restarted peers are awaited here. The servers of a new peer may need the remaining hosts to form a quorum.
+  // Wait here only for peers that were restarted. A new peer's servers may be unable to form a quorum until the remaining hosts
+  // are up.
   if (restarts) await setup.awaitPeer(host, !isForced)
   await remote.enableBackups()
 }

@@ -57,7 +57,7 @@ export async function replaceHost(
 
   // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
   const hasMoved = state.hasStore && (isSameHost || state.isEnabled || state.isActive)
-  // A host that was replaced while it was unreachable still has its key, and data that is out of date.
+  // A host that was replaced while it was unreachable still has the peer's key, but its data is out of date.
   if (hasMoved && !isSameHost && (await isElsewhere(old, state)))
     throw new Refusal('Usage', `${destination} has another copy of the peer ${old.name}`, {
       fix: `stop the peer on ${destination}, and move ${state.configuration!.data} aside on that host`
@@ -141,10 +141,11 @@ async function transfer(
     throw new Refusal('Usage', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
       fix: `use a backup of peer ${id}`
     })
-  // On a host that has only lost its disk, systemd keeps trying to start the peer.
+  // If the host has merely lost its disk, systemd is still trying to start the peer there.
   if (target.state.isEnabled) await target.remote.disable()
   const report = await target.remote.restore()
-  // The report lists lost writes. It is not shown after a final backup, which loses nothing.
+  // The report describes lost writes, so it is not shown if the backup was taken after the peer stopped. No writes are lost in
+  // that case.
   if (backup !== undefined) setup.steps.say(report.replaceAll(/^/gm, '  '))
   if (data !== undefined) await source.retireKey(data)
   else if (found instanceof Refusal)

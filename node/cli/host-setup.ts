@@ -31,7 +31,7 @@ export interface HostOptions extends FleetOptions {
 }
 
 const PORT = 4001
-/** A peer joins through any one of its bootstrap addresses, so a few are enough. */
+/** A peer needs only one working bootstrap address to join, so a few are enough. */
 const BOOTSTRAP_PEERS = 3
 const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch64: 'arm64' }
 
@@ -87,7 +87,7 @@ export class HostSetup {
     return found
   }
 
-  /** Returns the addresses of all peers of the fleet except the given peer. */
+  /** Returns the addresses of every peer in the fleet except the given one. */
   addressesWithout(peer?: string): string[] {
     const all = new Set([...(this.options.peer ?? []), ...this.context.addresses])
     return [...all].filter((address) => peerOfHost({ address }) !== peer)
@@ -186,7 +186,7 @@ export class HostSetup {
     if (findFleet(state) !== openTrust(bytes).fleet) await remote.writeFile(state.configuration!.root, bytes)
   }
 
-  /** Returns the newest ticket on a host that matches both its peer and this fleet. */
+  /** Returns the newest ticket on a host that was issued to the host's peer for this fleet. */
   async findTicket({ tickets, peer }: HostState) {
     const { fleet } = await readTrust(this.options.root)
     const own = tickets.flatMap((text) => {
@@ -232,7 +232,7 @@ export class HostSetup {
     return this.options.set?.find((setting) => setting.startsWith(`${name}=`))?.slice(name.length + 1)
   }
 
-  /** Returns the status of this host's own peer, or a refusal that explains why it does not respond. */
+  /** Returns the status of the peer on the given host, or a refusal that explains why the peer does not respond. */
   statusOf(host: FleetHost): Promise<Status | Refusal> {
     return this.steps.statusAt([host.address])
   }
@@ -304,7 +304,10 @@ function findFleet({ root }: HostState): string | undefined {
 
 export const remoteOf = ({ ssh }: FleetHost): RemoteHost => new RemoteHost(ssh!)
 
-/** Returns whether the peer still exists at its listed destination, on a machine other than the one that is being examined. */
+/**
+ * Returns whether the peer still exists at its listed destination and that destination is a different machine from the one
+ * being examined.
+ */
 export async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState): Promise<boolean> {
   const there = await remoteOf(listed).inspect().catch(toRefusal)
   return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId

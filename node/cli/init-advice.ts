@@ -1,4 +1,4 @@
-/** Adapts the advice of `init` to a fleet with a context file, where a single `deploy` replaces `check`, `pack` and `inject`. */
+/** Adapts the advice that `init` prints for fleets with a context file, where a single `deploy` replaces `check`, `pack` and `inject`. */
 import type { Answer } from './command-output.ts'
 
 const DEPLOYED = ['check', 'pack', 'inject'].map((name) => `upstart ${name} `)
@@ -8,8 +8,8 @@ export function adviseDeploy(answer: Answer): Answer {
   const isReplaced = (command: string): boolean => DEPLOYED.some((prefix) => command.startsWith(prefix))
   const last = next.findLastIndex(isReplaced)
   if (last < 0) return answer
-  // Commands that prepare the hosts come between `pack` and `inject`. `deploy` takes the position of `inject`, so that they
-  // still run first.
+  // The commands that prepare the hosts come between `pack` and `inject`. `deploy` takes the place of `inject`, so that those
+  // commands still run before the version is injected.
   const advised = next.with(last, `upstart deploy ${json['directory']}`).filter((command) => !isReplaced(command))
   return { ...answer, json: { ...json, next: advised }, next: advised }
 }

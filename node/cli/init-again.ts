@@ -79,7 +79,7 @@ function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): 
   })
 }
 
-/** Returns the classes of the rolled-back version that a later version has changed since the rollback. */
+/** Returns the classes in the rolled-back version that have been changed since the rollback. */
 function changedSince(upgrades: readonly Envelope<Manifest>[], { hash, content }: Envelope<Manifest>): string[] {
   const rollback = upgrades.findIndex((one) => one.content.replaces?.includes(hash) === true)
   const later = upgrades.slice(rollback + 1).flatMap((one) => one.content.classes.map(({ to }) => to))

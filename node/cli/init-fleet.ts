@@ -1,6 +1,6 @@
 /**
- * Inspects the fleet to which `upstart init` adds an existing service (SPEC C31): its versions so far, and the peer installed
- * on this host.
+ * Inspects the fleet before `upstart init` adds an existing service to it (SPEC C31). This covers the fleet's existing versions
+ * and the peer installed on this host.
  */
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'

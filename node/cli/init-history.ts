@@ -16,7 +16,7 @@ export interface Replacement {
   hashes: ReadonlySet<string>
   /** `failed` means that the version does not work on any known peer. */
   cause: 'aborted' | 'failed'
-  /** Whether the version failed to install on data that peers were adopting from a service. */
+  /** Whether the version failed to install while peers were adopting a service's data. */
   isAdopted: boolean
 }
 
@@ -37,9 +37,9 @@ type Known = Pick<Status, 'log' | 'health' | 'peers'>
 const NONE: Replacement = { hashes: new Set(), cause: 'aborted', isAdopted: false }
 
 /**
- * Determines which versions the new version has to replace (SPEC R1). It has to replace the first aborted version that has not
- * been replaced yet, and all successors of that version. If no aborted version remains and the newest version works on no peer,
- * the newest version is replaced. Otherwise, the peers on which it failed could never upgrade beyond it.
+ * Determines which versions the new version has to replace (SPEC R1). These are the first aborted version that has not been
+ * replaced yet, and all of its successors. If there is no such version and the newest version does not work on any peer, the
+ * newest version is replaced, because the peers on which it failed could otherwise never upgrade beyond it.
  */
 export function replacementFor(status: Known): Replacement {
   const { log } = status
@@ -58,8 +58,8 @@ function summarizeHealth({ health = [], peers }: Known, version: number) {
   const objects = peers.flatMap((one) => Object.values(one.objects))
   const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
   /**
-   * A peer without state can skip to the newest version. A peer with state has to install every version that is not replaced,
-   * so a failure blocks it.
+   * A peer without state can skip to the newest version. A peer with state has to install every version that has not been
+   * replaced, so one failed version blocks that peer.
    */
   const isBarred = objects.some((one) => one.version > 0 && one.failed.some((failure) => failure.version === version))
   return {

@@ -75,7 +75,7 @@ async function readServer({ upgrade, version, steps }: RunningClass, service: st
       fix: `copy the sources of version ${version} there`
     })
   const places = placesOf(upgrade.schedule.when)
-  // Cluster members upgrade one at a time, even though their first installation had no such limit.
+  // Cluster members are upgraded one at a time, even though the first version was installed without that limit.
   const hosts = places.kind === 'where' ? { labels: places.labels, areGroups: true } : undefined
   return { upgrade, recipe, hosts, steps, source }
 }

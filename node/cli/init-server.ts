@@ -85,8 +85,8 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
 }
 
 /**
- * Prompts for the values that neither the options nor the detected facts provide.
- * @throws Refusal without a terminal. It lists the missing options with suggested values.
+ * Prompts for the values that were neither given as options nor detected.
+ * @throws Refusal if there is no terminal. The refusal lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, facts: ServiceFacts, terminal: Terminal) {
   const { ask, missing } = createPrompt(terminal)
@@ -178,14 +178,17 @@ const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
 /** Matches shell operators, which indicate that a command does more than start one program. */
 const OPERATORS = /[;|&<>()`\n]/
 
-/** Rewrites the command to use the paths that apply under a peer, and to export the variables whose values are stored in the bundle. */
+/**
+ * Rewrites the command to use the paths that the server has when a peer runs it, and to export the variables whose values are
+ * stored in the bundle.
+ */
 function placeCommand(service: RunningService): ServerCommand {
   const { command, directory, environment } = service
   const moved = placed(
     service,
     command.startsWith(`${directory}/`) ? `./${command.slice(directory.length + 1)}` : command
   )
-  // A peer assigns PORT to a program but not to a server, so a server keeps its original value.
+  // A peer sets PORT for programs but not for servers, so a server keeps its original PORT value.
   const port = Object.entries(environment).filter(([name]) => name === 'PORT')
   const variables = [...variablesOf(service).bundled, ...port].map(
     ([name, value]) => `${name}=${quoted(placed(service, value))}`

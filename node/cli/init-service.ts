@@ -132,8 +132,8 @@ export function createPrompt(terminal: Terminal) {
 const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; pass --writes ${NOTHING} only if it has no data`
 
 /**
- * Prompts for the values that neither the options nor the detected facts provide.
- * @throws Refusal without a terminal. It lists the missing options with suggested values.
+ * Prompts for the values that were neither given as options nor detected.
+ * @throws Refusal if there is no terminal. The refusal lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Known, terminal: Terminal) {
   const { ask, missing } = createPrompt(terminal)

@@ -57,7 +57,7 @@ export async function undoSources(
 
 /**
  * Returns the module path of one of the version's simulation objects. If the version has none, this generates a stub that
- * forwards every call, for the author to adapt.
+ * forwards every call. The author can then adapt the stub.
  */
 async function provideSimulation(
   { service, version, path }: Undone,

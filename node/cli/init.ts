@@ -397,7 +397,7 @@ async function writeFirst(
   })
 }
 
-/** Returns the commands that pack and inject a version. They include creating a root only if no fleet is known. */
+/** Returns the commands that pack and inject a version. If no fleet is known, they also create a root. */
 function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
   const installed = root === undefined ? findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
@@ -472,7 +472,8 @@ async function writeService(
   { service, sources, notes: known, setup }: DescribedServer,
   commands: readonly string[]
 ): Promise<Answer> {
-  // The data names depend on the files next to the code, so they are determined before anything is written.
+  // The names of the data paths depend on which files are next to the code, so the names are determined before anything is
+  // written.
   const [data, { host }] = [dataOf(service), variablesOf(service)]
   const files = await writeSources(directory, sources)
   const hasFiles = service.hasFiles || service.program !== undefined
@@ -516,7 +517,7 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables, d
   return [`install -D -m 600 ${owner}${relative('.', draft)} ${file}`]
 }
 
-/** @throws Refusal if the options conflict, because some of them would otherwise be ignored silently. */
+/** @throws Refusal if the options conflict. Without this check, some of them would be silently ignored. */
 function checkOneTask(options: InitOptions): void {
   const tasks = (['server', 'client', 'again', 'undo', 'repack'] as const).filter((name) => options[name] !== undefined)
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)

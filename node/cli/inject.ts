@@ -54,7 +54,7 @@ function checkOffline(check: () => unknown): void {
   if (result instanceof Refusal && result.code !== 'UnknownKey' && result.code !== 'Expired') throw result
 }
 
-/** Warns about peers that have no group in a fleet that uses groups, because a rolling schedule will block those peers (SPEC S20). */
+/** If the fleet uses groups, warns about peers that have no group, because a rolling schedule will block those peers (SPEC S20). */
 function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): string[] {
   const isRolling = classes.some(({ schedule }) => schedule.constraints.some(({ kind }) => kind === 'rolling'))
   if (!isRolling || rosters.length === 0) return []

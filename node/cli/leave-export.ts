@@ -63,7 +63,7 @@ export async function leaveWithExport(
   const ports = (className: string, version: number) => findPort((known ?? held).proxies, className, version)
   const exporting = new Export({ data, to, ports, say })
   const { draft } = exporting
-  // Ctrl-C removes the draft only during this first copy, while the peer is still serving.
+  // Ctrl-C removes the unfinished export only during this first copy, which runs while the peer is still serving.
   const copyAhead = () => withUnfinishedFile(draft.path, () => exporting.copyAhead())
   let fleetNotes: string[] = []
   try {
@@ -74,7 +74,7 @@ export async function leaveWithExport(
       await copyAhead()
       if (!held.isLeaving) {
         const { text } = await sendLeave(connect, options, held.peer)
-        // The last line describes a plain `leave`, and does not apply to an export.
+        // The last line of the output describes a plain `leave` and does not apply to an export, so it is dropped.
         say(text.split('\n').slice(0, -1).join('\n'))
       }
       say('waiting until the peer has left')
@@ -177,7 +177,10 @@ async function leaveStopped(
   return sent instanceof Refusal ? untold(sent.problem) : []
 }
 
-/** Asks the fleet about the peer. Returns undefined without `--peer`, which is possible if the peer has already been told to leave. */
+/**
+ * Asks the fleet about the peer. Returns undefined if `--peer` was not given, which is allowed if the peer has already been
+ * told to leave.
+ */
 async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Known | undefined> {
   if (options.peer === undefined) return undefined
   const { status, own } = await fetchStatuses(connect, options, peer)
@@ -185,7 +188,7 @@ async function askFleet(connect: Connect, options: LeaveOptions, { peer }: HeldD
   return { proxies: own?.proxies ?? [], others }
 }
 
-/** Fetches the status of the peer given with `--peer`, and the status that the leaving peer reports itself (`own`). */
+/** Fetches the status of the peer given with `--peer`, and the leaving peer's own status (`own`). */
 async function fetchStatuses(connect: Connect, options: LeaveOptions, peer: string) {
   const status = await fetchStatus(connect, options)
   if (status.peer === peer) return { status, own: status }

@@ -7,7 +7,7 @@ import { type Connect, fetchStatus } from './connection.ts'
 import { findPeer } from './named-peer.ts'
 import { makeStatement, type StatementOptions } from './statement.ts'
 
-/** Checks that the peer can leave. Returns the roster that lists it together with other members, if there is one. */
+/** Checks that the peer can leave. If a roster lists the peer along with other members, returns that roster. */
 function leavingIn(status: Status, peer: string): Status['rosters'][number] | undefined {
   const known = status.peers.find((one) => one.peer === peer)
   if (known === undefined)

@@ -15,7 +15,7 @@ export interface LogsOptions {
   json?: boolean
 }
 
-/** Formats one log entry. Continuation lines are indented, so that an object's output cannot imitate entries of the peer. */
+/** Formats one log entry. Continuation lines are indented, so that an object's output cannot pass for the peer's own log entries. */
 export function lineText({ at, by, text, fields = {} }: OutputLine): string {
   const { stack, stream: _, link: __, ...others } = fields
   const named = Object.entries(others).map(([name, value]) => `${name}=${String(value)}`)

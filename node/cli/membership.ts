@@ -161,7 +161,7 @@ interface Issue {
   trust: Trust
   /** The current time, in milliseconds since the Unix epoch. */
   now: number
-  /** The highest ticket number that was issued to the peer or revoked. The new ticket has to exceed it. */
+  /** The highest ticket number that has been issued or revoked for this peer. The new ticket's number has to be higher. */
   above: number
   notes: string[]
 }
@@ -212,8 +212,8 @@ async function revoke(connect: Connect, name: string, options: StatementOptions)
     const peer = statSync(name, { throwIfNoEntry: false })?.isFile()
       ? await readPeerId(name)
       : await findPeer(name, status)
-    // Ticket numbers are timestamps. The issuing host's clock may have been ahead, so the newest known number is covered
-    // explicitly.
+    // Ticket numbers are timestamps, and the issuing host's clock may have been ahead. The revocation therefore explicitly
+    // covers the newest known number.
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }
   })

@@ -1,4 +1,4 @@
-/** Resolves the ways in which a user can specify a peer (SPEC C40): by name, by a suffix of its ID, or by its full ID. */
+/** Looks up a peer that a user has specified by name, by a suffix of its ID, or by its full ID (SPEC C40). */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { isGone, nameOf } from '../operator/peer-status.ts'
@@ -28,7 +28,8 @@ export function findNamed<One extends Identified>(
     end === undefined
       ? peers.filter((one) => one.name === name || (name!.length >= LEAST_END && one.peer.endsWith(name!)))
       : peers.filter((one) => end.length >= LEAST_END && one.peer.endsWith(end) && (name === '' || one.name === name))
-  // Peers that are still in the fleet take precedence, because a reinstalled host has its old name and a new ID.
+  // Peers that are still in the fleet take precedence, because a reinstalled host keeps its name but gets a new ID, so the name
+  // may match two peers.
   const present = found.filter((one) => !isGone(one))
   const [first, another] = present.length > 0 ? present : found
   if (another === undefined) return first

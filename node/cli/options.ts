@@ -1,4 +1,4 @@
-/** Options that several commands share (SPEC C3, C4, C22), and helpers that read the files, keys and times that they refer to. */
+/** Options that several commands share (SPEC C3, C4, C22), and helpers for reading the files, keys and times that those options specify. */
 
 import { spawnSync } from 'node:child_process'
 import { open, readFile } from 'node:fs/promises'
@@ -211,7 +211,7 @@ export const waitOption = (usual = '30m', description = 'maximum time to wait'):
 export const intervalOption = (description = 'polling interval'): Option =>
   durationOption('--interval <time>', description, '1s')
 
-/** Returns the refusal for two options that exclude each other. */
+/** Returns the refusal for two mutually exclusive options. */
 export const conflict = (problem: string): Refusal => new Refusal('Usage', problem, { fix: 'pass only one of them' })
 
 export const hasOption = (command: Command | undefined, long: string): boolean =>

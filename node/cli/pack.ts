@@ -88,7 +88,7 @@ async function checkInvisibility(
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
 
-/** The report lists this many of a bundle's largest files. For each file, it lists the same number of its largest packages. */
+/** The number of largest files that the report lists for a bundle, and also the number of largest packages that it lists for each file. */
 const SHOWN_FILES = 5
 const SHOWN_PACKAGES = 5
 

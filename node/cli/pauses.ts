@@ -144,7 +144,7 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
   throw new Refusal('Usage', `${what}; to lift the active pauses, run: ${all}`)
 }
 
-/** A new pause counts as a duplicate if it would extend an existing pause by at most this fraction of its own duration. */
+/** A new pause counts as a duplicate if it would outlast an existing pause by no more than this fraction of the new pause's duration. */
 const SAME_END = 0.1
 
 /**
@@ -165,7 +165,7 @@ async function findDuplicate(
   const same = pauses.filter(
     (one) =>
       one.target === target &&
-      // A hold does not duplicate a pause, because `resume` lifts only the pause.
+      // A hold and a pause are never duplicates of each other, because `resume` lifts only the pause.
       isHold(one) === isHold({ of, note: own ?? said }) &&
       (one.of === null ? '' : scopeText(one.of)) === scope &&
       `${[...one.keys].sort()}` === `${keys}`

@@ -37,7 +37,7 @@ export interface RunningClass {
   upgrade: ClassUpgrade
   version: number
   path: string
-  /** The steps that lead from each older version that peers may be running. They apply if this version is being replaced. */
+  /** The upgrade steps from each older version that peers may be running. They are used if this version is being replaced. */
   steps: readonly Step[]
 }
 
@@ -141,7 +141,7 @@ interface ShippedModule {
 }
 
 /**
- * Returns the import path by which a later version can use a module of this version. It prefers the author's source, and
+ * Returns the path from which a later version can import one of this version's modules. It prefers the author's source, and
  * otherwise extracts the packed code into `shipped`.
  */
 export async function moduleFor(

@@ -1,8 +1,8 @@
 /**
  * Implements `renew` (SPEC A21), which signs new tickets for all current members and delivers them.
  *
- * A renewed ticket has the number of the old ticket plus one. Ticket numbers start as timestamps, and a revocation covers all
- * numbers up to the time of the revocation. A revocation of the old ticket therefore also covers the renewed ticket. This holds
+ * A renewed ticket's number is the old ticket's number plus one. The first ticket's number is a timestamp, and a revocation
+ * covers all numbers up to the time at which it was made. Revoking the old ticket therefore also revokes the renewed ticket,
  * even if the revocation is known only to peers that this command cannot reach.
  */
 import { Refusal, toRefusal } from '../../src/errors.ts'
@@ -33,8 +33,8 @@ export interface RenewOptions extends FleetOptions {
 /** How long to wait for a peer to pick up a ticket that was delivered over ssh. A peer rereads its ticket file every 30 seconds. */
 const CONFIRMATION_MS = 60_000
 /**
- * If the operator's own ticket has expired, the command queries the peers with a temporary in-memory copy of the ticket. The
- * copy is valid for this long.
+ * If the operator's own ticket has expired, the command queries the peers with a re-signed copy that is kept only in memory.
+ * The copy is valid for this long.
  */
 const GRACE_MS = 600_000
 const MAX_FORWARDERS = 3
@@ -279,7 +279,7 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     for (const one of renewal.skipped) steps.say(`will not renew ${nameOf(one)}: ${one.reason}`)
     steps.say(`will renew until ${until.slice(0, 19)}Z: ${planned.join(', ')}`)
     if (options.dryRun !== true) {
-      // Operators are renewed first, so that insufficient keys are detected before any ticket is delivered.
+      // Operator tickets are renewed first, so that a shortage of signing keys is detected before any ticket is delivered.
       for (const [path, old] of operators) await renewal.renewOperator(path, old)
       await forEachConcurrently(members, (member) => renewal.renewMember(member))
     }

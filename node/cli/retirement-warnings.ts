@@ -30,8 +30,8 @@ export function neededBy(target: string, status: Status): string | undefined {
 }
 
 /**
- * Returns the notes for a retirement that is not refused. They list the versions that are retired, and who may still depend on
- * those versions.
+ * Returns the notes to print when a retirement goes ahead. They list the versions being retired, and anything that may still
+ * depend on those versions.
  */
 export function retirementNotes(target: string, status: Status): string[] {
   const entry = status.log.find((one) => one.hash === target)
@@ -45,7 +45,10 @@ export function retirementNotes(target: string, status: Status): string[] {
   ]
 }
 
-/** Returns one line that says whether the newest past version can be retired and why, or undefined if there is nothing to recommend. */
+/**
+ * Returns one line that says whether the most recent past version can be retired and why, or undefined if there is nothing to
+ * recommend.
+ */
 export function retirementText(status: Status): string | undefined {
   const { log, at, upMs, concerns = [] } = status
   // Retirement is not suggested while the current version has problems.

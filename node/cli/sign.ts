@@ -57,7 +57,7 @@ function countSignatures(trust: Trust | null, kind: DocumentKind, bytes: Uint8Ar
   return { kind, hash: envelope.hash, present: envelope.keys.length, threshold: found?.threshold ?? null }
 }
 
-/** Returns the first of the roles that every key which has signed the document belongs to. */
+/** Returns the first role that includes every key that has signed the document. */
 const findSigningRole = (trust: Trust, roles: readonly RoleName[], envelope: Envelope<{ fleet: string }>) =>
   roles.find((role) => !(attempt(() => trust.signatures(role, envelope)) instanceof Refusal))
 

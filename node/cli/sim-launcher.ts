@@ -45,7 +45,7 @@ export function mappableMib(): number {
   return existsSync(setting) ? Math.floor((0.9 * Number(readFileSync(setting, 'utf8'))) / 4) : Number.POSITIVE_INFINITY
 }
 
-/** A million peers need a larger heap than the default. A size in NODE_OPTIONS takes precedence. */
+/** Simulating a million peers needs a larger heap than the default. A heap size set in NODE_OPTIONS takes precedence. */
 function largestHeap(): string[] {
   const wantedMib = Math.min(Math.floor((totalmem() * HEAP_SHARE) / MIB), mappableMib())
   const granted = getHeapStatistics().heap_size_limit / MIB

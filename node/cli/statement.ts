@@ -48,7 +48,7 @@ export interface Making {
   readonly keys: readonly string[]
   /** The current time, in milliseconds since the Unix epoch. */
   readonly now: number
-  /** Adds a note for the operator to the output. The statement is still made. */
+  /** Adds a note for the operator to the output. This does not prevent the statement from being created. */
   note(text: string): void
   /** Adds a clause to the output that describes a consequence of the statement. */
   follows(text: string): void
@@ -75,7 +75,7 @@ export function statementAdder(program: Command, terminal: Terminal, connect: Co
 }
 
 const STATEMENT = 'Statement:'
-/** The default duration of pauses and holds. All other statements stay in effect after they expire (SPEC T7). */
+/** The default durations of pauses and holds. Other statements stay in effect even after their expiry time (SPEC T7). */
 const PAUSE_DURATIONS: Readonly<Record<string, string>> = { pause: '7d', hold: '366d' }
 
 export function statementCommand(program: Command, name: string, description: string): Command {
@@ -165,7 +165,8 @@ export async function makeStatement(
     }
     const said = await content(ask, making)
     if ('settled' in said) return said.settled
-    // A statement that is written to a file may be sent much later, so its current effect is not checked.
+    // A statement that is written to a file may be sent much later, so there is no point in checking what effect it would have
+    // now.
     const settled =
       connection === null || options.out !== undefined
         ? undefined

@@ -43,7 +43,7 @@ function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): str
   const objects = Object.entries(peer.objects).sort(([a], [b]) => a.localeCompare(b))
   if (objects.length === 0) return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', '']]
   return objects.map(([object, { version, lowest, highest, phase, target, reason, failed, serving }]) => {
-    // Failures at versions that the object has passed or skipped no longer matter.
+    // Failures no longer matter once the object has moved past or skipped the failed version.
     const last = failed.filter((one) => one.version > version).at(-1)
     const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
     // State is copied and converted while the object is still serving. In a group, the copying starts while the peer is waiting
@@ -214,7 +214,7 @@ function relayLines({ peers, relayed }: Status): string[] {
   const lines = [...Map.groupBy(members, ({ via }) => via!)].map(
     ([relay, reached]) => `reaches ${formatSome(reached.map(nameOf), MAX_RELAYED)} through relay ${shortPeer(relay)}`
   )
-  // A reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
+  // A relay reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
   if (relayed == null || relayed.circuits.length === 0) return lines
   const connections = formatCount(relayed.circuits.length, 'connection')
   return [...lines, `relays ${connections} between other peers, ${mebibytes(relayed.bytes)} since it started`]

@@ -39,8 +39,8 @@ async function status(connect: Connect, terminal: Terminal, options: StatusOptio
 }
 
 /**
- * Polls until interrupted. On a terminal it redraws the screen. In a pipe it appends each status, as one line with `--json`.
- * After the first response, an unreachable peer is tolerated, because it may only be restarting.
+ * Polls until interrupted. On a terminal, it redraws the screen. If the output is a pipe, it appends each status, which takes
+ * one line with `--json`. After the first response, an unreachable peer is tolerated, because it may just be restarting.
  */
 async function watch(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<never> {
   const rootBytes = await readRoot(options.root)

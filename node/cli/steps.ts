@@ -43,7 +43,10 @@ export class Steps {
     printMessage(this.terminal, text)
   }
 
-  /** Shows progress on one line of a terminal. In a log, it prints a new line only if something other than a countdown has changed. */
+  /**
+   * Shows progress on a single line of the terminal. If the output is not a terminal, it prints a new line only when something
+   * other than a countdown has changed.
+   */
   report(text: string, share?: number): void {
     if (this.terminal.columns?.() !== undefined) return this.terminal.progress?.(text, share)
     const state = `${text.replaceAll(/\d+/g, '')} ${share}`

@@ -78,7 +78,10 @@ async function listAffectedObjects(target: string, status: AskStatus) {
 
 type Shown = Awaited<ReturnType<typeof listAffectedObjects>>
 
-/** A peer that waits for `any` of several conditions does not report which conditions they are, so it is counted too. */
+/**
+ * A peer that is waiting for `any` of several conditions does not report what they are. One of them may be an approval, so the
+ * peer is counted too.
+ */
 const waitsForApproval =
   (version: number) =>
   ({ why, target }: Shown['objects'][number]): boolean =>

@@ -45,7 +45,7 @@ interface Reading {
   canaries: CanaryStatus[]
   /** Why a guard has halted the version, or null if it is not halted. */
   halt: HaltStatus | null
-  /** Whether a process of this version has exited recently. It may then be serving only until its next crash. */
+  /** Whether a process of this version has exited recently. If so, the version may be serving now but about to crash again. */
   hasRestarted: boolean
 }
 
@@ -58,7 +58,7 @@ type Progress = Omit<Reading, 'canaries' | 'halt' | 'hasRestarted'>
  */
 const SETTLED_MS = 15_000
 
-/** The kinds of wait that only an operator can end. */
+/** The kinds of waits that only an operator can end. */
 const OPERATOR_WAITS = new Set([
   ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label', 'allow'],
   ...['hook', 'unfinished', 'downgrade']
@@ -105,7 +105,8 @@ function determineOutcome(status: Status, name: string): Progress {
     return { ...reading, outcome: 'aborted', text }
   }
   const progress = measureProgress(status, logged)
-  // If an earlier version was aborted too late, every peer may already run this version. The outcome is then `done`.
+  // If an earlier version was aborted too late to stop the roll-out, every peer may already run this version. The outcome is
+  // then `done`.
   if (end === undefined || (end.version !== version && progress.outcome === 'done')) return { ...reading, ...progress }
   const text = `version ${end.version} is aborted; to continue, inject a version that replaces it: upstart init --running`
   return { ...reading, outcome: 'aborted', text }
@@ -125,7 +126,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     .filter(({ object, record }) => objects.has(object) && !isPlacedElsewhere(record))
   const behind = hosting.filter(({ record }) => !hasUpgraded(record, version))
   const of = new Set(hosting.map((one) => one.peer)).size + unaware.length
-  // The last record of a host that is down still says that the host is serving.
+  // When a host goes down, its last record still says that it is serving.
   const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
   const done = of - new Set(notRunning.map((one) => one.peer)).size - unaware.length
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
@@ -167,7 +168,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
   const state = `${share}; ${describeObject(waiting)} ${describeState(waiting)}${fix}`
   if (isStuck) return answer('waits for you', state)
-  // If no guard covers this fault, the roll-out continues, but it cannot succeed.
+  // If no guard covers this fault, the roll-out will continue even though it cannot succeed.
   const fault = status.concerns?.find((one) => one.kind === 'version' && one.version === version)
   if (fault !== undefined) return answer('waits for you', `${share}, but ${concernText(fault)}`)
   const harm = harmToClients(status, hosting)

@@ -44,7 +44,8 @@ export function readFile(path: string): ConfigurationFile {
   for (const { key, value } of contents?.items ?? [])
     if (isNode(value) && TEXT_FIELDS.has(String(key))) keepAsWritten(value)
   const placeOf = (names: readonly PropertyKey[]): string => {
-    // A setting is located at its key. A list element has no key, so it is located at its value.
+    // Errors in a setting are reported at the position of its key. A list element has no key, so the position of its value is
+    // used.
     const parent = names.length > 1 ? document.getIn(names.slice(0, -1), true) : contents
     const pair = isMap(parent) ? parent.items.find(({ key }) => String(key) === String(names.at(-1))) : undefined
     const node = pair?.key ?? document.getIn(names, true)
@@ -66,10 +67,7 @@ function keepAsWritten(node: Node): void {
   })
 }
 
-/**
- * Reads the file as text, and replaces invalid bytes. If there were invalid bytes, `undecoded` is the error to throw should
- * those bytes turn out to matter.
- */
+/** Reads the file as text, replacing any invalid bytes. If there were any, `undecoded` is the error to throw if they turn out to matter. */
 function readText(path: string): { text: string; undecoded?: Refusal } {
   let bytes: Buffer
   try {
@@ -104,8 +102,8 @@ export function written(configuration: Configuration, sources: Sources): string 
 
 /**
  * Formats only the settings that were given explicitly: the configuration file with its comments, updated with the values of
- * flags and variables. Defaults are omitted, because other releases may have different defaults, and they reject settings that
- * they do not know.
+ * flags and variables. Defaults are omitted, because another release may have different defaults, and would reject any setting
+ * that it does not know.
  * @param isJson Whether to write JSON, which drops the comments.
  */
 export function givenAsFile(

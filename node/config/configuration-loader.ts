@@ -57,7 +57,7 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   if (values['help'] === true) return { action: 'help' }
   if (values['version'] === true) return { action: 'version' }
   const path = values['config'] ?? (environment[CONFIG_VARIABLE] || undefined)
-  // The YAML library is loaded only if there is a file, because startup time is downtime.
+  // The YAML library is loaded only if there is a file, because a slower startup means more downtime on every restart.
   const file = path === undefined ? null : (await import('./configuration-file.ts')).readFile(String(path))
   const given = new Map([
     ...fromSharedVariables(environment),

@@ -1,7 +1,7 @@
 /**
  * Cleans up the values of environment variables (SPEC J1). When a container runtime or supervisor reads an environment file, it
- * may keep quotes that a shell would remove, or the carriage return of a Windows line ending. In the path of the data
- * directory, such characters would silently create a new peer.
+ * may keep quotes that a shell would remove, or the carriage return of a Windows line ending. If such characters ended up in
+ * the data directory's path, the peer would silently start in a new directory with a new identity.
  */
 import { existsSync } from 'node:fs'
 

@@ -44,9 +44,9 @@ export interface SettingProblemsInit {
 const FILE = 'problems.json'
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
-/** A problem is logged at these ages, and then once an hour. */
+/** A problem is logged when it reaches each of these ages, and once an hour after that. */
 const AGAIN_MS = [0, MINUTE_MS, 10 * MINUTE_MS]
-/** A problem that recurs within this time keeps its age, so that an intermittent problem does not flood the log. */
+/** A problem that recurs within this time is not treated as new, so that an intermittent problem does not flood the log. */
 const FORGET_MS = HOUR_MS
 
 interface Known {
@@ -54,7 +54,7 @@ interface Known {
   foundAt: number
   /** How many times the problem has been logged. */
   logged: number
-  /** Whether the problem has been logged, and its resolution has not been logged since. */
+  /** Whether the problem has been logged and has not been logged as resolved since. */
   isReported: boolean
   goneAt: number | null
 }
@@ -130,7 +130,7 @@ function write(directory: string, problems: readonly SettingProblem[], log: Logg
     if (problems.length === 0) return removeFile(file)
     writeAtomically(file, `${JSON.stringify({ problems }, null, 2)}\n`, { mode: 0o600, isDurable: false })
   } catch (error) {
-    // Only `doctor` reads this file, so a full disk must not stop the peer.
+    // Only `doctor` reads this file, so failing to write it, for example on a full disk, must not stop the peer.
     log.warn({ reason: obstacle(error) }, `${file} cannot be written; "upstart doctor --data" may be outdated`)
   }
 }

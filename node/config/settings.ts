@@ -31,7 +31,7 @@ export interface FieldHelp {
   otherwise?: string
   /** The name of the flag. @default the field name in kebab case, without its unit suffix */
   flag?: string
-  /** The variable from which `upstart` reads the same value. It is used only if no other source sets the value. */
+  /** The environment variable that `upstart` uses for the same value. The peer uses it only if no other source sets the value. */
   shared?: string
 }
 

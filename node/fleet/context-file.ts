@@ -88,7 +88,10 @@ export class FleetContext {
     return this.#locate(this.#fields.root)
   }
 
-  /** The operator's ticket and identity, if both files exist. Each operator has their own, so they are missing in a fresh checkout. */
+  /**
+   * The operator's ticket and identity, if both files exist. These files are personal to each operator, so a fresh checkout
+   * does not have them.
+   */
   get credentials(): { ticket?: string; identity?: string } {
     const { ticket, identity } = this.#fields
     if (ticket === undefined || identity === undefined) return {}

@@ -152,7 +152,7 @@ async function installLocked(manifest: PackageManifest, architecture: Architectu
   return { modules, node }
 }
 
-/** Sorts the entries and fixes their times, owners and permissions, which makes the archive reproducible. */
+/** Sorts the entries and normalizes their times, owners and permissions, which makes the archive reproducible. */
 async function writeArchive(directory: string, out: string): Promise<void> {
   const archive = pack()
   const add = async (): Promise<void> => {

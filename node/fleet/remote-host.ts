@@ -131,7 +131,7 @@ export class RemoteHost {
     await this.ssh.run(`writing ${path}`, script.join('\n'), content)
   }
 
-  /** Installs a release next to the running release. @returns The name of the release, and whether the host lacks the sandbox. */
+  /** Installs a release alongside the one that is running. @returns The name of the release, and whether the host lacks the sandbox. */
   async install(archive: string, checksum: string): Promise<{ release: string; isUnconfined: boolean }> {
     await this.writeFile(INSTALLER, await readFile(join(PACKAGE_DIRECTORY, 'scripts/deploy/install')))
     const line = `${checksum}  upstart-peer.tar.gz`
@@ -190,7 +190,10 @@ export class RemoteHost {
     await this.ssh.run('stopping the peer', script)
   }
 
-  /** Lets a peer that has left the fleet rejoin it. @returns The reason if that is refused, for example because the peer never left. */
+  /**
+   * Lets a peer that has left the fleet rejoin it.
+   * @returns The reason for the refusal, if there is one. For example, the peer may never have left.
+   */
   async returnToFleet(data: string): Promise<string | undefined> {
     const script = `${quoteWords(['upstart', 'return', '--data', data])} 2>&1 >/dev/null || [ $? -eq 2 ]`
     return (await this.ssh.run('returning the peer to the fleet', script)).trim() || undefined
@@ -223,7 +226,7 @@ export class RemoteHost {
     const receiving = this.ssh.run('receiving the backup', script.join('\n'), source.output)
     let isSourceStopped = false
     const stopSource = (): void => {
-      // If the source failed first, its failure caused the receiver to fail, so report the source's error instead.
+      // If the source failed first, the receiver's failure is only a consequence, so report the source's error instead.
       isSourceStopped = !source.output.readableEnded
       source.stop()
     }

@@ -103,7 +103,7 @@ export class TicketSurvey {
 
   /** Queries all reachable peers. @throws Refusal if no peer responds. */
   async run(): Promise<void> {
-    // A peer whose given address fails may be reachable at an address that another peer reports later.
+    // A peer that cannot be reached at the given address may be reachable at an address that another peer reports later.
     const tried = new Map<string, number>()
     const isDue = ({ peer, addresses, contact, departed }: SurveyedPeer): boolean =>
       typeof contact !== 'string' && departed === undefined && addresses.size > (tried.get(peer) ?? 0)
@@ -187,7 +187,7 @@ export class TicketSurvey {
     for (const { peer, upTo } of revoked) this.#revoked.set(peer, Math.max(upTo, this.revokedUpTo(peer)))
   }
 
-  /** Adds the members listed in rosters. This finds members whose tickets have expired, because no peer keeps a record of them. */
+  /** Adds the members listed in rosters. This is how members with expired tickets are found, since no peer keeps a record of them. */
   #applyRosters(): void {
     const members = new Set<string>()
     for (const { members: listed, excluded = [] } of this.#rosters.values())

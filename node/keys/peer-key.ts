@@ -22,8 +22,8 @@ export interface PeerKey {
 
 /** Creates a peer key from a seed, which is random by default. */
 export async function createPeerKey(seed: Uint8Array = randomBytes(SEED_BYTES)): Promise<PeerKey> {
-  // The public key is computed natively here. libp2p would compute it in JavaScript, which takes a tenth of a peer's startup
-  // time.
+  // The public key is computed with native code here. libp2p would compute it in JavaScript, which would account for a tenth of
+  // a peer's startup time.
   const halves = Buffer.concat([seed, rawPublicKey(privateKeyFromSeed(seed))])
   const privateKey = privateKeyFromRaw(halves) as Ed25519PrivateKey
   return { peer: peerIdFromPrivateKey(privateKey).toString(), seed, privateKey }

@@ -1,7 +1,6 @@
 /**
- * Collects the concerns, the list of everything that needs an operator's attention, with the most severe first (SPEC C42). The
- * CLI, the dashboard and the alert rules all use this list. It is sorted by grade (`bad`, `poor`, `asks`), and then by the order of
- * `KINDS`.
+ * Collects the concerns: everything that needs an operator's attention, most severe first (SPEC C42). The CLI, the dashboard
+ * and the alert rules all use this list. It is sorted by grade (`bad`, `poor`, `asks`), and then by position in `KINDS`.
  */
 import { formatCount } from '../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../src/overlay/gossip/roots.ts'
@@ -138,7 +137,7 @@ function findRootConcerns({ root, at, log }: Known): Found[] {
 
 /** Turns host problems into concerns. A problem that makes an object fail is graded `bad`, and its concern mentions the failure. */
 function findHostConcerns(status: Known, problems: readonly HostProblem[]): Found[] {
-  // Merge identical problems, because one cause can affect every host, such as a wrong address in a shared configuration.
+  // Merge identical problems, because a single cause, such as a wrong address in a shared configuration, can affect every host.
   const alike = Map.groupBy(problems, ({ concern, grade, text, isLocal }) => `${concern} ${grade} ${isLocal} ${text}`)
   return [...alike.values()].map((some) => {
     const { concern: kind, grade, text, cause, fix, object, affectsClients, isLocal } = some[0]!

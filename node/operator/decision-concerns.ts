@@ -18,7 +18,7 @@ interface Wait extends ObjectRecord {
   kind: string | undefined
 }
 
-/** If any member could grant a permit, then within this time the permit request lists the members that it is waiting for. */
+/** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
 
 export const findDecisions = (status: Known): Found[] => [...findPendingDecisions(status), ...findServerWaits(status)]
@@ -32,7 +32,7 @@ const waitsIn = ({ peers }: Known): Wait[] =>
 
 const countPeers = (waits: readonly Wait[]): string => formatCount(new Set(waits.map(({ peer }) => peer)).size, 'peer')
 
-/** Returns true if only an operator can end the object's wait. Such a wait ends neither with time nor through an action of another peer. */
+/** Returns true if only an operator can end the object's wait, meaning that neither the passage of time nor another peer will end it. */
 function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known): boolean {
   if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
@@ -44,8 +44,8 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
 }
 
 /**
- * Builds the fix locally. The reason for the wait comes from another peer and cannot be trusted, and operators run the commands
- * that a fix suggests.
+ * Builds the fix locally rather than from the reported reason. The reason comes from another peer and cannot be trusted, and
+ * operators run whatever commands a fix suggests.
  */
 function fixForHold({ kind, group }: Wait, { rosters }: Known): string {
   if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'

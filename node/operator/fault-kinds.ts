@@ -1,7 +1,7 @@
 /**
- * Defines the kinds of faults that a peer reports about itself in its annex, and the fix for each kind (SPEC O31, C50). The
- * peer that reads a fault builds the fix, because operators run the suggested commands and the reporting peer is not trusted.
- * Only fields that pass validation appear in a fix.
+ * Defines the kinds of faults that a peer reports about itself in its annex, and the fix for each kind (SPEC O31, C50). The fix
+ * is built by the peer that reads the fault, because operators run the suggested commands and the reporting peer is not
+ * trusted. Only fields that pass validation appear in a fix.
  */
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../src/names.ts'

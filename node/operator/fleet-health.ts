@@ -43,12 +43,11 @@ export function findCase(
   // Fall back to the annex, because the record has no reason while the object is serving between crashes.
   const why = reason !== '' ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  // For a serving object, the reason describes the object's failing calls, unless `why` shows that the reason is about a
-  // waiting upgrade.
+  // If the object is serving, the reason describes its failing calls, unless `why` shows that an upgrade is waiting.
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
   if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
-  // Earlier releases report their calls only in the record, and only for a guard.
+  // Earlier releases report call counts only in the record, and only when a guard needs them.
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
     const [now, before] = [formatFailureRate(recent), formatFailureRate(baseline)]
@@ -138,7 +137,7 @@ function versionHealth(
 ): VersionHealth {
   const hosting = peers.filter(({ objects }) => objects[object] !== undefined)
   const installed = hosting.filter(({ objects }) => objects[object]!.version === version)
-  // Exclude unreachable peers, because the last record of a host that is down still says that the host is serving.
+  // Exclude unreachable peers, because when a host goes down, its last record still says that it is serving.
   const running = installed.filter(({ missed }) => !missed)
   const isExplained = (peer: string): boolean => problems.some((one) => explains(one, peer, object))
   const cases = running
@@ -180,9 +179,9 @@ const rankCase = ({ symptom, isExplained }: Case): number =>
   SYMPTOMS.indexOf(symptom) + (isExplained === true ? SYMPTOMS.length : 0)
 
 /**
- * Estimates where a fault lies (SPEC C53). A healthy peer is evidence that the version works only if it has succeeded at the
- * activity at which the unhealthy peer fails. Every healthy peer has started the version, but an idle peer proves nothing about
- * how the version handles calls.
+ * Estimates where a fault lies (SPEC C53). A healthy peer is evidence that the version works only if it has successfully done
+ * what the unhealthy peer fails to do. Every healthy peer has started the version, but an idle peer proves nothing about how
+ * the version handles calls.
  */
 function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
   const [first, second] = affected

@@ -6,8 +6,8 @@ import { finishTarget } from '../../src/upgrade/server.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 
 /**
- * Only this many of the newest statements are reported. Older rosters are added, because clients need them to find the member
- * that owns a key (SPEC N27).
+ * Only this many of the newest statements are reported. Older rosters are reported as well, because clients need them to find
+ * the member that owns a key (SPEC N27).
  */
 const MAX_STATEMENTS = 256
 /** The size limit for older rosters, which helps to keep the response below its limit of 8 MiB. */
@@ -106,7 +106,7 @@ function signersOf(bytes: Uint8Array): string[] {
   return signatures.map((one) => one.keyid)
 }
 
-/** Returns the ticket numbers up to which the statements in a history revoke the tickets of a peer or an operator. */
+/** Returns the highest ticket number that each revocation in a history covers for a peer or an operator. */
 export const listRevocations = ({ items }: History, holder: string): number[] =>
   items.flatMap((item) =>
     item.kind === 'statement' && item.statement.what === 'revoke' && item.statement.peer === holder

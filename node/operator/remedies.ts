@@ -14,7 +14,7 @@ const NOT_HASTENED = new Set([
 
 export const REPLACE_IT = 'inject a version that replaces it: upstart init --running'
 
-/** Returns the fix for an object that fails on one host for a reason that its peer does not know. */
+/** Returns the fix for an object that fails on one host when the peer there does not know the cause. */
 export const fixForHost = (object: string, peerName: string): string =>
   `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer`
 

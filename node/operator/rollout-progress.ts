@@ -50,7 +50,7 @@ export class Pace {
 /** The phases that show that a roll-out is making progress. */
 const MOVING = ['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating']
 
-/** The kinds of waits that peers finish one after another. During these waits, the past rate still predicts the future rate. */
+/** The kinds of waits in which peers take turns. During these waits, the past rate still predicts the future rate. */
 const STEADY = new Set(['permit', 'turn', 'gradual', 'random'])
 
 /** Computes the tally of peers by version, and keeps the rate and the timeline up to date as a side effect. */
@@ -141,7 +141,7 @@ function tallied(
     if (reading !== undefined && reading.run + reading.simulate + reading.failed > 0) counted.set(one.version, reading)
   }
   for (const record of records) {
-    // Count unreachable peers separately, because the last record of a host that is down still says that the host is serving.
+    // Count unreachable peers separately, because when a host goes down, its last record still says that it is serving.
     const isDead = isUnreachable(record.peer)
     for (const { version, what } of countsOf(record, log).filter((one) => one.object === object)) {
       const tally = at(version)

@@ -12,7 +12,7 @@ import type { RolloutStep, RolloutSteps, Status } from './status.ts'
 
 /** The reasons why the peers that have not upgraded yet are waiting. */
 interface Waiting {
-  /** For each kind of wait, the reason of the peer whose wait ends first. */
+  /** For each kind of wait, the reason given by the peer whose wait ends first. */
   reasons: ReadonlyMap<string, string>
   /** Whether any peer has evaluated the schedule. */
   isDecided: boolean
@@ -103,8 +103,7 @@ function placed(
     const reason = reasons.get(kind) ?? ''
     const standing = standings[at]
     if (standing == null) return [place({ text, peers: null, reason }, reason === '' && isDecided, HALTS.has(kind))]
-    // All waves use the same kind of wait. The only sign that this wave's wait is over is therefore that the next wave has
-    // started.
+    // All waves use the same kind of wait, so the only sign that this wave's wait is over is that the next wave has started.
     const isOver = reason === '' || (steps[at + 1]?.kind === kind && standings[at + 1]?.hasBegun === true)
     const { known, run, isMet, isHalted } = standing
     const soak = describeSoak(soakMs, cohort?.minimumCalls)

@@ -56,7 +56,7 @@ export interface StatusInit
     | 'expiring'
   > {
   peer: Peer
-  /** The wall-clock time that the peer acts on, as Unix time in milliseconds. */
+  /** The wall-clock time that the peer uses for its decisions, as Unix time in milliseconds. */
   now: number
   sandbox: Sandbox
   problems: SettingProblem[]

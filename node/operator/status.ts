@@ -108,8 +108,8 @@ export interface PeerStatus {
   /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
   health?: Record<string, ObjectHealth>
   /**
-   * The disk, clock and settings faults that the peer reports, each with a fix added by the reporting peer. Peers of earlier
-   * releases omit this field.
+   * The disk, clock and settings faults that this peer has published. The peer that produced the status adds a fix to each.
+   * Peers of earlier releases omit this field.
    */
   faults?: (Fault & { fix: string })[]
   /** The peer's `--proxy` and `--gateway` listeners. Omitted if that peer or the reporting peer runs an earlier release. */
@@ -144,7 +144,7 @@ export interface VersionUsage {
 /** A class in an upgrade that runs as a server. */
 export interface LoggedServer {
   object: string
-  /** Each port that the peer holds, paired with the server port that it forwards to. */
+  /** Each port that the peer listens on, paired with the server port to which it forwards connections. */
   ports: [outer: number, inner: number][]
   /** Whether it has a `finish` hook. */
   finish: boolean
@@ -169,8 +169,8 @@ export interface LoggedUpgrade {
    */
   rollback?: boolean
   /**
-   * The operator commands in effect for this version. `retire` is listed only if the retirement also forbids callers to run the
-   * version's adapters. Peers of earlier releases omit this field.
+   * The operator commands in effect for this version. `retire` is listed only if the retirement also prevents callers from
+   * running the version's adapters. Peers of earlier releases omit this field.
    */
   ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
   /** The classes that run as servers. Peers of earlier releases omit this field. */
@@ -280,7 +280,10 @@ export interface VersionHealth {
   failed: number
   /** A lower bound for the number of restarts within a day, summed over all known peers. */
   restarts: number
-  /** The fraction of calls that fail because of this version, averaged over the peers that run it. Each peer reports whole percents. */
+  /**
+   * The fraction of calls that fail because of this version, averaged over the peers that run it. Each peer reports a
+   * whole-number percentage.
+   */
   failing: number
   /** For each symptom, the number of peers for which it is the most severe symptom. */
   unwell: Partial<Record<Symptom, number>>
@@ -445,7 +448,7 @@ export interface Status {
   /** The name of this peer. Peers of earlier releases omit this field. */
   name?: string | null
   release: string
-  /** The wall-clock time that the peer acts on. */
+  /** The wall-clock time that the peer uses for its decisions. */
   at: string
   upMs: number
   addresses: string[]

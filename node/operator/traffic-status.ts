@@ -51,7 +51,10 @@ export interface CanaryStatus {
   text: string
 }
 
-/** A guard that holds peers back from a version. It is reported as soon as its evidence is known, even during the soak time. */
+/**
+ * A guard that keeps peers from installing a version. It is reported as soon as there is evidence against the version, even
+ * during the soak time.
+ */
 export interface HaltStatus {
   object: string
   version: number
@@ -72,7 +75,10 @@ export interface TrafficStatus {
   halts: HaltStatus[]
 }
 
-/** Returns an object's traffic on a peer. This peer's own figures are seconds old, while other peers' figures are as last published. */
+/**
+ * Returns an object's traffic on a peer. This peer's own figures are only seconds old, whereas other peers' figures are the
+ * ones that they last published.
+ */
 function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
   const version = record.objects[object]?.version ?? 0
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined

@@ -5,7 +5,7 @@ import type { Status, Unobserved } from './status.ts'
 
 const INSTALL = 'install the newest release of upstart-peer there'
 
-/** Returns the gaps in a status. If the status comes from an earlier release that does not report gaps, that is itself a gap. */
+/** Returns the gaps in a status. Earlier releases do not report gaps, so a status from such a release counts as a gap in itself. */
 export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | 'peer'>): Unobserved[] =>
   unobserved ?? [
     {

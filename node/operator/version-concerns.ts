@@ -106,7 +106,7 @@ function isShared(status: Known, { object, versions }: LineageHealth, health: Ve
   const halt = haltOf(status, object, health.version)
   if (halt !== undefined) return halt.cause === 'shared-errors' || halt.cause === 'shared-latency'
   const suffers = (one: VersionHealth): boolean => unexplained(one).some(({ symptom }) => OF_CALLS.has(symptom))
-  // Ignore aborted versions. After a rollback, the peers that still run the faulty version are no evidence about other
+  // Ignore aborted versions. After a rollback, failures on peers that still run the faulty version say nothing about other
   // versions.
   const isInForce = ({ version }: VersionHealth): boolean =>
     status.log.some((one) => one.version === version && !one.aborted)

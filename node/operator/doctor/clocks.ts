@@ -4,7 +4,7 @@ import { CLOCK_FIX, nameIn } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { bad, type Finding, good, poor } from './finding.ts'
 
-/** If a clock is wrong by more than this, time-based schedules wait. */
+/** If a clock is off by more than this, time-based schedules hold the upgrade back. */
 const BAD_MS = 5 * 60_000
 const POOR_MS = 30_000
 

@@ -97,7 +97,8 @@ function checkDaemon(data: string): Finding {
 
 /** Reads the problems that the peer wrote to its data directory, which works even if its port is unreachable. */
 function checkSettings(data: string, isRunning: boolean): Finding[] {
-  // Skip kept states here. They are checked directly on disk, because an operator may have deleted them since.
+  // Skip problems about kept states here. Those states are checked directly on disk, because an operator may have deleted them
+  // since the problems were recorded.
   const problems = readProblems(data).filter(({ source }) => source !== KEPT_STATE)
   if (isRunning) return problems.map(problemFinding)
   const refused = problems.find(({ source }) => source === 'start')
@@ -162,7 +163,7 @@ function syncTimes(probe: string): number[] {
   })
 }
 
-/** Bubblewrap may be installed but forbidden, in containers or by AppArmor. */
+/** Bubblewrap may be installed but blocked by a container or by AppArmor. */
 async function checkSandbox(): Promise<Finding> {
   const sandbox = await trySandbox()
   if (sandbox.bwrap !== null) return good('sandbox', 'bubblewrap works here')

@@ -40,7 +40,7 @@ function checkListener(name: string, { className, version, entrance }: ExaminedO
   return [bad(name, 'it is an HTTP service without a listener, so no client can reach it on this host', fix)]
 }
 
-/** The kinds of concerns for which `doctor` has its own checks on the examined peer. */
+/** The kinds of concerns that `doctor` already checks for directly on the examined peer. */
 const CHECKED_LOCALLY: ReadonlySet<string> = new Set(['setting', 'ticket', 'alarm'])
 
 /** @param isCovered returns true if another finding already reports the concern */

@@ -116,7 +116,7 @@ async function checkPort(address: string): Promise<Finding> {
 
 /** Checks that peers on other hosts can dial the examined peer. */
 function checkDialable({ addresses, peers, problems }: Status): Finding | null {
-  // Skip the check if the peer already reports this as a settings problem, which also suggests an address.
+  // Skip the check if the peer already reports this as a settings problem. That report also suggests an address.
   if (problems?.some(({ cause }) => findPhrase(cause, 'loopbackOnly')) === true) return null
   const isFar = peers.some((one) => !one.self && one.addresses.some(isBeyondLoopback))
   if (!isFar || addresses.some(isBeyondLoopback)) return null

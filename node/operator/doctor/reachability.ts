@@ -46,7 +46,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
   return [...found, ...neverSeen(statuses, known)]
 }
 
-/** Returns the peers that cannot reach a member, according to their own status or to the reason why their upgrade is waiting. */
+/** Returns the peers that cannot reach a member, as shown either by their own status or by the reason they give for a waiting upgrade. */
 function missing(statuses: readonly Status[], member: string): string[] {
   const missers = statuses.filter(({ peer, peers }) => {
     const seen = peers.find((one) => one.peer === member)

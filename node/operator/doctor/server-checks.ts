@@ -20,7 +20,7 @@ export async function serverFindings(data: string): Promise<Finding[]> {
   const findings: Finding[] = []
   for (const [name, server] of Object.entries(report.servers)) {
     findings.push(...checkReadiness(name, server), ...checkObstacles(name, server))
-    // Until the adoption, the original service is expected to hold the ports.
+    // Until the original service has been adopted, it is expected to hold the ports.
     if (server.why?.kind !== 'adoption') findings.push(...(await checkPorts(name, server.ports, report.pid)))
   }
   return [...findings, ...kept]
