@@ -5,7 +5,7 @@ interface OrderedMap<K, V> extends Pick<Map<K, V>, 'size' | 'keys' | 'delete'> {
   set(key: K, value: V): unknown
 }
 
-/** Sets an entry, and evicts the oldest entry if the map then exceeds `maxSize`. An existing key keeps its age. */
+/** Sets an entry, and evicts the oldest entry if the map then exceeds `maxSize`. Overwriting a key does not make it newer. */
 export function setBounded<K, V>(map: OrderedMap<K, V>, key: K, value: V, maxSize: number): void {
   map.set(key, value)
   if (map.size > maxSize) map.delete(map.keys().next().value!)

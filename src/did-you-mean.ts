@@ -14,8 +14,8 @@ function isShortened(meant: string, known: string): boolean {
 }
 
 /**
- * Returns the edit distance between two names. A missing or extra suffix, reordered letters and an abbreviation each count as a
- * single mistake.
+ * Returns the edit distance between two names. Each of the following counts as a single mistake: a missing or extra suffix,
+ * reordered letters, and an abbreviation.
  */
 function countMistakes(meant: string, known: string): number {
   if (meant === known) return 0

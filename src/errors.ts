@@ -450,8 +450,8 @@ function withOutcome(error: Error, message: string, maxLength: number): string {
 }
 
 /**
- * Reconstructs a CallError, a Refusal, or a plain Error with the received name. A call error with an unknown name becomes a
- * plain Error.
+ * Reconstructs a CallError, a Refusal, or a plain Error, and gives it the received name. A call error with an unknown name
+ * becomes a plain Error.
  */
 export function decodeError(fields: ReceivedFields, maxMessageLength = Number.POSITIVE_INFINITY): Error {
   const { name, message } = truncateStrings(fields, maxMessageLength)

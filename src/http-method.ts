@@ -25,5 +25,5 @@ export const isFailureStatus = (status: number, failures?: readonly FailureStatu
     ? status >= 500 && status <= 599
     : failures.some((one) => one === status || one === (status >= 500 ? '5xx' : status >= 400 ? '4xx' : undefined))
 
-/** The name of the object property that lists the HTTP statuses that count as failures, as chosen by the author. */
+/** The name of the object property in which the author lists the HTTP statuses that count as failures. */
 export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')

@@ -33,8 +33,8 @@ export class Generator {
   }
 
   /**
-   * Returns a uniformly distributed number in [0, 1). The number has 32 random bits, which are enough for delays and
-   * probabilities, and cost half as much to generate as 53 bits.
+   * Returns a uniformly distributed number in [0, 1). It has 32 random bits. That is enough for delays and probabilities, and
+   * costs half as much as generating 53 bits.
    */
   fraction(): number {
     return this.bits() / 0x1_0000_0000

@@ -13,7 +13,7 @@ export function announce(peer: Components, now: number): void {
   const present = buildContent(peer)
   const hadChanged = ownRecord.hasChanged
   const change = ownRecord.update(present, now)
-  // The census also counts changes that have not been signed yet, so it must be updated when an unsigned change is reverted.
+  // The census counts changes even before they are signed, so it must also be updated when an unsigned change is reverted.
   if (change !== undefined || hadChanged)
     antiEntropy.scheduleWithin(census.setOwn(countsOf(present, context.log), now), now)
   if (change === undefined) return

@@ -108,7 +108,7 @@ export class Peer {
   get isAway(): boolean {
     return this.#host.departure.isAway
   }
-  /** The status of a peer that was told to leave the fleet, or undefined if it was not. */
+  /** The progress of the departure if this peer has been told to leave the fleet, and undefined otherwise. */
   get leaving(): string | undefined {
     const { departure } = this.#host
     if (departure.isAway) return 'it has left the fleet; to rejoin, run "upstart return" on its host'
@@ -125,7 +125,7 @@ export class Peer {
   get permit(): Readonly<PermitState> {
     return this.#host.permit.state
   }
-  /** The locks with which local programs delay upgrades. */
+  /** The locks that local programs hold to delay upgrades. */
   get locks(): readonly Lock[] {
     return this.#host.conditions.locks(this.now)
   }
@@ -186,7 +186,7 @@ export class Peer {
     })
   }
 
-  /** Resolves a caller's class and version, by the upgrade log or by a branch of a fork that a local object runs. */
+  /** Resolves a caller's class and version, using the upgrade log or the branch of a fork that a local object runs. */
   resolve(className: string, version: number): Resolved | undefined {
     return resolveClass(this.log, this.objects.values(), className, version)
   }
@@ -214,7 +214,7 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** Handles several events and the changes of `prepare` as a single step. It is used for warm starts (`warm-start.ts`). */
+  /** Handles several events, and the changes that `prepare` makes, as a single step. It is used for warm starts (`warm-start.ts`). */
   stepAll(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[] {
     this.#context.time = Math.max(this.now, now)
     for (const event of events) this.#handle(event)
@@ -231,7 +231,7 @@ export class Peer {
     return this.#context.outbox.drain()
   }
 
-  /** The time at which each component next runs on its own, or Infinity if nothing is scheduled. */
+  /** The time at which each component will next run if nothing wakes it, or Infinity if nothing is scheduled. */
   get plannedRuns(): Readonly<Record<string, number>> {
     return this.#reconciler.plannedRuns
   }
@@ -400,8 +400,8 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    // The incarnation is taken from the clock, so that it also exceeds the incarnations of earlier runs that are not recorded
-    // on this disk (P12).
+    // Take the incarnation from the clock, so that it also exceeds the incarnations of any earlier runs that this disk has no
+    // record of (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
     this.roots.persist()
     this.pieces.boot(bundles)
@@ -436,7 +436,7 @@ export class Peer {
       case 'ticket':
         return this.admission.onTicket(from, message.ticket, message.root)
       case 'summary':
-        // Summaries are sent to neighbours only, so the sender missed a `leave`.
+        // Summaries are sent only to neighbours, so a sender that is not a neighbour must have missed a `leave`.
         if (!this.#context.isNeighbour(from)) this.neighbours.sendLeave(from)
         this.#gossip.clock.onPeerTime(from, message.time, this.now)
         this.#gossip.antiEntropy.scheduleWithin(this.census.onSummary(from, message, this.now), this.now)
@@ -549,11 +549,11 @@ export class Peer {
     return this.#isAcceptable(from, learned)
   }
 
-  /** Handles a current record that a peer has sent about itself, which counts as a report of its grants (P12). */
+  /** Handles a current record that a peer has sent about itself. Such a record counts as a report of that peer's grants (P12). */
   #onReport(record: PeerRecord): void {
     const known = this.view.get(record.peer)
-    // If the sender's clock was behind at startup, this peer may know a record of the sender that appears newer. The sender
-    // will supersede that record when it sees it.
+    // If the sender's clock was behind at startup, this peer may hold an old record from the sender that appears newer. The
+    // sender will supersede that record when it sees it.
     if (known?.incarnation !== record.incarnation || known.counter !== record.counter) return
     this.#host.permit.onReport(record)
   }
@@ -564,7 +564,10 @@ export class Peer {
     else if (record.group !== null && record.group === this.#context.init.group) this.#gossip.antiEntropy.wake(this.now)
   }
 
-  /** Several records of an earlier process may arrive in any order, because the peers that forward them may be out of date. */
+  /**
+   * Handles a record signed with this peer's key. Records from an earlier process may arrive in any order, because the peers
+   * that forward them may be out of date.
+   */
   #onRecordWithOwnKey({ incarnation, permit, addresses }: PeerRecord, isNew: boolean): void {
     if (isNew || incarnation < (this.view.get(this.id)?.incarnation ?? 0)) this.#host.permit.recall(permit)
     if (!isNew) return

@@ -17,7 +17,7 @@ interface Component {
   readonly wokenBy: readonly Change[]
   /** Frequent changes that wake the component only if the given condition holds. */
   readonly wokenIf?: Partial<Record<Change, (peer: Components) => boolean>>
-  /** Returns the time from which the component may run early, when the peer wakes for another component. This saves a timer. */
+  /** Returns the time from which the component may run early if the peer wakes for another component anyway. This saves a timer. */
   readonly earliestAt?: (peer: Components, dueAt: number) => number
   /** Runs the component. Returns the time at which it must run again even without a change, or undefined for never. */
   readonly tick: (peer: Components, now: number) => number | undefined

@@ -11,12 +11,12 @@ import type { MessageOf } from './protocol/messages.ts'
 /** What a peer would have learned about its fleet. Records exist only after all peers have started, so `View.fill` adds them later. */
 export interface Acquaintance {
   readonly neighbours: readonly string[]
-  /** The bundles of which this peer and all its neighbours have complete copies. */
+  /** The bundles that this peer and all its neighbours have in full. */
   readonly bundles: readonly string[]
   /** The spare contacts from which lost neighbours are replaced. */
   readonly contacts: readonly Contact[]
   readonly census: readonly MessageOf<'census'>[]
-  /** The time after startup at which rounds and shuffles have backed off fully. */
+  /** How long after startup the rounds and shuffles reach their full back-off. */
   readonly restsAfterMs: number
 }
 

@@ -13,7 +13,7 @@ import { type Evaluation, type Verdict, wait } from './verdict.ts'
 type Waves = ConditionOf<'canary' | 'waves'>
 type Share = ConditionOf<'canary'>['share']
 
-/** Returns the number of calls that a peer has served at the version, according to its last publication. */
+/** Returns the number of calls that a peer has served at the version, according to the last report that it published. */
 export type ServedCalls = (peer: string) => number
 
 const minimumOf = ({ minimumCalls }: Waves | ConditionOf<'domains'>, served: ServedCalls) =>
@@ -131,7 +131,10 @@ export function evaluateDomains(
   return awaitCohorts(cohorts, rules, evaluation)
 }
 
-/** A label that matches no peer is usually a typo, and the intended peers have not tried the version, so keep waiting (S47). */
+/**
+ * Keep waiting if a label matches no peer (S47). That usually means that the label has a typo, so the intended peers have not
+ * tried the version.
+ */
 const waitForUnknown = (domain: string, { progress }: Evaluation): Verdict => ({
   ...wait(
     'label',

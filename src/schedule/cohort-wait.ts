@@ -23,7 +23,7 @@ import {
   without
 } from './verdict.ts'
 
-/** Once half of a cohort runs the version, the members that have not upgraded yet can delay the rollout by this much in total. */
+/** Once half of a cohort runs the version, the members that have not upgraded yet can delay the rollout by at most this long in total. */
 export const PATIENCE_MS = 3_600_000
 
 /** A set of peers that must run the version before this peer may. */
@@ -51,7 +51,7 @@ export interface CohortRules {
   ownCohort?(): { known: number; run: number }
 }
 
-/** The progress accumulates one of two timers at a time, and stores which of them is running. */
+/** Only one of these two timers runs at a time. The progress records which one it is. */
 const SOAK = 1
 const PATIENCE = 2
 
@@ -117,7 +117,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   )
 }
 
-/** Explains why this peer does not trust its knowledge of other peers yet, which may be outdated or incomplete. */
+/** Explains why this peer cannot yet rely on what it knows about other peers: the information may be outdated or incomplete. */
 export const sayUnsettled = (isCutOff: boolean): string =>
   isCutOff
     ? 'this peer is not connected to any other peer'

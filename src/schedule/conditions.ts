@@ -154,7 +154,7 @@ function evaluateRandom({ withinMs }: ConditionOf<'random'>, evaluation: Evaluat
   return evaluateDelay('random', drawnMs, { ...evaluation, progress }, detail)
 }
 
-/** While the clock may be wrong, it is unknown whether the time has come. */
+/** While the clock may be wrong, it is unknown whether the scheduled time has arrived. */
 function evaluateByClock(
   condition: ConditionOf<'at' | 'window'>,
   progress: Progress,
@@ -175,7 +175,10 @@ function evaluateByClock(
   return wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs)
 }
 
-/** Time accumulates between two consecutive evaluations if the node was quiet at both, so little time is lost when the peer restarts. */
+/**
+ * The time between two consecutive evaluations counts if the node was quiet at both. As a result, little time is lost when the
+ * peer restarts.
+ */
 function evaluateQuiet(
   { loadBelow, forMs }: ConditionOf<'quiet'>,
   evaluation: Evaluation,

@@ -12,7 +12,7 @@ import type { Condition, Constraint } from './schedule.ts'
 import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
-  /** Returns the evidence on the upgrade's health on other peers. Any one piece of evidence is enough to halt the upgrade. */
+  /** Returns the evidence of how the upgrade is doing on other peers. Any one piece of evidence is enough to halt the upgrade. */
   evidence(): readonly Evidence[]
   /** Counts the other members in the newest roster of this peer's group, or returns undefined if there is no roster. */
   groupMembers(): { group: string; serving: number; down: number } | undefined
@@ -61,7 +61,7 @@ function evaluateConstraint(
   }
 }
 
-/** Members that could stop at the same time with their own permits do not count as alive. */
+/** Members that could obtain their own permits and stop at the same time as this one do not count as alive. */
 function evaluateMinimumAlive(
   { unavailable, minimumAlive }: Extract<Constraint, { kind: 'rolling' }>,
   progress: Progress,

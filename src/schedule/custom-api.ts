@@ -43,7 +43,10 @@ export interface ScheduleContext extends Omit<ScheduleFacts, 'seed'> {
   random(): number
 }
 
-/** The return value of a custom schedule. With `inMs`, it runs again after that delay (at least 5 s) even if its input is unchanged. */
+/**
+ * The return value of a custom schedule. If `inMs` is set, the schedule runs again after that delay (at least 5 s) even if its
+ * input is unchanged.
+ */
 export type ScheduleAnswer = { go: true; inMs?: number } | { wait: string; inMs?: number }
 
 export function contextOf({ seed, ...facts }: ScheduleFacts): ScheduleContext {

@@ -207,7 +207,7 @@ export function domains(domain: {
   )
 }
 
-/** Holds once a fraction of the peers, including this peer, have the bundle and are ready to upgrade. After that it always holds. */
+/** Holds once a given fraction of the peers, counting this peer, have the bundle and are ready to upgrade. From then on it always holds. */
 export function signalled(ready: { fraction: number; of?: ReadinessScope }): Condition {
   const { fraction, of = 'sample' } = checkOptions(ready, 'signalled', 'fraction', 'of')
   return checked({ kind: 'signalled', of, share: millionths(fraction, 'signalled: fraction') }, 'signalled')
@@ -298,7 +298,7 @@ export function any(...of: Condition[]): Condition {
   return { kind: 'any', of }
 }
 
-/** Holds when the condition does, or once `after` has passed since the node learned of the upgrade. Constraints still apply. */
+/** Holds when the given condition holds, or once `after` has passed since the node learned of the upgrade. Constraints still apply. */
 export function deadline(of: Condition, latest: { after: Duration }): Condition {
   const { after: delay } = checkOptions(latest, 'deadline', 'after')
   return any(of, after({ delay }))
@@ -340,7 +340,7 @@ export interface WorseThanBaseline {
   factor?: number
   /** @default 0.01 */
   difference?: number
-  /** The number of calls that a comparison needs, both before and after the upgrade. Fewer suffice if most fail. @default 100 */
+  /** The number of calls that a comparison needs, both before and after the upgrade. Fewer are enough if most of them fail. @default 100 */
   calls?: number
 }
 

@@ -28,12 +28,15 @@ export interface Evidence {
   readonly of: string
   /** The number of peers that run the version or a later one, or have rolled back from it. */
   readonly tried: number
-  /** The number of peers that may have upgraded unnoticed. Their records may be hours old, although a failure would be known by now. */
+  /**
+   * The number of peers that may have upgraded unnoticed. Their records may be hours old, but if they had failed, that would be
+   * known by now.
+   */
   readonly mayRun: number
   readonly failed: number
   /**
-   * The number of further peers that are known only because they failed. They would bias a fraction, so they count only if the
-   * limit is 0.
+   * The number of additional peers that are known only because they failed. They would bias the fraction of failures, so they
+   * count only if the limit is 0.
    */
   readonly failedOutsideSample: number
   /** The number of peers that run the version or a later one. */
@@ -100,7 +103,7 @@ export interface Halt {
   readonly sentence: string
   /** Some of the peers on which the version has problems. */
   readonly peers: readonly string[]
-  /** Whether a peer is exempt from the halt, because it runs the replaced version and that version is no healthier than the new version. */
+  /** Whether a peer is exempt from the halt, because it runs the replaced version and that version is no healthier than the new one. */
   spares(peer: Repaired): boolean
 }
 
@@ -142,7 +145,10 @@ const culpritsOf = ({ culprits }: Evidence, what: Culprit['what']) => culprits.f
 const isAbove = (bad: number, all: number, limit: number): boolean =>
   bad * MILLION > all * limit && (bad > 1 || limit === 0)
 
-/** Failures become known before successes, so `mayRun` is added to the total. Otherwise a few failures would halt any large fleet. */
+/**
+ * Failures become known sooner than successes, so `mayRun` is added to the total. Otherwise a few failures would halt the
+ * rollout in any large fleet.
+ */
 function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | undefined {
   const { of, mayRun } = evidence
   const beside = limit === 0 ? evidence.failedOutsideSample : 0
@@ -233,8 +239,8 @@ function peersWithErrors(
   before: CallCounts,
   limits: Worse
 ): readonly PeerTraffic[] {
-  // After an hour, a peer treats a high failure rate as usual. The second test still finds that peer, because its calls fail as
-  // often as calls on the new version.
+  // After an hour, a peer treats a high failure rate as usual, so the first test misses it. The second test still finds that
+  // peer, because its calls fail as often as calls on the new version.
   const suffering = behind.filter(
     ({ recent, usual }) =>
       (usual !== undefined && failsMore(recent, usual)) ||

@@ -36,7 +36,7 @@ export function blindSpots({ when, constraints }: Schedule): string[] {
 export interface NamedPeers {
   label: string
   values: readonly string[]
-  /** Whether the other peers wait for this set. Otherwise a part of the schedule applies only to this set. */
+  /** Whether the other peers wait for this set. If not, the set marks the peers to which a part of the schedule applies. */
   goFirst: boolean
 }
 

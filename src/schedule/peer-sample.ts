@@ -1,6 +1,7 @@
 /**
  * The view that schedules have of other peers (SPEC S8, S40 to S43, O9). A *panel* is a bounded set of peers, such as the
- * canaries, on which all peers of a fleet of any size converge. Each member's state comes from its signed record.
+ * canaries. All peers eventually agree on its members, whatever the size of the fleet. Each member's state comes from its
+ * signed record.
  */
 import type { Filter, ReadinessScope } from './schedule.ts'
 
@@ -32,11 +33,11 @@ export interface Candidate {
 }
 
 export interface Panel {
-  /** The members in ascending order of place, possibly including this peer. A panel by label lists all known members. */
+  /** The members in ascending order of place, possibly including this peer. A panel that selects by label lists all known members. */
   readonly judged: readonly Candidate[]
   /** How long the members have been the same, or undefined while this peer has no neighbour. */
   readonly settledMs: number | undefined
-  /** For a panel by label, whether any member has been known since the upgrade arrived (S47). */
+  /** For a panel that selects by label, whether any member has been known at any time since the upgrade arrived (S47). */
   readonly wasKnown: boolean
 }
 

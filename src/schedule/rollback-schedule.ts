@@ -4,9 +4,9 @@ import { type Constraint, MAX_CONSTRAINTS, placesOf, type Schedule } from './sch
 
 /**
  * A rollback has no canaries and no delays, but takes down only one member of a group at a time. It applies to the same peers
- * as the undone version, and needs permits only if that version did. Otherwise it would install the class on other peers, or
- * wait for groups that do not exist.
- * @param written the schedule that the rollback was written or derived with
+ * as the undone version, because it would otherwise install the class on other peers. It needs permits only if that version
+ * did, because it would otherwise wait for groups that do not exist.
+ * @param written the rollback's own schedule, whether written by hand or derived
  * @param undone the schedule of the version that it rolls back
  */
 export function rollbackSchedule(written: Schedule, undone: Schedule | undefined): Schedule {

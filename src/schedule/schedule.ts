@@ -58,7 +58,7 @@ export type ConditionOf<Kind extends Condition['kind']> = Extract<Condition, { k
 /** A condition or a constraint from a later release. `strategy` is its kind. If that kind is known, `because` names the unknown part. */
 export type Unknown = { kind: 'unknown'; strategy: string; because: string }
 
-/** Whose readiness counts: the peer's neighbours, the members of its group, or all peers that it knows. */
+/** Which peers are counted when readiness is checked: the peer's neighbours, the members of its group, or all peers that it knows. */
 export type ReadinessScope = 'neighbours' | 'group' | 'sample'
 
 export type Constraint =
@@ -78,7 +78,7 @@ export type Constraint =
 /** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
 export interface ServerConstraint {
   kind: 'server'
-  /** Pairs of a port on the peer and the server's port that it forwards to. */
+  /** Each pair is a port on the peer, and the server's port to which it is forwarded. */
   ports?: [outer: number, inner: number][]
   /** These three fields say which hooks the recipe defines. */
   leader?: true
@@ -113,7 +113,10 @@ export interface Schedule {
 
 const shareSchema = z.int().min(1).max(MILLION)
 const labelSchema = z.string().max(64)
-/** The number of calls that the first peers must have served in total. Earlier releases do not know the field, so they do not upgrade. */
+/**
+ * The number of calls that the first peers must have served in total. Peers of earlier releases do not know this field, so they
+ * do not upgrade if it is set.
+ */
 const minimumCallsSchema = z.int().min(1).max(MAX_MINIMUM_CALLS).optional()
 
 const peerConditions = [
@@ -375,7 +378,8 @@ export function filtersOf(condition: Condition): Filter[] {
     case 'canary':
       return [LOWEST]
     case 'waves':
-      // The first wave takes the lowest known peers regardless of their place, so that it always has at least one member.
+      // The first wave takes the known peers with the lowest places, however high those places are, so that it always has at
+      // least one member.
       return condition.ends
         .slice(0, -1)
         .map((to, at) => (at === 0 ? LOWEST : { by: 'place', from: condition.ends[at - 1]!, to }))
@@ -411,7 +415,7 @@ export function combinedCondition({ when, constraints }: Schedule): Condition {
   return { kind: 'all', of: [when, ...constraints.flatMap((one) => (one.kind === 'notWhile' ? [one.condition] : []))] }
 }
 
-/** Whether a condition depends on other peers, so that the failure of one peer can deliberately stop the rollout. */
+/** Whether a condition depends on other peers, in which case a failure on one peer may stop the rollout by design. */
 export function dependsOnPeers(condition: Condition): boolean {
   return [...conditionsOf(condition)].some((one) => one.kind === 'signalled' || filtersOf(one).length > 0)
 }

@@ -25,15 +25,15 @@ export const DEFAULT_SLOWER: Slower = { factorPercent: 200, differenceMs: 20, ca
 export const LEAST_BASELINE_CALLS = 32
 /** This many failures count as evidence regardless of the number of calls, provided that they are the majority. */
 export const DECISIVE_FAILURES = 10
-/** Two equal rates appear to differ by this many standard deviations, in one direction, about once in 30,000 comparisons. */
+/** Two equal rates appear to differ by this many standard deviations in a given direction in only about one of 30,000 comparisons. */
 const SIGNIFICANT = 4
 
 export const failureRate = ({ calls, failed }: CallCounts): number => (calls === 0 ? 0 : failed / calls)
 
 /**
- * Returns by how many standard deviations the failure rate of `a` exceeds the failure rate of `b`. The result is negative if
- * the rate of `a` is lower. This is the signed root of the likelihood ratio test (G-test). The usual normal approximation
- * overrates two or three failures among few calls.
+ * Returns the number of standard deviations by which the failure rate of `a` exceeds that of `b`. The result is negative if `a`
+ * has the lower rate. This is the signed root of the likelihood ratio test (G-test), because the usual normal approximation
+ * gives too much weight to two or three failures among few calls.
  */
 export function deviation(a: CallCounts, b: CallCounts): number {
   if (a.calls === 0 || b.calls === 0) return 0
@@ -61,7 +61,7 @@ export const failsMore = (now: CallCounts, before: CallCounts, limits = DEFAULT_
 
 export const mostlyFails = ({ calls, failed }: CallCounts): boolean => failed >= DECISIVE_FAILURES && 2 * failed > calls
 
-/** Whether there were enough calls to show their failure rate to an operator as a problem. */
+/** Whether there were enough calls to justify reporting their failure rate to an operator as a problem. */
 export const isConclusive = ({ calls, failed }: CallCounts): boolean =>
   calls >= DEFAULT_WORSE.calls || failed >= DECISIVE_FAILURES
 
@@ -72,7 +72,10 @@ export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER)
   return now.p99FloorMs > latencyLimitMs(before.p99Ms, limits)
 }
 
-/** The limits for the status, which apply without a guard. They are generous, so that a busy moment or a heavier version is not a fault. */
+/**
+ * The limits that the status uses when there is no guard. They are generous, so that a busy moment or a more demanding version
+ * does not count as a fault.
+ */
 const SLOW_MEDIAN: Slower = { factorPercent: 300, differenceMs: 200, calls: 100 }
 const SLOW_P99: Slower = { factorPercent: 300, differenceMs: 2_000, calls: 100 }
 

@@ -63,7 +63,7 @@ export interface Evaluation {
   readonly now: number
 }
 
-/** The words that follow an awaited peer in a reason. A change in the rest of that reason does not cause a new record. */
+/** The words that follow the name of an awaited peer in a reason. A change to the text after these words does not cause a new record. */
 export const NOT_UPGRADED = 'does not run it yet'
 
 export const proceed = (progress: Progress, forMs?: number): Verdict =>

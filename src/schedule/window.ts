@@ -17,7 +17,10 @@ interface Runs {
   nextMs: number
 }
 
-/** A cache that all peers in a process share. It is bounded, because the expressions come from signed entries. */
+/**
+ * A cache that all peers in a process share. It has a size limit, because the expressions come from signed entries and so can
+ * be arbitrary.
+ */
 const parsed = new Map<string, Runs>()
 const MAX_PARSED = 256
 

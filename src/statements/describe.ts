@@ -7,7 +7,7 @@ const nameOrShortId = (peer: string): string => (/^\w{40,}$/.test(peer) ? shortP
 
 /**
  * @param versionOf Returns the version number of an upgrade. If it returns undefined, the upgrade is named by its hash.
- * @param finishes The version to finish, if the statement is the approval that `upstart finish` makes.
+ * @param finishes The version to finish, if the statement is an approval created by `upstart finish`.
  */
 export function describeStatement(
   body: StatementBody,

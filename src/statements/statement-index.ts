@@ -108,7 +108,7 @@ export class StatementIndex {
     return this.#numbers.get(hash)
   }
 
-  /** Returns the set that another peer of this process has already built from the same list of stored statements. */
+  /** Returns the set that another peer in this process has already built from the same list of stored statements. */
   restored(stored: object): Held | undefined {
     const held = this.#restored.get(stored)
     return held === undefined || held.isShared ? held : held.copy()

@@ -73,8 +73,8 @@ export class StatementSet {
   }
 
   /**
-   * Keeps only the statements that this peer has. If it has them all, the same array is returned, because the roster cache uses
-   * the array as its key.
+   * Filters out the statements that this peer does not have. If it has them all, the original array is returned, because the
+   * roster cache uses that array as its key.
    */
   #onlyHeld<S extends Statement>(statements: readonly S[]): readonly S[] {
     if (statements.length === 0 || this.size === this.#known.all.length) return statements
@@ -110,8 +110,8 @@ export class StatementSet {
   }
 
   /**
-   * A quick test for statements of a kind. False means that this peer has none. True may only mean that another peer of this
-   * process has a statement of this kind.
+   * A quick test for statements of a given kind. False means that this peer has none. True is not conclusive, because the
+   * statement may belong to another peer in this process.
    */
   mayHave(what: StatementKind): boolean {
     return this.#known.hasAny(what)
@@ -170,7 +170,7 @@ export class StatementSet {
     return this.#about('exclude', peer).some(({ body }) => body.group === group && body.roster >= roster)
   }
 
-  /** Whether a peer is excluded from some group, and no newer roster names it again. */
+  /** Whether a peer is excluded from any group, and has not been listed again in a newer roster. */
   excludedAnywhere(peer: string): boolean {
     return this.#about('exclude', peer).some(({ body: { group, roster } }) => {
       const newest = this.newestRoster(group)

@@ -70,8 +70,8 @@ export const statementBodySchema = z.discriminatedUnion('what', [
    */
   z.strictObject({ ...common, what: z.literal('retire'), target: hashSchema, callers: z.boolean() }),
   /**
-   * Declares that a peer is permanently gone. Under rosters up to number `roster`, it holds no permit and cannot get one, and
-   * its group does not wait for it.
+   * Declares that a peer is permanently gone. Under all rosters up to number `roster`, the peer holds no permit and cannot get
+   * one, and its group does not wait for it.
    */
   z.strictObject({
     ...common,

@@ -26,8 +26,8 @@ export const ROTATION_FIELD = 'x-upstart-rotation'
 /** This field marks the root of an open fleet, which admits peers without tickets. */
 const OPEN_FIELD = 'x-upstart-open'
 /**
- * The maximum number of entries that one root can vouch for. The same limit applies to statements. Both lists must fit into 64
- * KiB with the keys and roles.
+ * The maximum number of entries that one root can vouch for. The same limit applies to statements. Both lists, together with
+ * the keys and roles, must fit into 64 KiB.
  */
 export const MAX_VOUCHED = 384
 const MAX_ROOT_VERSION = 1_000_000

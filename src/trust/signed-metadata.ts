@@ -17,7 +17,7 @@ import type { Signer } from './keys.ts'
 import { MAX_TICKET_BYTES, type TicketBody, ticketBodySchema } from './ticket.ts'
 
 export const SPECIFICATION = '1.0.31'
-/** Bounds the work of verifying one document. */
+/** Limits the work that is needed to verify one document. */
 export const MAX_SIGNATURES = 32
 
 export const UPGRADE_FIELD = 'x-upstart-upgrade'

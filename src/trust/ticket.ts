@@ -1,6 +1,6 @@
 /**
  * Tickets say which peers may join a private fleet, and in what role (SPEC A2, A3, A5). A ticket is not a secret: it names a
- * peer id, and every connection has to prove that it holds the key of that id.
+ * peer id, and whoever connects has to prove that they hold the key for that id.
  */
 import { z } from 'zod'
 import { Refusal } from '../errors.ts'
@@ -16,7 +16,7 @@ export const ticketBodySchema = z.strictObject({
   fleet: hashSchema,
   /** The id of the peer or operator that the ticket admits. */
   peer: peerIdSchema,
-  /** Each new ticket of a peer has a higher number. A `revoke` statement invalidates all tickets up to a given number. */
+  /** Each new ticket for a peer has a higher number. A `revoke` statement invalidates all tickets up to a given number. */
   number: z.int().min(1).max(Number.MAX_SAFE_INTEGER),
   /** An `operator` ticket does not admit a peer. Its holder may read the status and history, and call objects. */
   as: z.enum(['member', 'operator']),

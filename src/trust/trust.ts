@@ -26,7 +26,7 @@ import type { Ticket } from './ticket.ts'
 
 /** The size of the cache of verified entries, and of the cache of verified statements. */
 const MAX_REMEMBERED = 512
-/** The size of the cache of verified tickets. It is larger than a view, which has one ticket per record. */
+/** The size of the cache of verified tickets. Each record contains one ticket, so the cache must be larger than a view. */
 const MAX_TICKETS = 1024
 /** The size limit for a file that contains all roots of a fleet. */
 export const MAX_ROOTS_BYTES = 256 * MAX_ROOT_BYTES
@@ -222,8 +222,8 @@ class RootChain implements Trust {
     const refusal = refusalBy(this.root, roles, metadata, what)
     if (refusal === undefined) return true
     if (this.#vouched.has(hash)) {
-      // The hash does not cover the signatures. They are checked here, so that invalid signatures do not spread with the
-      // document.
+      // A root vouches for a document by its hash, which does not cover the signatures. Check them here, so that invalid
+      // signatures do not spread with the document.
       const signers = Object.keys(metadata.signatures)
       const held = roles.find((role) => signers.some((id) => this.roots.some((root) => hasRole(root, role, id))))
       checkSignatures(this.roots, held ?? roles[0]!, metadata, what)

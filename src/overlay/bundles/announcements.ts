@@ -30,9 +30,9 @@ export function announcementAt(bundle: Bundle, added: PieceSet, now: number): nu
 }
 
 /**
- * Whether a neighbour needs the announcement, because the neighbour lacks an added piece or might request a removed piece. A
- * neighbour with the complete bundle needs the announcement only if it is leaving the fleet, because it must not leave until
- * another peer has the bundle (SPEC O12).
+ * Whether a neighbour needs the announcement, because it lacks an added piece or might request a removed one. A neighbour with
+ * the complete bundle needs the announcement only if it is leaving the fleet: it must not leave until another peer has the
+ * bundle (SPEC O12).
  */
 export function needsNews(bundle: Bundle, added: PieceSet, peer: string, isLeaving: boolean): boolean {
   const { held, isRemovalUnannounced } = bundle

@@ -69,9 +69,12 @@ export interface Bundle {
   /** The state of copying the pieces that this bundle shares with other local bundles. That happens before the first request. */
   reuse: 'due' | 'under way' | 'done'
   unpacking: 'due' | 'under way' | 'done'
-  /** The time of the next attempt to unpack after a disk failure, and the following back-off. `at` is undefined during the attempt. */
+  /**
+   * The time of the next attempt to unpack after a disk failure, and the back-off to use if that attempt fails too. `at` is
+   * undefined during the attempt.
+   */
   retry: { at: number | undefined; backoffMs: number } | undefined
-  /** How often the unpacked content did not match its hash. */
+  /** How many times the unpacked content has failed to match its hash. */
   failures: number
   /** Whether the disk was full at the last attempt. */
   isDiskFull: boolean
@@ -80,7 +83,7 @@ export interface Bundle {
   shownAt: number
 
   // ---- sending
-  /** The pieces in the last announcement, and its time. */
+  /** The pieces in the last announcement, and the time of that announcement. */
   announced: PieceSet
   announcedAt: number
   /** Whether the bundle was removed or lost pieces since the last announcement. */
@@ -145,9 +148,9 @@ export const unrequested = ({ held, requests, storing }: Bundle): PieceSet =>
   held.complement([...requests.keys(), ...storing.keys()])
 
 /**
- * Chooses the piece to send, like super-seeding in BitTorrent. The only source of a bundle responds with a piece that it has
- * not sent yet, even if another piece was requested. Its neighbours choose independently, so they would otherwise fetch some
- * pieces several times before they fetch others at all.
+ * Chooses the piece to send, like super-seeding in BitTorrent. If this peer is the only source of a bundle, it responds with a
+ * piece that it has not sent yet, even if another piece was requested. Its neighbours choose their pieces independently, so
+ * they would otherwise fetch some pieces several times while other pieces have not been fetched at all.
  * @param isQueued whether a piece is already queued for the receiver
  */
 export function superSeed(
@@ -164,7 +167,7 @@ export function superSeed(
   return index
 }
 
-/** The pieces of each neighbour, in the order of the neighbours' first announcements. */
+/** The pieces that each neighbour has. Neighbours are ordered by the time of their first announcement. */
 export type PiecesByHolder = SmallMap<string, PieceSet>
 
 export const holds = (holders: PiecesByHolder, peer: string, index: number): boolean =>

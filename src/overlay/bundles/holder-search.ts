@@ -42,8 +42,8 @@ export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): C
 }
 
 /**
- * Directs every other request to one of the bundle's keepers. If the keeper must be dialled first, it receives the next request
- * instead, after `pieceTimeoutMs`.
+ * Sends every second request to one of the bundle's keepers. If the keeper has to be dialled first, it gets the next request
+ * instead, which follows after `pieceTimeoutMs`.
  */
 function nextKeeper(searcher: Searcher, search: HolderSearch, sha256: string, now: number): string | undefined {
   const { context, view, membership } = searcher

@@ -55,9 +55,9 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
 }
 
 /**
- * Returns the upgrades whose code an object needs to reach `target`. They are the upgrade for each step, and the upgrades that
- * contain the past simulation objects that the object will serve. A replaced upgrade is skipped unless it contains one of these
- * simulation objects. A node on another branch of a fork steps directly to `target` (SPEC R3), so it needs all past simulation
+ * Returns the upgrades whose code an object needs to reach `target`: the upgrade for each step, and the upgrades that contain
+ * the past simulation objects that the object will serve. A replaced upgrade is skipped unless it contains one of these
+ * simulation objects. A node on another branch of a fork goes directly to `target` (SPEC R3), so it needs all past simulation
  * objects.
  */
 export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): LineageVersion[] {

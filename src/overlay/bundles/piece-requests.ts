@@ -26,9 +26,8 @@ import type { PieceSet } from './piece-set.ts'
 import { ResponseTimes } from './response-times.ts'
 
 /**
- * The maximum number of outstanding requests to one neighbour. The limit is lower for small bundles and when many neighbours
- * have the bundle. The reason is that the origin must serve every request in its queue, even if another neighbour gets the
- * piece in the meantime.
+ * The maximum number of outstanding requests to one neighbour. The limit is lower if the bundle is small or many neighbours
+ * have it, because the origin must serve every request in its queue, even if another neighbour gets the piece in the meantime.
  */
 const MAX_REQUESTS_PER_NEIGHBOUR = 4
 /** The longest wait that a neighbour's estimate can cause. */
@@ -113,10 +112,7 @@ export class PieceRequests {
     return true
   }
 
-  /**
-   * Finds the request that an unexpected piece responds to. It is either a timed-out request or, with super-seeding, the oldest
-   * request.
-   */
+  /** Finds the request that an unexpected piece answers: either a timed-out request or, with super-seeding, the oldest request. */
   #answeredInstead(from: string, { late, requests }: Bundle, index: number): PieceRequest | undefined {
     const givenUp = late.get(index)
     if (givenUp?.from === from) {
@@ -132,7 +128,10 @@ export class PieceRequests {
     return undefined
   }
 
-  /** Handles the end of a piece's write to disk. @param isStored false if the write failed, so that the piece is missing again */
+  /**
+   * Called when the write of a piece to disk has ended.
+   * @param isStored false if the write failed, in which case the piece is missing again
+   */
   onStoringEnded(bundle: Bundle, isStored: boolean): void {
     // While the search is waiting for neighbours, storing a piece does not make a new request possible, unless the piece was
     // the last one in flight.
@@ -359,7 +358,7 @@ const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number)
 export interface Source {
   readonly peer: string
   readonly pieces: PieceSet
-  /** The number of further requests that the neighbour may be sent. */
+  /** How many more requests may be sent to the neighbour. */
   room: number
   /** Whether the neighbour has recently missed a deadline or its own estimate. */
   readonly isDoubted: boolean

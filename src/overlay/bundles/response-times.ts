@@ -8,17 +8,14 @@ import { SmallMap } from '../../small-map.ts'
 const TOLERANCE = 3
 /** The maximum timeout of a request. */
 const MAX_PATIENCE_MS = 30 * 60_000
-/**
- * After a neighbour misses a deadline, other neighbours are preferred for a period of twice this value. The period doubles with
- * each further miss.
- */
+/** After a neighbour misses a deadline, other neighbours are preferred for twice this long. That period doubles with each further miss. */
 const DOUBT_MS = 10_000
 const MAX_DOUBLINGS = 8
 
 interface Times {
   /** The smoothed time from request to arrival of recent pieces, or 0 if no piece has arrived. */
   tookMs: number
-  /** The expected time for the next piece, from the last arrival or the neighbour's last estimate. */
+  /** How long the next piece is expected to take, based on the last arrival or on the neighbour's last estimate. */
   expectedMs: number
 }
 

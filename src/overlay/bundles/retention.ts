@@ -20,8 +20,8 @@ import { neededBundles, pendingVersion } from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
 /**
- * The minimum time before the peer decides again which bundles to keep, if only the view has changed. This decision is called
- * the assignment.
+ * If only the view has changed, the peer waits at least this long before it decides again which bundles to keep. This decision
+ * is called the assignment.
  */
 const REASSIGN_MS = 60_000
 /** Work that is due may be delayed this long to share a timer with another component, because no other peer waits for the work. */
@@ -43,7 +43,7 @@ export class BundleRetention {
   #assignedAt = 0
   /** Whether an assignment is already scheduled because the view has changed. */
   #isPlanned = false
-  /** The time since which each stored bundle has been unneeded. It is not persisted, because a restart only delays the deletion. */
+  /** The time at which each stored bundle became unneeded. It is not persisted, because losing it in a restart only delays the deletion. */
   readonly #idleSince = new SmallMap<string, number>()
   /** Whether the upgrade log contains a bundle that this peer does not need. */
   #hasUnneeded = false
@@ -64,7 +64,7 @@ export class BundleRetention {
     return this.#hasUnneeded && !this.#isPlanned
   }
 
-  /** Makes the next `tick` redo the assignment, unless one is already scheduled for a change of the view (SPEC M76). */
+  /** Makes the next `tick` redo the assignment, unless a change in the view has already scheduled one (SPEC M76). */
   recheck(): void {
     if (this.#view.changes === this.#seenView) this.#seenCounters = -1
   }

@@ -31,13 +31,13 @@ import { ANSWER_MS, type Upload, UploadQueue } from './upload-queue.ts'
 const MAX_UNPACK_FAILURES = 3
 const MAX_UNPACK_RETRY_MS = 10 * 60_000
 /**
- * The minimum time between two progress reports, which make the objects evaluate their schedules. Progress is reported for each
- * sixteenth of a bundle, and also when a download stalls.
+ * The minimum time between two progress reports, each of which makes the objects evaluate their schedules. Progress is reported
+ * for each sixteenth of a bundle, and also when a download stalls.
  */
 const PROGRESS_MS = 1_000
 /**
- * If a peer wakes up late by more than this time, it was starved of CPU time, so responses may be waiting unread. In that case,
- * overdue requests are extended once by this time, so that their pieces are not sent twice.
+ * A peer that wakes up more than this late has been starved of CPU time, so responses may be waiting unread. Its overdue
+ * requests are then extended once by the same amount, so that their pieces are not sent twice.
  */
 const LATE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
@@ -58,7 +58,7 @@ export class PieceTransfer {
   readonly #stored = new SmallMap<string, Stored>()
   /** The time of the next call to `ask`. */
   #askAt = NEVER
-  /** Counts arrivals of pieces that this peer may not need. Such pieces come from an operator, or follow an outdated request. */
+  /** Counts the received pieces that this peer may not need. Such pieces come from an operator, or in response to an outdated request. */
   arrivals = 0
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -82,7 +82,7 @@ export class PieceTransfer {
   ask(now: number): number {
     if (now > this.#askAt + LATE_MS) this.#requests.extendOverdue(now, LATE_MS)
     const next = Math.min(this.#uploads?.tick(now) ?? NEVER, this.#retryUnpacking(now), this.#requests.tick(now))
-    // The deadlines move later with every piece. Keep the earlier timer instead of resetting it each time.
+    // Every piece pushes the deadlines back. Keep the earlier timer instead of resetting it each time.
     const isPlanned = now < this.#askAt && this.#askAt < next && next < NEVER
     if (!isPlanned) this.#askAt = next
     return this.#askAt
@@ -328,7 +328,8 @@ export class PieceTransfer {
       return from
     }
     if (outcome === 'failed') {
-      // The write failed. This placeholder request delays the next request for the piece until its deadline.
+      // The write failed. Add a placeholder request, so that the piece is not requested again before the placeholder's
+      // deadline.
       bundle.requests.set(index, createRequest(from, now, now + this.#context.limits.pieceTimeoutMs))
       return undefined
     }
@@ -400,7 +401,7 @@ export class PieceTransfer {
   onUnpacked(event: EventOf<'unpacked'>, now: number): void {
     this.#reportBundles()
     const bundle = this.#bundles.get(event.bundle)
-    // A damaged bundle is reported on every use, but the first report has already started the download.
+    // A damaged bundle is reported every time it is used, but the first report has already started the download.
     if (bundle === undefined || (!event.ok && bundle.unpacking === 'due')) return
     bundle.unpacking = event.ok ? 'done' : 'due'
     bundle.isDiskFull = !event.ok && event.full === true

@@ -33,7 +33,7 @@ export class UploadHours {
     return false
   }
 
-  /** Whether a peer's record shows that the peer serves only earlier versions. Only these peers have to wait for the upload hours. */
+  /** Whether a peer's record shows that it serves only earlier versions. Only such peers have to wait for the upload hours. */
   #servesEarlier(peer: string, version: number): boolean {
     const running = Object.values(this.#view.get(peer)?.objects ?? {}).map((object) => object.version)
     return running.some((one) => one > 0) && running.every((one) => one < version)

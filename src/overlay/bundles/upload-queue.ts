@@ -45,7 +45,7 @@ export interface Upload {
 
 /** A request that is queued or is being served. */
 interface Request extends Upload {
-  /** The time at which the receiver is next sent an estimate. */
+  /** The time at which the next estimate is sent to the receiver. */
   answerAt: number
   /** The piece that is actually sent. */
   sent: number
@@ -114,7 +114,7 @@ export class UploadQueue {
 
   /**
    * Handles a request for a piece that is already in transit as a substitute. The substitute now counts as the response to this
-   * request, and the piece that it replaced is queued instead.
+   * request, and the piece that it stood in for is queued instead.
    */
   #replace(request: Request, now: number): void {
     const isCrossed = (one: Substitute): boolean =>

@@ -41,16 +41,22 @@ interface Scope {
 }
 const EVERYTHING: Scope = { statements: 'all', records: 'all' }
 
-/** Bounded views can differ permanently. After this many rounds for each slice of the statements, the same difference is ignored. */
+/**
+ * Bounded views can differ permanently, so a difference is ignored once it has recurred for this many rounds per slice of the
+ * statements.
+ */
 const MAX_REPEATED = 3
-/** The number of neighbours that receive new counts of the census at once. With two, the counts reach nearly all peers. */
+/** The number of neighbours to which new census counts are sent at a time. Two are enough for the counts to reach nearly all peers. */
 const COUNTS_FANOUT = 2
 /** The shortest time between two rate-limited pulls from one peer. */
 const PULL_AGAIN_MS = 500
 const MINUTE_MS = 60_000
 /** The approximate number of statements in a digest. Larger sets are compared in slices by hash, one slice in each round. */
 const SLICE = 3000
-/** An empty slice, for sets that agree. Every release reads it as "no statement to send or to request". */
+/**
+ * An empty slice, which is sent when both peers have the same statements. Every release reads it as "no statement to send or to
+ * request".
+ */
 const NO_SLICE: readonly [number, number] = [1, 1]
 const NONE: never[] = []
 
@@ -154,7 +160,7 @@ export class AntiEntropy {
 
   sendSummary(peer: string, counts?: Summary['counts'], fresh = this.#updatesFor(peer)): void {
     const isPull = this.#schedule.takePull()
-    // Only in these cases does the receiver compare the views.
+    // The receiver compares the views only in these cases, so pending changes need not be signed otherwise.
     if (isPull || this.#schedule.isFullExchangeDue(this.#context.time)) this.#ownRecord.seal()
     const summary: Summary = {
       kind: 'summary',
@@ -181,8 +187,8 @@ export class AntiEntropy {
     const agreesOnStatements = summary.statements === statements.digest
     const agreesOnLog =
       agreesOnStatements && summary.head.hash === log.head.hash && this.#roots.compare(summary.root) === 'same'
-    // In a large fleet, the samples of two peers always differ. They are compared for a pull. Otherwise they are compared only
-    // rarely, and never between new neighbours.
+    // In a large fleet, the samples of two peers always differ. Unless the summary is a pull, they are compared only rarely,
+    // and never between new neighbours.
     const onlySamplesDiffer = agreesOnLog && fleet.comparesSamples
     const isTooEarly = onlySamplesDiffer && !this.#schedule.isFullExchangeDue(now)
     if (onlySamplesDiffer && summary.news !== true && (isFirst || isTooEarly))
@@ -392,8 +398,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Drops the pending updates once the rounds are slow, because some neighbours are already spreading them. A peer whose
-   * schedule waits for other peers keeps its updates, and still tells the remaining neighbours.
+   * Drops the pending updates once the rounds have slowed down, because some neighbours are already spreading them by then. A
+   * peer whose schedule waits for other peers keeps its updates, and still tells the remaining neighbours.
    */
   #stopSpreading(): void {
     if (!this.#context.awaitsOthers()) this.#updates = undefined
@@ -406,7 +412,7 @@ const readScope = ({ slice, room }: Digest): Scope => ({
   records: room === 0 ? 'known' : 'all'
 })
 
-/** The stamps that a neighbour has not named, or has named in an older version. */
+/** Returns the stamps that a neighbour has not listed, or for which it has listed an older record. */
 function newerThan(theirs: readonly Stamp[], stamps: SignedRecord['stamp'][]): SignedRecord['stamp'][] {
   if (theirs.length === 0 || stamps.length === 0) return stamps
   const named = new Map(theirs.map((stamp) => [stamp[0], stamp]))

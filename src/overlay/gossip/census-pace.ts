@@ -23,7 +23,7 @@ export class CensusPace {
     this.#context = context
   }
 
-  /** The time at which a large fleet sends its new counts, or Infinity if there are none. */
+  /** In a large fleet, the time at which this peer sends its new counts, or Infinity if there are none. */
   get dueAt(): number {
     return this.#dueAt ?? Number.POSITIVE_INFINITY
   }

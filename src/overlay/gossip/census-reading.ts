@@ -43,8 +43,8 @@ function reaching(sketches: Sketches, least: number): Sketch {
 
 /**
  * Estimates how many peers are still in the state in which they were counted. `counted` includes peers that have since left
- * that state. `all - beyond` excludes these peers, but its error grows with `all`. It is therefore used only if it differs from
- * `counted` by more than a standard deviation.
+ * that state. `all - beyond` excludes those peers, but its error grows with `all`, so it is used only if it is more than a
+ * standard deviation below `counted`.
  */
 function countCurrent(counted: number, all: number, beyond: number): number {
   const current = Math.max(0, all - beyond)

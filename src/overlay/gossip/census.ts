@@ -34,7 +34,7 @@ const NONE: readonly Count[] = []
 const NOT_COUNTED: CountedVersions = { byKey: new Map(), byObject: new Map() }
 
 export interface CensusReading extends PeerCounts {
-  /** The counts may be outdated by up to this time, so they may include states that peers are no longer in. */
+  /** The maximum age of the counts. They may include states that peers have left within this time. */
   ageMs: number
   /** Changes more recent than this may not have arrived from all peers yet. */
   newsMs: number
@@ -103,8 +103,8 @@ export class Census {
   }
 
   /**
-   * Sets the sketches that this peer belongs in. The peer also stays in its old sketches until the next epoch. See `onMessage`
-   * for the result.
+   * Sets the sketches that this peer belongs in. The peer also stays in its old sketches until the next epoch. The return value
+   * is the same as for `onMessage`.
    */
   setOwn(counts: readonly Count[], now: number): number | undefined {
     const isStill = (count: Count) => counts.some((one) => same(one, count))
@@ -122,7 +122,7 @@ export class Census {
     return this.#pace.schedule(this.#context.limits.censusMs, now)
   }
 
-  /** The time at which a large fleet sends its new counts, even if no round is due. It is Infinity if there are none. */
+  /** In a large fleet, the time at which this peer sends its new counts, even if no round is due. It is Infinity if there are none. */
   get dueAt(): number {
     return this.#pace.dueAt
   }
@@ -166,7 +166,7 @@ export class Census {
     this.#isComplete = true
   }
 
-  /** Starts an exchange of counts if the neighbour's digest differs. See `onMessage` for the result. */
+  /** Starts an exchange of counts if the neighbour's digest differs. The return value is the same as for `onMessage`. */
   onSummary(from: string, { census, counts }: MessageOf<'summary'>, now: number): number | undefined {
     if (counts !== undefined) return this.#receive(from, { ...counts, digest: census, answer: !counts.whole }, now)
     // Check the rate limit first, because computing the digest is the most expensive part.
@@ -366,7 +366,8 @@ export class Census {
       this.#digest = undefined
       const what = mostUrgentNew(line, merged, this.#previous.get(key))
       if (isNews && what !== undefined) this.#noteNews(key, what === 'failed' ? undefined : line.run, now)
-      // Counts that the previous epoch already had are not urgent, but they must spread until all peers have equal lines.
+      // Counts that were already known in the previous epoch are not urgent, but they must still spread until all peers have
+      // the same lines.
       const { censusMs } = this.#context.limits
       const withinMs = what === undefined ? censusMs * 5 : what === 'failed' ? censusMs / 5 : censusMs
       soonMs = Math.min(soonMs ?? withinMs, withinMs)
@@ -403,7 +404,7 @@ export class Census {
         const line = this.#lineAt(lines, key)
         if (line === undefined) lines.delete(key)
         else lines.set(key, line)
-        // A retry invalidated this peer's failure, which its next record will no longer contain.
+        // A retry has cleared this peer's failure, so its next record will no longer contain the failure.
         const isLifted = (one: Count) => one.what === 'failed' && keyOf(one.object, one.entry) === key
         if (line !== known) this.#own = this.#own.filter((one) => !isLifted(one))
       }

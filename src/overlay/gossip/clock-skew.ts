@@ -10,13 +10,13 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 
 /** The maximum tolerated difference between two clocks. */
 const MAX_SKEW_MS = 300_000
-/** The number of neighbours that it takes to declare this peer's clock wrong. */
+/** The number of neighbours that must disagree with this peer's clock before it is considered wrong. */
 const QUORUM = 3
 /** A clock that shows an earlier time must be wrong, because this software did not exist yet. */
 const EARLIEST = Date.UTC(2026, 0)
 /** The tolerance for the clock of an operator who signs. The operator's machine may mistake local time for UTC. */
 const MAX_SIGNER_SKEW_MS = 24 * 3_600_000
-/** If the peer has any neighbour, it receives a neighbour's time within this long after startup. */
+/** A peer that has any neighbours receives the time from one of them within this long after startup. */
 const SETTLE_MS = 15_000
 /** The interval at which a rejected change of the clock is checked again. */
 const RETRY_MS = 60_000
@@ -89,9 +89,9 @@ export class ClockSkew {
   }
 
   /**
-   * Returns the time against which pauses expire. It is this peer's time, or the neighbours' time if the neighbours are far
-   * behind. Neighbours that lie can therefore prolong a pause, but cannot end it. No pause expires until a neighbour has sent
-   * its time or `SETTLE_MS` has passed.
+   * Returns the time that is used to decide whether a pause has expired. It is this peer's time, or the neighbours' time if
+   * their clocks are far behind. Neighbours that lie can therefore prolong a pause, but cannot end it. No pause expires until a
+   * neighbour has sent its time or `SETTLE_MS` has passed.
    */
   fleetTime(now: number): number {
     if (!this.#isSettled) return Number.NEGATIVE_INFINITY
@@ -133,7 +133,8 @@ export class ClockSkew {
     const isNear = (one: number, other: number): boolean => Math.abs(one - other) <= MAX_SKEW_MS
     if (clocks.length >= QUORUM) return isNear(medianOf(clocks), this.#hostMs)
     if (this.hostTimeAt(now) < this.#context.signedAt) return false
-    // One or two clocks prove nothing, but if all agree with the time in use, this host's clock is the one that jumped.
+    // One or two neighbours cannot prove a clock wrong. However, if all of them agree with the time that this peer is using, it
+    // is this host's clock that has jumped.
     const canAgree = clocks.length > 0 && this.#context.timeAt(now) >= EARLIEST
     return !(canAgree && clocks.every((one) => isNear(one, this.#context.clockAheadMs) && !isNear(one, this.#hostMs)))
   }

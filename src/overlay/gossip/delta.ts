@@ -7,7 +7,7 @@ export interface Missing {
   entries?: Uint8Array[]
   statements?: Uint8Array[]
   records?: Uint8Array[]
-  /** For each record, the age of its peer's last sign of life. */
+  /** For each record, the time since the last sign of life from its peer. */
   agesMs?: number[]
   annexes?: Uint8Array[]
 }

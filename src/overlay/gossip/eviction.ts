@@ -35,7 +35,8 @@ export const evictionRankOf = (signed: SignedRecord, salt: number): number =>
 
 /** Returns undefined if the view has only the peer's own record. */
 export function chooseVictim(records: Records, salt: number, roles: Roles): SignedRecord | undefined {
-  // The choice within a role is fixed, so that a record that was refused is not accepted later in place of another record.
+  // The choice within a role is deterministic. Otherwise a record that was refused could later be accepted in place of another
+  // record.
   const last = (role: ViewRole): SignedRecord | undefined =>
     records.values.findLast(({ record }) => roles.of(record) === role)
   return worstStranger(records, salt, roles) ?? last('pinned') ?? last('neighbour') ?? last('member')

@@ -15,7 +15,10 @@ const [GROWTH, UPDATES_GROWTH, LARGE_GROWTH] = [2, 4, 16]
 const ROUNDS_UNTIL_REST = 3
 /** A peer whose schedule waits for other peers uses this fraction of a large fleet's longest interval. */
 const AWAITING = 1 / 6
-/** The interval between pulls grows up to this factor while nothing is new, because a pull and its response list the whole view. */
+/**
+ * While nothing is new, the interval between pulls grows by up to this factor. Pulls are expensive, because a pull and its
+ * response list the whole view.
+ */
 const MAX_PULL_FACTOR = 4
 /** A round may be delayed to carry the counts of the census only if the interval between rounds is longer than this. */
 const DELAYABLE_MS = 60_000
@@ -33,7 +36,7 @@ export class ExchangeSchedule {
   #intervalMs: number
   /** The time of the next round, or 0 until the peer has its first neighbour. */
   #roundAt = 0
-  /** The next round may be this late, so that one message can also carry the counts of the census. */
+  /** The next round may be delayed by up to this long, so that its message can also carry the census counts. */
   #slackMs = 0
   /** The neighbours that have not had their round in this cycle. */
   #remaining: string[] = NO_PEERS
@@ -73,7 +76,10 @@ export class ExchangeSchedule {
     this.#context.report('nextRound')
   }
 
-  /** Sets the timers as they are in a large fleet in which nothing has changed since the neighbours connected at `metAt` (SPEC M32). */
+  /**
+   * Sets the timers to the values that they would have in a large fleet in which nothing has changed since the neighbours
+   * connected at `metAt` (SPEC M32).
+   */
   rest(metAt: number, now: number): void {
     const { limits, generator, neighbours } = this.#context
     this.#intervalMs = Math.max(limits.roundMaxMs, limits.roundMaxLargeMs)

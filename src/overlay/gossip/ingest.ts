@@ -91,8 +91,8 @@ export class Ingest {
   }
 
   /**
-   * Stores an annex if the record of its peer is stored (SPEC O29). The result has `awaitedFrom` set to that peer if schedules
-   * are waiting for its traffic figures (S52).
+   * Stores an annex if its peer's record is stored (SPEC O29). If schedules are waiting for that peer's traffic figures, the
+   * result names the peer in `awaitedFrom` (S52).
    */
   receiveAnnex(bytes: Uint8Array): Ingested & { awaitedFrom?: string } {
     const signed = attempt(() => this.#context.authority.openAnnex(bytes))

@@ -51,7 +51,7 @@ export class JudgedPeers implements PanelListener {
   /** The panels of older upgrades, which schedules still evaluate. The least recently used panel comes first. */
   #unpinned: SmallMap<string, PanelRanking> | undefined
   #news: string[] = NONE
-  /** The time since which the peer has had a neighbour, as observed by the evaluations of schedules. */
+  /** The time since which this peer has had a neighbour, as observed whenever a schedule is evaluated. */
   #connectedSince: number | undefined
 
   constructor(context: PeerContext, view: Records, named: NamedSets) {
@@ -103,7 +103,10 @@ export class JudgedPeers implements PanelListener {
     for (const one of this.#rankings) one.isStale = true
   }
 
-  /** Updates the set in place, because a peer in a large fleet pins hundreds of peers in turn until it knows the lowest-ranked peers. */
+  /**
+   * Updates the set in place, because in a large fleet hundreds of peers are pinned one after another before the lowest-ranked
+   * ones are known.
+   */
   onPinned(peer: string, displaced: string | undefined): void {
     this.#pinned?.add(peer)
     if (displaced !== undefined && !this.#rankings.some((one) => one.pins(displaced))) this.#pinned?.delete(displaced)
@@ -169,7 +172,7 @@ export class JudgedPeers implements PanelListener {
     return panels.length > 0 || readiness.length > 0
   }
 
-  /** Whether this peer's readiness for an upgrade differs from its last record, where a schedule counts ready peers (S43). */
+  /** Whether a schedule counts ready peers, and this peer's readiness for that upgrade has changed since its last record (S43). */
   isReadinessNews(present: Pick<PeerRecord, 'head' | 'objects'>): boolean {
     const { self, log } = this.#context
     const { readiness } = panelsWatchedBy(log.schema)

@@ -19,7 +19,7 @@ export class NamedSets {
    */
   readonly before: number
   readonly #context: PeerContext
-  /** One hash of upgrade, object and set for each note, with the oldest first. */
+  /** The notes, oldest first. Each is a hash of the upgrade, the object and the set. */
   #known: readonly number[]
 
   /** @param snapshot the key-value pairs that earlier steps persisted */

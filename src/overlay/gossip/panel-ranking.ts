@@ -9,7 +9,7 @@ import type { NamedSets } from './named-sets.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
 import type { Judged } from './watched-upgrades.ts'
 
-/** This many peers after the first wave are awaited like the members of the wave, because they replace members that leave. */
+/** This many peers just beyond the first wave are awaited as if they were in it, because they replace any members that leave. */
 const NEXT_IN_LINE = 4
 const NO_PEERS: never[] = []
 
@@ -60,7 +60,10 @@ export class PanelRanking extends Ranking {
     return filter === this.#filter || filterKey(filter) === filterKey(this.#filter)
   }
 
-  /** Adapts the panel to the upgrade log. A later entry may reduce the panel's room, or add the version that the panel's filter names. */
+  /**
+   * Adapts the panel to the upgrade log. A later entry may reduce the panel's capacity, or add the version that the panel's
+   * filter names.
+   */
   configure(own: Judged, limit: number, firstWave?: FirstWave): this {
     const filter = this.#filter
     const subject =
@@ -72,7 +75,10 @@ export class PanelRanking extends Ranking {
     return this
   }
 
-  /** The peers that a schedule sees: the pinned peers, or for a label all matching peers of the view (S41). */
+  /**
+   * The peers that a schedule sees. These are the pinned peers or, in a panel that selects by label, all matching peers in the
+   * view (S41).
+   */
   get members(): readonly Candidate[] {
     const { ranked, limit } = this
     if (this.#subject === undefined) return NO_PEERS
@@ -107,7 +113,8 @@ export class PanelRanking extends Ranking {
       this.#reportChange(at, before)
     } else if (at >= 0) {
       this.removeAt(at)
-      // Other peers wait for this peer until they receive a record in which it no longer matches.
+      // Report the record as news, because other peers keep waiting for this peer until they see that it no longer matches the
+      // filter.
       if (at < this.limit) this.#listener.onNews(record.peer)
     } else if (place !== undefined) {
       const isPinned = this.insert(record, place)

@@ -111,7 +111,10 @@ export class PeerTable<Known> {
     return -1
   }
 
-  /** The index of the first hash that is not lower. Hashes are evenly distributed, so the search starts at an interpolated index. */
+  /**
+   * Returns the index of the first hash that is at least `hash`. Hashes are evenly distributed, so the search starts at an
+   * interpolated index.
+   */
   #firstFrom(hash: number): number {
     const hashes = this.#hashes
     let at = Math.floor((hash / HASHES) * hashes.length)

@@ -11,7 +11,7 @@ const NO_PEERS: never[] = []
  * other peers are found by a pull.
  */
 export class PendingUpdates {
-  /** Whether a peer was added since the rounds became slow. */
+  /** Whether a peer has been added since the rounds of anti-entropy slowed down. */
   areNew = true
   #count = 0
   /** The number of each peer's last change, in ascending order. */

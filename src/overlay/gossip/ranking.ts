@@ -19,7 +19,7 @@ export interface Records {
 export interface PinListener {
   /** One peer was pinned. `displaced` is the peer that this ranking no longer pins as a result. */
   onPinned(peer: string, displaced: string | undefined): void
-  /** The pinned peers have changed in any other way. */
+  /** The pinned peers have changed in some other way. */
   onPinsChanged(): void
 }
 

@@ -14,11 +14,17 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { rootKey } from '../protocol/snapshot.ts'
 import type { PeerHistory } from './peer-history.ts'
 
-/** How many broadcasts with unknown keys a neighbour may send before it is blamed. Its newer root may still be in transit (SPEC O27). */
+/**
+ * How many broadcasts with unknown keys a neighbour may send before it is blamed. A few are tolerated, because a newer root
+ * from that neighbour may still be in transit (SPEC O27).
+ */
 const MAX_UNKNOWN_KEYS = 4
 /** The maximum number of forks that are remembered, so that each raises only one alarm. */
 const MAX_FORKS = 8
-/** How long before a root expires the alarm, the status and `doctor` start to warn. This gives the key holders time to sign the next root. */
+/**
+ * The alarm, the status and `doctor` start to warn this long before a root expires. This gives the key holders time to sign the
+ * next root.
+ */
 export const ROOT_WARNING_MS = 14 * 24 * 3_600_000
 /** The maximum number of hashes that an alarm lists. */
 const MAX_NAMED = 4

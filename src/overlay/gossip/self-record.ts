@@ -96,8 +96,8 @@ export class SelfRecord {
 
   /**
    * Handles a record that is signed with this peer's key, but not by this process. The record comes from a run whose disk was
-   * lost, or from another live process. Another live process also refutes this process's records, so both back off
-   * exponentially instead of raising their incarnations forever.
+   * lost, or from another live process. A live process refutes this process's records in turn, so both back off exponentially
+   * instead of raising their incarnations forever.
    */
   onForeignRecord(incarnation: number, now: number): void {
     this.#foreignIncarnation = Math.max(this.#foreignIncarnation, incarnation)
@@ -211,7 +211,7 @@ export class SelfRecord {
   }
 }
 
-/** The kinds of reason that concern many peers. Their text names a changing selection of those peers. */
+/** The kinds of reason that concern many peers. Their text names only a few of those peers, and the selection keeps changing. */
 const OF_MANY: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass', 'any', 'guard', 'label'])
 
 /** These match the parts of a reason that change often. The first group matches timestamps, which are kept. */

@@ -21,7 +21,7 @@ import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
 
-/** The number of unknown peers that a view accepts in an exchange when it is at capacity, so that its sample keeps changing. */
+/** The number of unknown peers that a view at capacity still accepts in each exchange, so that its sample keeps changing. */
 const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
@@ -42,7 +42,7 @@ export class View {
    * more often than others, so they bias the sample.
    */
   readonly #knownAsFailed = new SmallSet<string>()
-  /** The stamps of dropped records. They prevent a dropped record from being stored again when a neighbour that still has it sends it. */
+  /** The stamps of dropped records. They prevent a dropped record from being stored again if a neighbour sends its own copy. */
   readonly #tombstones = new SmallMap<string, Stamp>()
   #annexes = NO_ANNEXES
   readonly #digest = new SetDigest()
@@ -99,7 +99,7 @@ export class View {
     const known = this.#group
     if (known?.statements === statements.size) return known.members
     const roster = statements.currentRoster(group)
-    // Most statements that arrive while a fleet forms are rosters of other groups.
+    // While a fleet is forming, most new statements are the rosters of other groups, which do not affect this group's members.
     const members = known !== undefined && known.roster === roster ? known.members : this.#listMembers(group, roster)
     this.#group = { members, roster, statements: statements.size }
     return members
@@ -120,8 +120,8 @@ export class View {
   }
 
   /**
-   * Returns the peers that are stored only because a version failed on them. These peers would bias a sample. Either they were
-   * offered because of the failure, or the failure saved them from eviction.
+   * Returns the peers that are stored only because a version failed on them: either their records were offered because of the
+   * failure, or the failure saved them from eviction. These peers would bias a sample.
    */
   knownAsFailed(): ReadonlySet<string> {
     const found = new Set(this.#knownAsFailed)
@@ -166,7 +166,8 @@ export class View {
     const { record, weight } = signed
     this.#records.set(record.peer, signed, seenAt)
     this.#digest.add(weight)
-    // Components know this peer's state directly. Its record matters only to a group, or to a schedule that counts peers.
+    // Other components read this peer's state directly, so its own record matters only to a group or to a schedule that counts
+    // peers.
     const isSeen = record.peer !== this.#context.self || record.group !== null || this.judged.mayCountSelf
     if (isSeen) this.#note()
     else this.changes += 1
@@ -256,7 +257,7 @@ export class View {
     return this.#roleOf(record) === 'stranger'
   }
 
-  /** Peers that name the group but are not in its roster count as members only while the group has room. */
+  /** Peers that name the group but are not in its roster count as members only while the group is below its maximum size. */
   #isMember({ peer, group }: PeerRecord): boolean {
     if (group === null || group !== this.#context.group) return false
     // Subtract one, because this peer is a member too.
@@ -379,7 +380,10 @@ export class View {
     return fresher.concat(pinned, others.length <= left ? others : generator.sample(others, left))
   }
 
-  /** Returns the stamps that neighbours need soon, among the given peers: this peer, pinned peers, and peers that failed or left. */
+  /**
+   * Returns the stamps that neighbours need soon. Of the given peers, these are this peer, pinned peers, and peers that have
+   * failed or left.
+   */
   urgentStamps(peers: readonly string[]): SignedRecord['stamp'][] {
     return peers.flatMap((peer) => {
       const signed = this.signed(peer)

@@ -23,7 +23,10 @@ import { keyOf } from './census-line.ts'
 
 /** Only this many of the newest upgrades of each kind are watched. */
 const MAX_WATCHED = 4
-/** When a whole fleet upgrades at once, most exchanges increase the count by more than this fraction. */
+/**
+ * A count that grows by more than this fraction in one exchange is urgent. When a whole fleet upgrades at once, most exchanges
+ * increase the count by more than this.
+ */
 const SUDDEN_NEWS = 0.02
 
 /** Identifies one upgrade of one object. */
@@ -37,9 +40,9 @@ interface Watched {
   readonly guarded: readonly Judged[]
   /**
    * The census lines that spread quickly, by key. The value is the fraction by which the count must grow to be urgent. It is 0
-   * for guards and custom schedules, which read every change. The newest upgrade is also urgent if all peers start it at once,
-   * but not when a single peer joins later. Earlier upgrades are not urgent, because a new peer may pass through them at any
-   * time.
+   * for guards and custom schedules, which read every change. The newest upgrade's line is also urgent if all peers start the
+   * upgrade at once, but not when a single peer joins later. The lines of earlier upgrades are not urgent, because a new peer
+   * may pass through those versions at any time.
    */
   readonly lines: ReadonlyMap<string, number>
 }

@@ -32,10 +32,7 @@ export class AddressBook {
     this.#persisted = persisted.length > MAX_CONTACTS ? persisted.slice(0, MAX_CONTACTS) : persisted
   }
 
-  /**
-   * Whether the passive view is at least half full. In a small fleet, its capacity is the number of known peers that are not
-   * neighbours.
-   */
+  /** Whether the passive view is at least half full. In a small fleet, it can hold no more than the known peers that are not neighbours. */
   get hasEnoughContacts(): boolean {
     const { limits, neighbours } = this.#context
     const others = this.#view.size - 1 - neighbours.length
@@ -84,7 +81,7 @@ export class AddressBook {
 
   /**
    * Yields peers to dial, alternating between the passive view and the view. The passive view is fresher, but other peers
-   * choose its content. The view is sampled with this peer's own salt, but may be outdated.
+   * control what it contains. The view is sampled with this peer's own salt, but may be outdated.
    */
   *candidates(): IterableIterator<string> {
     const { generator, self } = this.#context

@@ -24,7 +24,7 @@ const MAX_ANSWERED = 64
 export class ConnectionReversal {
   readonly #context: PeerContext
   readonly #book: AddressBook
-  /** For each sought peer, the earliest time of the next request and the following back-off. */
+  /** For each peer that is being sought, the earliest time of the next request and the back-off to use after that request. */
   readonly #requested = new SmallMap<string, { at: number; waitMs: number }>()
   /** The time at which each requesting peer was last dialled back. */
   readonly #answered = new SmallMap<string, number>()

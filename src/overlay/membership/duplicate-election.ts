@@ -18,7 +18,7 @@ import type { Attestation, AttestationForm, Role } from '../protocol/attestation
 export const FRESH_MS = 30_000
 /** Another process is presumed dead after this long without a new attestation. This time must exceed `2 * FRESH_MS` (SPEC I3). */
 export const LEASE_MS = 90_000
-/** After this long without neighbours, the time in the fleet is reset to 0. */
+/** After this long without neighbours, the time that the process has spent in the fleet is reset to 0. */
 const ALONE_MS = 5 * 60_000
 const HANDICAP_MS = 10 * 60_000
 /** The maximum number of other processes that are remembered. A machine image may have been copied many times. */
@@ -61,7 +61,7 @@ export class OwnProcess {
   #count = 0
   #role: Role = 'undecided'
   #others: readonly OtherProcess[] = []
-  /** The time of the last response to another process, which may rely on the role in that response. */
+  /** The time of the last response to another process. That process may be relying on the role that the response stated. */
   #answeredAt = Number.NEGATIVE_INFINITY
   #memberSince: number | undefined
   #aloneSince: number | undefined
@@ -104,7 +104,7 @@ export class OwnProcess {
     })
   }
 
-  /** Records a process that proved the same key when it was dialled, but whose release does not support attestations. */
+  /** Records a process that proved, when it was dialled, that it holds the same key, but whose release does not support attestations. */
   onLegacyProcess(addresses: readonly string[], now: number): void {
     this.#addOther({ process: null, addresses, role: 'undecided', seenAt: now })
   }

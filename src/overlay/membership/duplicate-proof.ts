@@ -8,11 +8,11 @@ import { Refusal } from '../../errors.ts'
 import type { Attestation, AttestationForm } from '../protocol/attestation.ts'
 
 /**
- * This many responses are enough for both processes to learn of each other, to agree on which process stays, and to learn that
- * the other process agrees.
+ * This many responses are enough for both processes to learn of each other, to agree on which one stays, and to learn that the
+ * other agrees.
  */
 const MAX_ANSWERS = 8
-/** This many responses show that both paths lead to the same process. */
+/** This many responses are enough to show that both paths lead to the same process. */
 const ANSWERS_OF_ONE = 3
 
 /** Two processes that were alive at the same time, and the three attestations that prove it. */

@@ -10,7 +10,7 @@ import type { AddressBook } from './address-book.ts'
 
 /** The time between two dials. About a hundred peers store any given record, so few dials are needed. */
 const NEXT_MS = 2_000
-/** The initial and the maximum back-off after all known peers have been asked. More peers become known in the meantime. */
+/** The initial and the maximum back-off after all known peers have been asked. The pause lets this peer learn of more peers. */
 const [FIRST_REST_MS, MAX_REST_MS] = [60_000, 4 * 60 * 60_000]
 
 export class GroupSearch {
@@ -58,7 +58,10 @@ export class GroupSearch {
     return this.#nextAt
   }
 
-  /** Restarts the search for a newly missing member. No peer has been asked for it yet, and the back-off may have grown to hours. */
+  /**
+   * Restarts the search when another member goes missing, because no peer has been asked about that member yet and the back-off
+   * may have grown to hours.
+   */
   #restart(missing: readonly Stamp[], now: number): void {
     for (const [peer] of missing) this.#sought.add(peer)
     this.#candidates = undefined

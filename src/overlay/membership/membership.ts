@@ -27,8 +27,8 @@ const MAX_PROBE_MS = 2 * 60 * 60_000
 /** A check may run early by this fraction of `MAX_PROBE_MS` if that saves a timer. */
 const EARLY = 1 / 4
 /**
- * The search for a group member with a known address starts after this many unanswered dials. The dials take minutes. The delay
- * is deliberate, because the member is usually just down.
+ * If a group member has a known address, the search for it starts only after this many unanswered dials, which take minutes.
+ * The delay is deliberate, because the member is usually just down.
  */
 const DIALS_TO_SEARCH = 15
 
@@ -60,7 +60,7 @@ export class Membership {
     return this.book.passive
   }
 
-  /** Whether new records can change whom this peer dials, because it has a group or has too few neighbours. */
+  /** Whether new records can affect which peers this peer dials. They can if it has a group or too few neighbours. */
   get watchesView(): boolean {
     return this.#context.group !== null || this.neighbours.missingCount > 0
   }
@@ -194,8 +194,8 @@ export class Membership {
   #isMissing(peer: string): boolean {
     if (this.neighbours.has(peer)) return false
     if (this.book.addresses(peer).length === 0) return true
-    // The member may have moved. If an address has no record, it dates from an earlier run, so this peer stops relying on it
-    // sooner.
+    // The member may have moved. If the view has no record of the member, its address dates from an earlier run, so this peer
+    // gives up on that address sooner.
     return this.neighbours.isUnreachable(peer, this.#view.get(peer) === undefined ? undefined : DIALS_TO_SEARCH)
   }
 

@@ -17,23 +17,23 @@ import { ConnectionReversal } from './connection-reversal.ts'
 const FIRST_RETRY_MS = 500
 const MAX_RETRY_MS = 30_000
 /**
- * After this many unanswered dials, or about ten minutes, a stranger is dialled less often. The stranger is assumed to be down,
- * and will dial by itself when it restarts.
+ * After this many unanswered dials, which take about ten minutes, a stranger is dialled less often. It is assumed to be down,
+ * and will dial other peers itself when it restarts.
  */
 const DIALS_TO_ABSENT = 25
 const MAX_ABSENT_MS = 8 * 60_000
 /**
- * The interval for dialling an absent bootstrap peer while no neighbour is missing. Many peers dial the bootstrap peer, so one
- * of them will reach it soon after it starts.
+ * The interval for dialling an absent bootstrap peer while no neighbour is missing. It can be long, because many peers dial the
+ * bootstrap peer, so one of them will reach it soon after it starts.
  */
 const MAX_LATE_SEED_MS = 60 * 60_000
 /** The maximum back-off after a refusal. */
 const MAX_REFUSAL_MS = 15 * 60_000
 /** The maximum number of concurrent dials, so that a fleet that starts on one host does not overload it. */
 const MAX_DIALS = 4
-/** A peer counts as unreachable after this many unanswered dials. The dials take a few seconds, which is longer than a restart. */
+/** A peer counts as unreachable after this many unanswered dials. The dials take a few seconds, which is longer than a restart takes. */
 const DIALS_TO_UNREACHABLE = 3
-/** After this many unanswered dials, the peer is asked through other peers to dial back. */
+/** After this many unanswered dials, other peers are used to ask the peer to dial back. */
 const DIALS_TO_REVERSAL = 2
 const ASK_TIMEOUT_MS = 5_000
 /** If a dial takes longer than this, another peer is dialled concurrently. */
@@ -113,8 +113,8 @@ export class Neighbours {
     return this.#reversal
   }
   /**
-   * Returns the time at which to retry. In a large fleet an unreachable stranger is skipped, because any other stranger can
-   * take its place.
+   * Returns the time at which to retry. In a large fleet, an unreachable stranger is not asked to dial back, because any other
+   * stranger can take its place.
    */
   #requestReversal(peer: string, now: number): number {
     if (this.#context.fleet.replacesStrangers && !this.#isGroup(peer)) return Number.POSITIVE_INFINITY
@@ -187,7 +187,10 @@ export class Neighbours {
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
   }
 
-  /** While a small fleet is forming, its bootstrap peer may start a few minutes late. A large fleet formed long ago. */
+  /**
+   * The number of unanswered dials after which a peer counts as absent. It is high in a small fleet, which may still be forming
+   * and whose bootstrap peer may start a few minutes late. A large fleet will have formed long ago.
+   */
   get #dialsToAbsent(): number {
     return this.#context.fleet.replacesStrangers && this.missingCount === 0 ? DIALS_TO_UNREACHABLE : DIALS_TO_ABSENT
   }
@@ -202,7 +205,7 @@ export class Neighbours {
           this.#send(from, 'refuse', this.#contactsOf(others))
           return undefined
         }
-        // Tell the sender which neighbour was evicted. The sender asks the evicted peer next, so the evicted peer gets a
+        // Tell the sender which neighbour was evicted. The sender asks that peer next, which gives the evicted peer a
         // replacement neighbour.
         const evicted = hasRoom ? undefined : this.#evictStranger()
         this.#send(from, 'accept', {
@@ -270,7 +273,7 @@ export class Neighbours {
     return this.#dial(peer, now)
   }
 
-  /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking in a fleet where all others have enough. */
+  /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking even though all other peers have enough. */
   #onRefused(peer: string, now: number): void {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
     const waitMs = Math.min(MAX_REFUSAL_MS, MAX_RETRY_MS * 2 ** Math.min(failures - 1, 10))

@@ -1,6 +1,7 @@
 /**
  * HyParView's passive view: a bounded random sample of the fleet's peers with their addresses (SPEC O10). Its content comes
- * unverified from other peers, so a contact is only an address to try. The connection itself proves which peer is there.
+ * from other peers and is not verified, so a contact is only an address to try. The connection itself proves which peer is at
+ * that address.
  */
 
 import type { Generator } from '../../prng.ts'

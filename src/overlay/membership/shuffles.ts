@@ -79,7 +79,10 @@ export class Shuffles {
     return this.#nextAt
   }
 
-  /** Accepts the contacts if they respond to this peer's shuffle, and otherwise at most once every `ACCEPT_AGAIN_MS`. */
+  /**
+   * Accepts the contacts if they are the response to this peer's shuffle. Other contacts are accepted at most once every
+   * `ACCEPT_AGAIN_MS`.
+   */
   onMessage(from: string, message: MessageOf<'shuffle'>, now: number): void {
     let sent: string[] = []
     if (message.answer) {
@@ -110,7 +113,7 @@ export class Shuffles {
     if (this.#acceptedAt.size === 0) this.#acceptedAt = undefined
   }
 
-  /** Sends a shuffle. Returns the contacts that were taken from the passive view. The received contacts may replace them. */
+  /** Sends a shuffle. Returns the contacts that it took from the passive view, which the contacts in the response may replace. */
   #send(to: string, answer: boolean, now: number): string[] {
     const { self, addresses, neighbours, generator, outbox, limits } = this.#context
     const { passive } = this.#book

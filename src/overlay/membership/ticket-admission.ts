@@ -66,8 +66,8 @@ export class TicketAdmission implements Admission {
   }
 
   covers({ record: { peer, labels, objects, ticket } }: SignedRecord): boolean {
-    // This peer's own records are accepted even without a valid ticket, because the peer must choose an incarnation that is
-    // higher than the incarnations in those records.
+    // This peer's own records are accepted even without a valid ticket, because it must choose a higher incarnation than any in
+    // those records.
     if (peer === this.#context.self) return true
     if (ticket === undefined) return false
     const opened = this.#open(ticket, { peer, labels, objects: Object.keys(objects) })
@@ -115,7 +115,10 @@ export class TicketAdmission implements Admission {
     }
   }
 
-  /** Sends newer roots to a peer that is behind, and then resends this peer's ticket, whose signer the other peer may not have known. */
+  /**
+   * Sends newer roots to a peer that is behind. It then resends this peer's ticket, because the other peer may not have known
+   * the key that signed it.
+   */
   #sendMissingRoots(peer: string, root: Head | undefined): void {
     const { roots, antiEntropy } = this.#gossip
     if (roots.compare(root) !== 'behind') return
@@ -136,7 +139,7 @@ export class TicketAdmission implements Admission {
       this.#context.outbox.alarm(ticket.code, `the new ticket is not valid: ${ticket.message}`)
       return
     }
-    // Tickets arrive both in the configured file and through the fleet, in any order.
+    // Tickets can come from the configured file or from other peers, in any order.
     if (this.isGood(this.#own) && !(this.isGood(ticket) && isLater(ticket, this.#own))) return
     this.#own = ticket
     this.#gossip.ownRecord.setTicket(text)

@@ -27,7 +27,7 @@ const MAX_REPORT_BYTES = 4 * 1024
 /** Health details of an object that its record lacks. Counts are published in steps, because every change is sent to all peers. */
 const objectHealthSchema = z.object({
   version: versionSchema,
-  /** How often its process exited within the last day, not counting upgrades and operator commands. */
+  /** How many times its process has exited within the last day, not counting upgrades and operator commands. */
   restarts: count.optional(),
   /** The reason for the last reported exit. */
   reason: z.string().max(MAX_FAULT_TEXT).optional(),
@@ -38,8 +38,9 @@ const objectHealthSchema = z.object({
 })
 
 /**
- * A problem of the peer or its host. It contains no fix, because operators run the commands that they read, and another peer
- * must not be able to choose these commands. The release that displays the problem derives the fix from `kind` and `fields`.
+ * A problem with the peer or its host. It contains no fix, because operators run the commands that they are shown, and another
+ * peer must not be able to choose those commands. The release that displays the problem derives the fix from `kind` and
+ * `fields`.
  */
 const faultSchema = z.object({
   /** For example `disk` or `port`. If the reader does not know the kind, it shows only `text`. */
@@ -72,7 +73,7 @@ const listenerSchema = z.object({
 /** A neighbour whose connection broke, with its incarnation and its `alive` number at that time (SPEC O31). */
 const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
 
-/** The last hour, counted from 1970, in which the peer served a call to a version that is too old for the census (SPEC R7). */
+/** The last hour, counted from 1970, in which the peer served a call to a version that is too old to be counted in the census (SPEC R7). */
 const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hour: count })
 
 /** An operator's ticket that the peer has seen (SPEC A22). */
@@ -120,7 +121,7 @@ const fields = {
   lost: lenient(z.array(lostPeerSchema).max(MAX_LOST)),
   /** When another peer lists this peer as lost, this peer raises the number to show that it is still running. */
   alive: lenient(count),
-  /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report only a part of them, and lack this field. */
+  /** Whether `faults`, `listeners` and `health` are complete. Earlier releases report them only in part, and lack this field. */
   reportsAll: lenient(z.boolean()),
   oldCalls: lenient(z.array(oldCallSchema).max(MAX_OLD_CALLS)),
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),

@@ -9,8 +9,8 @@ import { addressesSchema } from './record.ts'
 export const MAX_ATTESTATION_BYTES = 4 * 1024
 
 /**
- * What a process has decided about another process with the same identity. `staying` means that it continues to serve.
- * `stopped` means that it never serves calls again.
+ * What a process has decided to do after meeting another process with the same identity. `staying` means that it continues to
+ * serve. `stopped` means that it never serves calls again.
  */
 export const ROLES = ['undecided', 'staying', 'stopped'] as const
 

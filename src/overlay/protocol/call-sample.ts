@@ -16,7 +16,7 @@ const LATENCY_DEVIATIONS = 3
 
 /** The counts can be fractions, because old calls are given less weight. */
 export interface CallSample extends CallCounts {
-  /** The number of calls in each bucket, up to the last one in use. */
+  /** The number of calls in each bucket, up to the last non-empty bucket. */
   readonly durations: readonly number[]
 }
 
@@ -63,10 +63,7 @@ export function countTail({ durations }: CallSample, bucket: number): CallCounts
   return { calls, failed }
 }
 
-/**
- * Returns the duration that is exceeded by the given number of calls, or undefined if the sample does not have more than that
- * number of calls.
- */
+/** Returns the duration that the slowest `calls` calls exceed, or undefined if the sample has no other calls. */
 function exceededBy({ durations }: CallSample, calls: number): number | undefined {
   let slower = 0
   for (let at = durations.length - 1; at >= 0; at--) {
@@ -76,7 +73,7 @@ function exceededBy({ durations }: CallSample, calls: number): number | undefine
   return undefined
 }
 
-/** An upper bound for a count that is expected to be this large. The constant covers the skew of small counts. */
+/** Returns an upper bound for a count with the given expected value. The constant allows for the skew of small counts. */
 const atMost = (expected: number): number => expected + LATENCY_DEVIATIONS * (Math.sqrt(expected) + 1)
 
 /** @param comparedCalls the number of calls in the baseline that the p99 will be compared with, if there is one */

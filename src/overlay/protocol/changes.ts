@@ -33,7 +33,7 @@ export type Change =
   | 'judgedPeers'
   /** The counts of the census changed. */
   | 'counts'
-  /** An epoch of the census has begun, or its end has been scheduled. */
+  /** A census epoch has begun, or the end of the current epoch has been scheduled. */
   | 'epoch'
   /** The next round of anti-entropy was brought forward. */
   | 'nextRound'

@@ -65,14 +65,14 @@ export interface Authority {
   readonly logs?: SharedLogs
   /** The shared index of statements when many peers run in one process. */
   readonly statements?: StatementIndex
-  /** The trust that follows from the roots known at startup. */
+  /** The `Trusted` instance for the roots that are known at startup. */
   readonly trust: Trusted
   openRecord(bytes: Uint8Array): SignedRecord
   sealRecord(record: PeerRecord): Uint8Array
   openAnnex(bytes: Uint8Array): SignedAnnex
   sealAnnex(annex: Annex): Uint8Array
   /**
-   * The Unix time, in milliseconds, at which `now` was 0. Simulated peers count from a recent time, because small integers need
+   * The Unix time, in milliseconds, at which `now` was 0. Simulated peers count from a recent date, because small integers need
    * less memory and CPU time.
    * @default 0
    */
@@ -90,7 +90,7 @@ interface OfAttempt {
 
 /** The attempt that a step of an upgrade prepares. */
 interface OfUpgrade extends OfAttempt {
-  /** An earlier attempt whose state directory is reused without a copy, for a server without a migration (SPEC X3). */
+  /** For a server without a migration, the earlier attempt whose state directory is reused instead of being copied (SPEC X3). */
   inPlace?: number
 }
 
@@ -133,7 +133,10 @@ export type HostCommand =
    * not started. Only its `check` hook runs, unless the hook has already run in this attempt.
    */
   | ({ command: 'prove'; past: readonly number[]; future: number[] } & OfUpgrade)
-  /** Lets the new object serve after the commit is durable, starting with the queued calls. A server is installed and started now. */
+  /**
+   * Lets the new object serve once the commit is durable. The queued calls are served first. A server is installed and started
+   * at this point.
+   */
   | ({ command: 'serve' } & OfAttempt)
   /** Stops the processes of `attempt` and deletes its directory. The current object is not affected. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
@@ -148,7 +151,7 @@ export type HostCommandName = HostCommand['command']
 export type Event =
   /** The first event after a start. It lists the bundles that are on disk. */
   | { type: 'boot'; bundles: { bundle: string; pieces: Uint8Array; unpacked: boolean }[] }
-  /** The time that the last `wake` effect requested has come. */
+  /** The time requested by the last `wake` effect has arrived. */
   | { type: 'wake' }
   | { type: 'message'; from: string; message: Message }
   /** A connection to an authenticated peer has opened or closed. `connect-failed` reports that a `connect` effect failed. */
@@ -212,7 +215,7 @@ export type Event =
       attempt: number
       version: number
       ok: boolean
-      /** The version did not cause the failure, so the command may be retried automatically. A full disk is an example. */
+      /** The version did not cause the failure (for example, the disk was full), so the command may be retried automatically. */
       again?: boolean
       /** The command failed because another program killed a process (L20). */
       interrupted?: boolean
@@ -297,7 +300,10 @@ export type Effect =
   | { type: 'send-piece'; to: string; bundle: string; index: number }
   | { type: 'publish'; topic: Topic; bytes: Uint8Array }
   | { type: 'connect'; peer: string; addresses: readonly string[] }
-  /** Reserves a slot at `relay`, if it offers relaying. Other peers cannot dial this peer, but are connected to `relay` (N24). */
+  /**
+   * Reserves a slot at `relay`, if it offers relaying. This is needed when other peers cannot dial this peer, but are connected
+   * to `relay` (N24).
+   */
   | { type: 'reserve'; relay: string }
   /** Closes the session with a peer, because it is no longer needed or, with `blame`, because the peer broke a rule. */
   | { type: 'disconnect'; peer: string; reason: string; blame: boolean }
@@ -307,7 +313,7 @@ export type Effect =
   | { type: 'reuse-pieces'; bundle: string }
   /** Verifies a complete bundle and unpacks it durably. */
   | { type: 'unpack'; bundle: string; version: number }
-  /** Deletes everything that has been stored of a bundle so far. Later writes are kept. No completion event follows. */
+  /** Deletes all data that has been stored for a bundle so far. Later writes are kept. No completion event follows. */
   | { type: 'remove-bundle'; bundle: string }
   | { type: 'run'; command: HostCommand }
   /** Runs a custom schedule from a bundle in a separate process, with limits on time and memory (S62). */

@@ -6,7 +6,7 @@
 const MINUTE_MS = 60_000
 
 export interface FleetSize {
-  /** Whether a peer fetches every record that a neighbour lists. Otherwise an unknown record is just not part of its sample. */
+  /** Whether a peer fetches every record that a neighbour lists. If not, an unknown record is simply left out of the peer's sample. */
   readonly keepsEveryRecord: boolean
   /** Whether the number of peers on a version is estimated by the census, instead of being counted in the view. */
   readonly estimatesByCensus: boolean
@@ -22,9 +22,9 @@ export interface FleetSize {
   /** Whether the members of a group search for each other, because they may never meet by chance. */
   readonly searchesForGroup: boolean
   /**
-   * The interval at which a peer connects to a random contact. One connection across a partition heals it, so fifty peers need
-   * about a minute. A large fleet can use a longer interval, because more peers try, and because each new neighbour changes the
-   * content of views that are at capacity.
+   * The interval at which a peer connects to a random contact. A single connection across a partition heals it, so a fleet of
+   * fifty peers heals in about a minute. A large fleet can use a longer interval, because more peers are trying, and because
+   * each new neighbour changes the content of views that are at capacity.
    */
   readonly exploreMs: number
   /** The longest interval between the shuffles that a peer starts while its neighbours stay the same. */

@@ -83,7 +83,7 @@ const LOW_REGISTERS = 0x0f0f0f0f
 
 /** Returns the maximum of each byte of two words. All bytes must be below 16. */
 function higherOfBytes(x: number, y: number): number {
-  // The fifth bit of a byte survives the subtraction if that byte of x is at least that of y.
+  // The fifth bit of each byte survives the subtraction if the byte in x is at least as large as the byte in y.
   const notLower = ((x | 0x10101010) - y) & 0x10101010
   const mask = notLower - (notLower >>> 4)
   return (x & mask) | (y & ~mask)

@@ -45,7 +45,7 @@ export interface Failure {
   /** The hash of the entry that failed. The same version number on another branch is a different upgrade. */
   entry: string
   reason: string
-  /** The number of `retry` statements for the entry at the time of the failure. One more statement clears the failure. */
+  /** The number of `retry` statements for the entry at the time of the failure. Any further `retry` statement clears the failure. */
   retries: number
 }
 
@@ -71,12 +71,15 @@ export interface ObjectState {
    * (L14). The transform function still receives these versions.
    */
   withheld: number[]
-  /** The number of `retry --discard-future` statements at the time of withholding. One more statement ends the withholding (L15). */
+  /**
+   * The number of `retry --discard-future` statements when the versions were withheld. Any further statement ends the
+   * withholding (L15).
+   */
   discards?: number
   failures: Failure[]
   /** The statistics of this peer's calls before the current version, or null if there were no calls (S24). */
   before?: Baseline | null
-  /** How often the upgrade in progress was interrupted because a process was killed (L20). */
+  /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */
   progress: Progress
@@ -176,7 +179,7 @@ export function repeat(state: ObjectState): ObjectState | undefined {
 
 /** Describes how an object continues after a restart (L3, L4, L20). */
 export type Resumption =
-  /** Serve the committed version. An attempt that had not stopped that version yet is dropped. */
+  /** Serve the committed version. An attempt is dropped if it had not yet stopped that version. */
   | { serve: true; state: ObjectState }
   /** The old object had already stopped, so run the transform function again in a new attempt. */
   | { serve: false; state: ObjectState; from: number }

@@ -79,7 +79,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     statements: digest,
     records: digest,
     census: digest,
-    /** In a large fleet, the counts behind the `census` digest, if they have changed (SPEC O21). */
+    /** In a large fleet, the counts that the `census` digest summarises. They are included only if they have changed (SPEC O21). */
     counts: z.strictObject(counts).optional(),
     /** The sender wants all new records soon, because it knows only a few peers so far or its schedule waits for other peers. */
     news: z.literal(true).optional(),
@@ -99,7 +99,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     /** The index of the slice that `statements` lists, and the number of slices. If it is omitted, the list is complete. */
     slice: z.tuple([count, z.int().min(1).max(MAX_SLICES)]).optional(),
     records: stamps,
-    /** How many records of unlisted peers the sender would accept. */
+    /** The number of records that the sender would accept for peers that it has not listed. */
     room: z.int().min(0).max(1024),
     /** The annexes of the listed records, each as an index into `records` and a counter. Releases without annexes omit this field. */
     annexes: z
@@ -118,8 +118,8 @@ export const messageSchema = z.discriminatedUnion('kind', [
     statements: z.array(bytesSchema(MAX_STATEMENT_BYTES)).max(256),
     records: z.array(bytesSchema(MAX_RECORD_BYTES)).max(1024),
     /**
-     * For each record, the time since the sender last had a sign of life from the record's peer. The field is omitted if all
-     * ages are 0.
+     * For each record, how long ago the sender last had a sign of life from the peer that signed it. The field is omitted if
+     * all ages are 0.
      */
     agesMs: z.array(count).max(1024).optional(),
     /** The annexes for these records, or for records that were sent earlier (SPEC O29). */

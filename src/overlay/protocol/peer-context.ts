@@ -32,7 +32,7 @@ export interface ObjectView {
   readonly awaitsOthers: boolean
   /** Whether its schedule may count the ready peers in the view. A peer pushes its readiness only to its neighbours. */
   readonly countsReadyPeers: boolean
-  /** The figures of its calls that belong in the annex. */
+  /** The call statistics that it publishes in the annex. */
   readonly publishedTraffic: TrafficReport | undefined
   /** Returns the versions below `version` that need a past simulation object. Retired versions are excluded. */
   pastOf(version: number): readonly number[]
@@ -131,7 +131,7 @@ export class PeerContext {
   timeAt(now: number): number {
     return this.startTimeAt(now) + this.clockAheadMs
   }
-  /** Converts `now` to Unix time by the host's clock at startup, ignoring any later change of that clock. */
+  /** Converts `now` to Unix time according to the host's clock at startup. Any later change to that clock is ignored. */
   startTimeAt(now: number): number {
     return now + (this.authority.epochMs ?? 0)
   }

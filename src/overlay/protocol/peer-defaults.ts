@@ -38,8 +38,8 @@ export interface PeerLimits {
   /** The maximum number of stored records. @default 256 */
   view: number
   /**
-   * The maximum number of records of randomly sampled peers, once the fleet is known to exceed the view. Each costs about 200
-   * bytes and a stamp in every digest. Guards rely on this sample, whose error is about 1/√n.
+   * The maximum number of records of randomly sampled peers, once the fleet is known to be larger than the view. Each record
+   * costs about 200 bytes, plus a stamp in every digest. Guards rely on this sample, whose error is about 1/√n.
    * @default 256
    */
   strangers: number
@@ -55,7 +55,7 @@ export interface PeerLimits {
    */
   roundMaxLargeMs: number
   recordsMs: number
-  /** The minimum length of a census epoch. It is several times as long as counts need to reach every peer. @default 5400000 */
+  /** The minimum length of a census epoch. It is several times longer than it takes for counts to reach every peer. @default 5400000 */
   epochMs: number
   /** Changed census counts are sent within this time, and counts of failures within a fifth of it. @default 60000 */
   censusMs: number
@@ -69,7 +69,7 @@ export interface PeerLimits {
   drainMs: number
   /** The maximum number of outstanding piece requests, across all neighbours. @default 8 */
   piecesInFlight: number
-  /** How long a bundle is kept after neither this peer nor any other peer needs it. @default 600000 */
+  /** How long a bundle is kept once no peer, including this one, needs it. @default 600000 */
   keepMs: number
   /** If a piece does not arrive within this time, it is requested from another peer. @default 10000 */
   pieceTimeoutMs: number

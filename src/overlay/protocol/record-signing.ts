@@ -92,7 +92,7 @@ export function unseal<Body extends { readonly peer: string }>(
   return body
 }
 
-/** Returns `unseal` for one format, with a cache by the identity of the bytes. */
+/** Returns `unseal` for one format. Results are cached by the identity of the byte array. */
 function opener<Body extends { readonly peer: string }, Signed>(
   form: Form<Body, Signed>,
   keyOf: (peer: string) => KeyObject,

@@ -82,8 +82,8 @@ export const objectRecordSchema = z.strictObject({
   /** The number of consecutive crashes, if there were at least two. It is cleared once the object has served long enough (SPEC L16). */
   crashes: z.int().min(2).max(1_000_000).optional(),
   /**
-   * The number of calls and the number of failures that the object caused. Both are given for this version, and for this node
-   * before the upgrade (SPEC S24).
+   * The number of calls, and the number of failures that the object caused. Both are given for the current version and for the
+   * time before this node upgraded (SPEC S24).
    */
   calls: z.strictObject({ now: callsSchema, before: callsSchema }).optional(),
   failed: z.array(z.strictObject({ version: versionSchema, reason: z.string().max(MAX_REASON_LENGTH) })).max(MAX_FAILED)
@@ -107,7 +107,7 @@ export const permitRecordSchema = z.strictObject({
   /** The newest roster that the member has adopted, and the newest roster under which it may give grants (SPEC P5). */
   adopted: count,
   active: count,
-  /** The number of the request that is pending or holds the permit, or 0 if there is none. */
+  /** The number of the request that is pending or has obtained the permit, or 0 if there is none. */
   asking: count,
   askedUnder: count,
   /** How many members may be unavailable at once, according to the constraint behind the request. */
@@ -132,7 +132,10 @@ export const recordSchema = z.strictObject({
   permit: permitRecordSchema.nullable(),
   /** The peer has left the fleet. This is its last record unless it returns (SPEC O12). */
   left: z.literal(true).optional(),
-  /** The number of `leave` commands that the peer carried out in earlier runs. Any further command is still in force (SPEC O12). */
+  /**
+   * The number of `leave` commands that the peer carried out in earlier runs. Any command beyond that number is still in force
+   * (SPEC O12).
+   */
   obeyed: z.int().min(1).max(MAX_OBEYED).optional(),
   /** The ticket that admits the peer to a private fleet (SPEC A5). */
   ticket: z.string().max(MAX_TICKET_BYTES).optional()
@@ -185,7 +188,7 @@ export interface SignedRecord {
   readonly hasFailed: boolean
 }
 
-/** Precomputes the values that every peer that stores the record needs. */
+/** Precomputes the values that are needed by every peer that stores the record. */
 export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (text: string) => number): SignedRecord {
   const { peer, incarnation, counter } = record
   const hasFailed = tellsFailure(record)

@@ -52,7 +52,8 @@ export function* hostedStates(
 ): IterableIterator<ObjectState> {
   for (const object of new Set([...states.keys(), ...log.schema.lineages.keys()])) {
     const state = states.get(object) ?? emptyObject(object)
-    // The class may come from a branch of a fork that is now in dispute. An object that already runs it keeps serving (T6).
+    // The class may come from a branch of a fork that is now in dispute. An object that already runs the class keeps serving
+    // (T6).
     const schema = state.current === null ? log.schema : log.schemaOf(state.current.entry)
     if (schema.versions(object).some((one) => classes?.includes(one.className) ?? true)) yield state
   }

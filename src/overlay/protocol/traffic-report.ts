@@ -13,7 +13,7 @@ export interface Baseline extends Figures {
 export interface TrafficReport {
   /** The version that the object runs. */
   readonly version: number
-  /** Calls since this version began on the peer. The number is published in steps, so other peers know a lower bound. */
+  /** The number of calls since the peer started to run this version. It is published in steps, so other peers know only a lower bound. */
   readonly served: number
   readonly perSecond: number
   /** The calls since the failure rate or the latency last changed. */
@@ -51,11 +51,11 @@ export const trafficSchema = byObjectSchema(reportSchema)
 export interface TrafficFields {
   readonly traffic?: Readonly<Record<string, TrafficReport>> | undefined
   /**
-   * The peer raises this number when schedules of other peers wait for a change in `traffic`. Peers forward an annex with a
-   * raised number immediately.
+   * The peer increments this number when other peers' schedules are waiting for a change in `traffic`. An annex with a higher
+   * number is forwarded immediately.
    */
   readonly trafficRevision?: number | undefined
-  /** Whether an object that is missing in `traffic` has had no calls. Earlier releases lack this field. */
+  /** If true, an object that is missing from `traffic` has had no calls. Earlier releases lack this field. */
   readonly countsTraffic?: boolean | undefined
 }
 

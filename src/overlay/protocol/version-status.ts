@@ -53,8 +53,8 @@ export function impliesBundle(record: Shows | undefined, { version, hash }: Entr
 }
 
 /**
- * Whether a peer's calls may help to trigger a guard, so that its record must spread quickly (S23). The test is deliberately
- * loose, because guards add up the calls of many peers. Use `failsMore` for a verdict on a single peer.
+ * Whether a peer's calls may contribute to triggering a guard, in which case its record must spread quickly (S23). The test is
+ * deliberately loose, because guards add up the calls of many peers. Use `failsMore` for a verdict on a single peer.
  */
 export function callsGotWorse(calls: ObjectRecord['calls']): boolean {
   if (calls === undefined) return false

@@ -71,7 +71,7 @@ export class AdoptedClasses {
     return this.#adoptions
   }
 
-  /** Persists the adoptions, so that the peer keeps waiting for the data even if it is restarted without the setting. */
+  /** Persists the adoptions, so that the peer keeps waiting for the data even if it is restarted without the `adopt` setting. */
   boot(): void {
     if (this.#adoptions !== NONE) this.#outbox.persist(KEY, [...this.#adoptions])
   }
@@ -183,8 +183,8 @@ export const hasData = (adoption: Adoption | undefined): boolean =>
   adoption?.step === 'given' || adoption?.step === 'returned'
 
 /**
- * The refusal for a class that has state on disk but is not configured. Reporting "no data" instead would cause the object's
- * writes to be lost.
+ * The refusal for a class that has state on disk but is not configured. If the peer reported "no data" instead, the object's
+ * writes would be lost.
  */
 export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`

@@ -81,7 +81,7 @@ export class CurrentObject {
   /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
   onCommitted(hostedPast: readonly number[]): void {
     this.#hostedPast = hostedPast
-    // The crashes of a faulty version must not count against the rollback. Otherwise the rollback's guard would halt the
+    // The crashes of a faulty version must not count against the version that rolls it back. Otherwise the guard would halt the
     // rollback on every peer.
     this.#deaths = new RestartBackoff()
   }
@@ -122,7 +122,10 @@ export class CurrentObject {
   }
 }
 
-/** Returns the past versions that an object at `version` serves: all that the schema supports, except the retired versions (R6). */
+/**
+ * Returns the past versions that an object at `version` serves. These are all the versions that the schema supports and that
+ * are not retired (R6).
+ */
 export function pastOf({ state, host }: Pick<FutureSosOwner, 'state' | 'host'>, version: number): readonly number[] {
   const { log, statements } = host
   const { current, object } = state

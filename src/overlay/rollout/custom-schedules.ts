@@ -1,6 +1,6 @@
 /**
  * Runs the code of custom schedules, one run at a time (SPEC S60 to S63). The code runs when a condition needs its result and
- * its inputs have changed. In between, its last result applies.
+ * its inputs have changed. Between runs, its last result is used.
  */
 
 import { setBounded } from '../../caches.ts'

@@ -47,7 +47,7 @@ export class Decision {
     this.#obstacle = obstacle
   }
 
-  /** Returns how many members of the group may be down at once during this upgrade, or null if the upgrade needs no permit. */
+  /** Returns how many members of the group may be down at the same time during this upgrade, or null if the upgrade needs no permit. */
   permitFor(target: LineageVersion, now: number): number | null {
     if (this.#owner.server?.isStranded(target, now) === true) return null
     const { constraints } = target.upgrade.schedule
@@ -102,7 +102,8 @@ export class Decision {
       return wait({ kind: 'pause', sentence, statement: pause.hash }, pause.expires - host.fleetTime(now))
     }
     if (!verdict.go && !isHastened) return verdict
-    // A member leaves only after it has released its permit, and a stranded member releases its permit only after the rollback.
+    // A stranded member must roll back even if it is leaving: it can leave only after releasing its permit, and it releases the
+    // permit only after the rollback.
     const mustRecover = isStranded && state.awaitsReady === true
     if (host.departure.isRequested && !mustRecover)
       return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })

@@ -12,15 +12,16 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { MAX_OBEYED, type PermitRecord } from '../protocol/record.ts'
 import type { PermitState } from './permits.ts'
 
-/** The time that is allowed for sending the last record before the process exits. */
+/** How long the process waits for its last record to be sent before it exits. */
 const FAREWELL_MS = 500
 const NONE: readonly string[] = []
 /** The snapshot key that marks a peer that has left. */
 export const AWAY = 'away'
 
 /**
- * Whether the peer with this snapshot has left the fleet and has not rejoined it. The key stores the incarnation that left.
- * This is needed because an older release ignores the key, and makes the peer rejoin simply by starting a new incarnation.
+ * Whether the peer with this snapshot has left the fleet and has not rejoined it. The key stores the incarnation in which the
+ * peer left, because the presence of the key is not enough: an older release ignores the key, and makes the peer rejoin simply
+ * by starting a new incarnation.
  */
 export function isAwayIn(snapshot: ReadonlyMap<string, unknown>): boolean {
   const peer = snapshot.get('peer') as { incarnation: number } | undefined
@@ -95,8 +96,8 @@ export class Departure {
   }
 
   /**
-   * Whether a member still has a grant outstanding for this peer. The member cannot give that grant to any other peer until it
-   * sees that the permit was released.
+   * Whether a member still has a grant outstanding for this peer. If so, the member cannot give that grant to another peer
+   * until it sees that the permit was released.
    */
   #countsGrant(peer: string): boolean {
     return this.#permitOf(peer)?.grants.some(({ holder }) => holder === this.#context.self) === true

@@ -16,7 +16,7 @@ import { SoakTimer } from './soak-timer.ts'
 import { findPause, forbidden } from './target.ts'
 
 const NONE: readonly number[] = []
-/** The delay before another start, if the node lacked disk space or could not create a process. */
+/** The delay before a start is retried, if the node lacked disk space or could not create a process. */
 const AGAIN_MS = 30_000
 
 /** The parts of a hosted object that its future simulation objects need. */
@@ -45,7 +45,7 @@ export class FutureSos {
   #againAt = 0
   /** The versions that are being removed. */
   #discarding: readonly number[] = NONE
-  /** The number of `retry --discard-future` statements when a removal last failed in this process. */
+  /** The number of `retry --discard-future` statements at the time of the last failed removal in this process. */
   #failedDiscards = 0
   /** The versions whose simulation object failed to start. This process does not try them again. */
   readonly #unsimulable = new SmallSet<number>()
@@ -238,8 +238,8 @@ export class FutureSos {
   }
 
   /**
-   * Handles the removal of simulation objects and their state. When a call needs them again, they start from the current
-   * object's state.
+   * Handles the removal of simulation objects and their state. If a call needs them again, they are started afresh from the
+   * current object's state.
    */
   onRemoved(event: Done): void {
     const discarded = this.#discarding
@@ -290,8 +290,8 @@ class FutureSoSchedule {
   /** Decides whether this version's simulation object should start now. */
   judge(one: LineageVersion, simulate: Condition, now: number): Verdict {
     const { host, state } = this.#owner
-    // If the upgrade was aborted or replaced, its simulation object starts only when a call needs it, because nothing else
-    // could serve the call.
+    // If the upgrade was aborted or replaced, its simulation object is not started in advance. It still starts if a call needs
+    // it, because nothing else could serve that call.
     const forbids = forbidden(host, one.entry.hash)
     if (forbids !== undefined) return wait('turn', {}, forbids)
     const timer = this.#timers.get(one.entry.hash) ?? new SoakTimer()

@@ -7,7 +7,7 @@ import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PermitRecord } from '../protocol/record.ts'
 
-/** A neighbour that has not reported within this time is asked for its record, and is asked again at the same interval. */
+/** A neighbour that has not reported within this time is asked for its record. The request is repeated at the same interval. */
 const ASK_MS = 1_000
 
 export class GrantReports {

@@ -54,8 +54,8 @@ export class Guards {
   }
 
   /**
-   * Returns the halt that the known peers would see, and the number of peers that the halt holds back. Returns undefined if it
-   * holds back no peer.
+   * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
+   * peer is held back.
    */
   halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
     const guards = constraints.filter((one) => one.kind === 'guard')
@@ -138,7 +138,7 @@ export class Guards {
     ]
   }
 
-  /** @param except a peer to omit, because it is the peer that the evidence is for */
+  /** @param except the peer that the evidence is for, which is left out of the counts */
   #count(entry: Entry, object: string, except: string | undefined): Evidence {
     const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
@@ -153,8 +153,8 @@ export class Guards {
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
     const outsideSample = this.#view.knownAsFailed()
     for (const { record } of this.#view.all()) {
-      // Skip the peer that the evidence is for. If that peer has rolled back, it needs evidence only after a retry, and its
-      // record may not show the retry yet.
+      // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
+      // still show the failure.
       if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
       const { state, reason } = statusIn(record, object, entry)
       const runs = state === 'runs' || state === 'sick'

@@ -72,8 +72,8 @@ export class HostedObjects {
 export type Resolved = LineageVersion & { object: string }
 
 /**
- * Resolves a class by the upgrade log, or by a branch of a fork if a local object runs that branch, since the object keeps
- * serving (T6).
+ * Resolves a class using the upgrade log. If a local object runs another branch of a fork, that branch is used too, because the
+ * object keeps serving (T6).
  */
 export function resolveClass(
   log: UpgradeLog,

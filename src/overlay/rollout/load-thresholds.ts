@@ -5,7 +5,10 @@
 import { SmallMap } from '../../small-map.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 
-/** A threshold is watched for this long after a schedule last asked about it, because schedules do not run while code is imported. */
+/**
+ * A threshold is still watched for this long after a schedule last asked about it, because schedules are not evaluated while
+ * new code is being imported.
+ */
 const WATCHED_MS = 600_000
 /** Hysteresis, so that a load near the threshold does not flip the condition. */
 const AGAIN = 0.8

@@ -58,7 +58,7 @@ interface StateCopy {
   readonly hosted: string
 }
 
-/** The in-memory progress of an upgrade within its durable phase. */
+/** How far an upgrade has got within its current phase. Unlike the phase, this is kept only in memory. */
 type Preparation =
   | { readonly name: 'none' }
   /** In `waiting`. `due` means that the host must be told to resume the copy, and `copied` that the copy has caught up. */
@@ -99,7 +99,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #preparation = UNPREPARED
   /** This is a `Reason` if it comes from a schedule, and a plain sentence otherwise. */
   #reason: string | Reason = ''
-  /** The past versions in the process that was warmed last, even if they are now retired. */
+  /** The past versions hosted by the most recently warmed process, even if they have since been retired. */
   #warmPast = NO_VERSIONS
   #permitWish: number | null = null
   /** The highest version whose future simulation object has caused an attempt to be abandoned. */
@@ -323,7 +323,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return record
   }
 
-  /** An unready server's reason takes priority over the reason of its next upgrade, unless that upgrade waits for an operator. */
+  /** If a server is not ready, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
   get #publishedReason(): string | Reason {
     const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
     if (ofServer === undefined) return this.#reason
@@ -535,7 +535,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const copy = this.#copy
     this.persistState(enter(this.state, { name: 'waiting', target, entry }))
     if (copy === undefined) return this.#abandon(attempt)
-    // Keep the copy for when the conditions hold again. The attempt of a server without a migration is still complete.
+    // Keep the copy until the conditions hold again. A server without a migration has no copy to resume, so it stays `copied`.
     this.#preparation = { name: this.#inPlace.inPlace === undefined ? 'due' : 'copied', copy }
   }
 
@@ -695,7 +695,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const isAdopted = this.state.current === null && this.host.adopted.all.has(this.state.object)
     return isAdopted ? { adopted: true } : {}
   }
-  /** Leaves the data with the service, because the installation has not reached its commit. */
+  /** Leaves the data with the service, because the installation was never committed. */
   #endAdoption(reason: string): void {
     if (this.state.current === null) this.host.adopted.onFailed(this.state.object, reason)
   }

@@ -142,8 +142,8 @@ export class OwnPermit {
   }
 
   /**
-   * Whether there is no peer to ask for a permit (S20). That is true in two cases. In the first, the fleet has no rosters and
-   * this peer has no group. In the second, this peer has never known another peer and its group has no roster.
+   * Whether there is no peer to ask for a permit (S20). That is true if the fleet has no rosters and this peer has no group. It
+   * is also true if this peer has never known another peer and its group has no roster.
    */
   get isNeedless(): boolean {
     if (this.#permitView === undefined) return !this.#context.statements.hasRosters
@@ -255,7 +255,7 @@ function permitView(
   startedUnder: number
 ): PermitView {
   const { self, statements } = context
-  /** If a peer was told to leave, its last record may have been lost, so the peer also counts as gone if it is not connected. */
+  /** A peer that was told to leave also counts as gone if it is not connected, because its last record may have been lost. */
   const isGone = (peer: string): boolean =>
     hasLeft(view.get(peer)) || (statements.leaveOrders(peer).length > 0 && !context.isConnected(peer))
   const isListed = (peer: string): boolean => statements.currentRoster(group)?.members.includes(peer) === true
@@ -268,8 +268,8 @@ function permitView(
     record: (peer) => {
       const permit = view.get(peer)?.permit ?? undefined
       if (permit === undefined || permit.group === group) return permit
-      // The peer has moved to another group. Its attempt numbers continue there, so its record still releases its attempts in
-      // this group.
+      // The peer has moved to another group. Its attempt numbers carry over to that group, so its record still shows which of
+      // its attempts in this group are released.
       return { ...permitRecord(noPermits, group), released: permit.released }
     },
     startedUnder,

@@ -40,7 +40,10 @@ const MINUTE_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
 /** A history that has had calls is stored at least this often, so a crash loses at most this much of the history. */
 const STORE_MS = 15 * MINUTE_MS
-/** A peer publishes when it has served this many calls. A canary also publishes at each doubling, up to the last step. */
+/**
+ * A peer publishes a report each time the number of calls served reaches one of these values. A canary also publishes whenever
+ * the number doubles, up to the last value.
+ */
 const STEPS = [1, 16, 128, 1024, 8192]
 /** The factor by which the number of calls grows between two publications while other peers wait for a minimum number of calls. */
 const AWAITED_GROWTH = 1.25
@@ -49,8 +52,8 @@ const MOVED = 1.5
 /** An alarm is withdrawn when its cause has been absent for this long. */
 const CALM_MS = 30_000
 /**
- * A peer that is waiting for an upgrade withdraws alarms later. Otherwise the canary would be the last peer to recover from a
- * shared outage, and would be blamed for it.
+ * A peer that has not upgraded yet keeps its alarms for longer. Otherwise the canary would appear to be the last peer to
+ * recover from a shared outage, and would be blamed for it.
  */
 const CALM_BEHIND_MS = 2 * MINUTE_MS
 /** If at least this fraction of calls fails, the record includes the error. */
@@ -81,8 +84,8 @@ class RequestRate {
   /** Adds a window, and returns the duration that it represents. */
   add(calls: number, now: number): number {
     const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
-    // A burst after an idle period says nothing about the rate during that period. Isolated calls are used, because they
-    // reflect the real rate of a quiet service.
+    // A burst after an idle period says nothing about the rate during that period, so the measurement starts afresh. Isolated
+    // calls do not restart it, because they reflect the real rate of a quiet service.
     const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
     this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
     return isFresh ? WINDOW_MS : Math.max(1, gapMs)
@@ -123,7 +126,7 @@ export class ObjectTraffic {
   #history: TrafficHistory
   #stored = { served: 0, at: 0 }
   #published: TrafficReport | undefined
-  /** The time since which the figures no longer justify the published alarms, and whether one of those alarms halts the rollout. */
+  /** The time at which the figures stopped justifying the published alarms, and whether one of those alarms halts the rollout. */
   #calm: { since: number; isLifting: boolean } | undefined
   /** The time of the next check of the figures. Only a new window, a commit or the passage of time can change them. */
   #dueAt = 0
@@ -213,7 +216,10 @@ export class ObjectTraffic {
     return this.#published
   }
 
-  /** The part of the record that guards of every release read. It causes messages, so it is present only if a guard uses it. */
+  /**
+   * The call counts in the record, which guards of every release read. Changes to them cause messages, so they are present only
+   * if a guard uses them.
+   */
   get compared(): ObjectRecord['calls'] {
     const { recent, baseline } = this.#published ?? {}
     if (recent === undefined || baseline === undefined || baseline.calls < LEAST_BASELINE_CALLS) return undefined
@@ -223,7 +229,7 @@ export class ObjectTraffic {
     return { now: pickCounts(recent), before: pickCounts(baseline) }
   }
 
-  /** A description of the failures if many calls fail, or more than before the upgrade. Otherwise it is an empty string. */
+  /** A description of the failures if many calls fail, or if more fail than before the upgrade. Otherwise it is an empty string. */
   get failures(): string {
     const { recent, baseline } = this.#published ?? {}
     if (recent === undefined || this.#history.fault === '') return ''
@@ -254,7 +260,8 @@ export class ObjectTraffic {
     const heldUntil = this.#holdAlarms(last, measured, demands, now)
     const report = heldUntil === undefined ? measured : withAlarmsOf(last, measured)
     const nextAt = heldUntil ?? NEVER
-    // A new alarm is never delayed. Its rate is still bounded, because it can only recur after it has been withdrawn.
+    // A new alarm is never delayed. The rate of alarms is still bounded, because an alarm can recur only after it has been
+    // withdrawn.
     if (alarmsOf(report, demands) !== alarmsOf(last, demands)) {
       this.#store(now)
       this.#publish(report, true)
@@ -368,7 +375,7 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
   return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)
 }
 
-/** Returns the new report with the figures that raised the previous alarms, unless the new figures are even worse. */
+/** Returns the new report, but keeps the figures that raised the previous alarms unless the new figures are even worse. */
 function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
   const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
   const usual = last.usual ?? measured.usual

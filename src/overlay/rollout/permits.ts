@@ -49,21 +49,22 @@ export const noPermits: PermitState = {
 
 /**
  * Merges a record from an earlier run of this peer, because the record may be newer than the disk. Attempt numbers continue
- * from that record, in case the clock was behind at startup, because members never grant a released attempt (P4). If the record
- * shows a permit as released, the permit is dropped (P1).
+ * from that record: the clock may have been behind at startup, and members never grant an attempt number that was already
+ * released (P4). If the record shows a permit as released, the permit is dropped (P1).
  */
 export function recallPermits(state: PermitState, said: PermitRecord, self: string): PermitState {
   const attempt = Math.max(said.released, said.asking)
   const isReleased = state.asking > 0 && said.released >= state.asking
-  // The same record may come many times, from any neighbour.
+  // The same record may arrive many times, from any neighbour.
   if (attempt <= state.attempt && !isReleased) return state
   const recalled = { ...state, attempt: Math.max(state.attempt, attempt) }
   return isReleased ? endAttempt(recalled, self) : recalled
 }
 
 /**
- * Returns the state with which a peer starts (P4, P12). Any request is released, unless the object is down with the permit.
- * Attempt numbers continue from the clock, so that they exceed those of any run that this disk does not know of.
+ * Returns the state with which a peer starts (P4, P12). Any request is released, unless the object holds the permit and is down
+ * for its upgrade. Attempt numbers are taken from the clock, so that they exceed those of any run that this disk has no record
+ * of.
  * @param begun whether the object has stopped serving for its upgrade
  * @param now the time in milliseconds
  */
@@ -247,13 +248,14 @@ function activate(state: PermitState, number: number, view: PermitView): PermitS
   return { ...state, active: number, grants }
 }
 
-/** Releases an attempt that is no longer needed, or that lacks a quorum while a member with a higher priority is asking. */
+/** Releases an attempt if it is no longer needed, or if it lacks a quorum while a member with a higher priority is asking. */
 function release(state: PermitState, view: PermitView, wish: PermitWish): PermitState {
   if (state.asking === 0 || wish.begun) return state
   const unwanted = wish.unavailable === null || (!state.holding && wish.unavailable !== state.unavailable)
   const outdated = !state.holding && state.askedUnder !== state.active
   const yields = !state.holding && !mayHold(state, view) && earlierAsker(state, view) !== undefined
-  // A peer that cannot start must not block others, because the member that is down may need a permit to recover (P8).
+  // A peer that cannot start its upgrade must not block others, because the member that is down may need a permit to recover
+  // (P8).
   const hindered = permitObstacle(state, view) !== undefined
   return unwanted || outdated || yields || hindered ? endAttempt(state, view.self) : state
 }

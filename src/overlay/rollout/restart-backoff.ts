@@ -11,7 +11,7 @@ const FIRST_RESTART_MS = 200
 const LAST_RESTART_MS = 30_000
 /** After this many consecutive crashes, the future simulation objects are presumed to be the cause. */
 const DEATHS_WITH_FUTURES = 3
-/** The same limit as `DEATHS_WITH_FUTURES`, but for a count that includes external kills. */
+/** Like `DEATHS_WITH_FUTURES`, but kills by other programs count towards this limit too. */
 const KILLS_WITH_FUTURES = 10
 /** An object that has served for this long is restarted without a delay. */
 const PROMPT_MS = 5_000

@@ -114,7 +114,7 @@ export class ObjectHost {
     return before != null || this.#histories?.has(object) === true ? this.createTraffic(owner) : undefined
   }
 
-  /** Returns the wall-clock time against which pauses expire (S27). */
+  /** Returns the wall-clock time that is used to decide whether a pause has expired (S27). */
   fleetTime(now: number): number {
     return this.#clock.fleetTime(now)
   }
@@ -175,7 +175,7 @@ export class ObjectHost {
       }))
   }
 
-  /** Publishes in this peer's annex that an object has applied a rollback, and did not merely join the cluster at that version. */
+  /** Publishes in this peer's annex that an object has applied a rollback, as opposed to joining the cluster at that version. */
   publishRollback(object: string, version: number): void {
     const { annex } = this.context
     this.context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })

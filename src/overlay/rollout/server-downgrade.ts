@@ -56,7 +56,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
 function isWitness({ state }: Owner, { record, annex }: FellowMember, undone: number, rollback: number): boolean {
   const runs = record?.objects[state.object]?.version ?? 0
   if (runs === 0 || record!.head.version < rollback) return false
-  // A member that joined after the rollback was signed also runs the rollback, but that proves nothing about what the cluster
-  // has run before.
+  // A member that joined after the rollback was signed also runs the rollback, but that says nothing about which versions the
+  // cluster ran earlier.
   return runs < undone || annex.rolledBack?.[state.object] === rollback
 }

@@ -94,8 +94,8 @@ export class ServerFinish {
     if (state === undefined || (state.version === 0 && state.target === 0)) return true
     const said: FinishStep | undefined = annex.finish?.[object]
     if (state.version <= version) return state.serving && said?.version === version
-    // A member only moves past a version after finishing it, unless that version was replaced. An unknown later version may be
-    // a rollback.
+    // A member moves past a version only after finishing it, unless that version was replaced. A later version that this peer
+    // does not know proves nothing, because it may be a rollback.
     return state.serving && !isReplaced && state.version <= this.#owner.host.log.head.version
   }
 

@@ -33,7 +33,7 @@ export class ServerMember {
     this.#owner = owner
   }
 
-  /** Called at the start of the peer and after each commit. */
+  /** Called when the peer starts, and after each commit. */
   onVersion(current: LineageVersion | undefined, now: number): void {
     const server = findServer(current?.upgrade)
     const { host, state } = this.#owner
@@ -92,8 +92,9 @@ export class ServerMember {
   }
 
   /**
-   * Whether the member installs this version without a new permit, and skips the leader rule and `beforeStop` (X5). If a
-   * version has cost the cluster its quorum, no member is ready, so that version could otherwise never be replaced.
+   * Whether the member installs this version without a new permit, and skips the leader rule and `beforeStop` (X5). This is
+   * needed when a faulty version has cost the cluster its quorum: no member is then ready, so that version could otherwise
+   * never be replaced.
    */
   isStranded(target: LineageVersion, now: number): boolean {
     if (this.#running === undefined || this.isReady || target.entry.manifest.replaces === undefined) return false
@@ -111,8 +112,8 @@ export class ServerMember {
     if (forbidden !== undefined) return { kind: 'downgrade', sentence: `refuses the rollback: ${forbidden}` }
     const unfinished = this.#running?.finish.obstacle()
     if (unfinished !== undefined || this.isStranded(target, now)) return unfinished
-    // After an attempt that did not commit, the next attempt may reuse the permit, because the old version may never become
-    // ready.
+    // If an attempt did not commit, the next attempt may reuse its permit. Waiting for the old version to become ready could
+    // take forever.
     if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayResume(now) !== true))
       return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const peers = this.#findMembersBehind()
@@ -136,7 +137,7 @@ export class ServerMember {
     if (this.#running === undefined || host.log.schema.replaced.has(entry)) return []
     const isBehind = ({ record }: FellowMember): boolean => {
       const { version: runs = 0, why } = record?.objects[state.object] ?? {}
-      // A member that waits with `where` or `never` is not meant to get this version.
+      // A member that is waiting on a `where` or `never` condition is not meant to get this version.
       return runs > 0 && runs < version && why?.kind !== 'where' && why?.kind !== 'never'
     }
     return host.fellowMembers(state.object).flatMap((member) => (isBehind(member) ? [member.peer] : []))
@@ -152,7 +153,7 @@ export class ServerMember {
     return this.#turnFor(target, now)?.begin(attempt, now) ?? false
   }
 
-  /** @param isStopping whether the hook follows `askHooks` */
+  /** @param isStopping whether `askHooks` started the hook */
   onHook(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
     if (event.command !== 'finish') return this.#turn?.onDone(event, isStopping, now) ?? 'pending'
     this.#running?.finish.onDone(event, now)

@@ -29,14 +29,17 @@ export class ServerReadiness {
     return this.#isReady
   }
 
-  /** The time at which the server will have been unready for so long that waiting for a permit protects nothing. */
+  /**
+   * The time from which the server counts as stranded: it will have been unready for so long that there is no point in waiting
+   * for a permit.
+   */
   get strandedAt(): number {
     return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + STRANDED_MS
   }
 
   /**
-   * Why the server is not ready. The value is a string if the cause is a fault, and a reason of the kind `ready` while the
-   * delay is expected.
+   * Why the server is not ready. The value is a string if the cause is a fault, or a reason of the kind `ready` while the delay
+   * is still normal.
    */
   get reason(): string | Reason {
     if (this.#fault !== '') return this.#fault

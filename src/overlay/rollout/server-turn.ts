@@ -46,7 +46,10 @@ export interface ServerTurnInit {
 export class ServerTurn {
   readonly entry: string
   readonly #init: ServerTurnInit
-  /** The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which only delays this member. */
+  /**
+   * The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which at worst delays its
+   * own upgrade.
+   */
   #leads: { is: boolean; at: number; failure: string } | undefined
   /** The attempt in which the `leader` hook is running. */
   #asking: number | undefined
@@ -104,7 +107,7 @@ export class ServerTurn {
 
   /** Called once the member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
   begin(attempt: number, now: number): boolean {
-    // Leadership may have moved here while this member waited for its permit.
+    // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) {
       this.#askLeader(attempt)
       this.#isAnswerNeeded = true
@@ -115,7 +118,7 @@ export class ServerTurn {
     return this.#handOver(attempt)
   }
 
-  /** A hook has exited. @param isStopping whether the hook follows `begin` */
+  /** Handles the exit of a hook. @param isStopping whether `begin` started the hook */
   onDone(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
     if (event.command === 'hand-over') return this.#onHandedOver(event, now)
     if (this.#asking !== event.attempt) return 'pending'
@@ -152,7 +155,7 @@ export class ServerTurn {
   /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
     const { host, object, server, isReady } = this.#init
-    // The other members get no permit while this member is down, so it must not wait for them.
+    // The other members cannot get a permit while this member is down, so it must not wait for them.
     if (server.leader !== true || !isReady()) return []
     const isPatient = now < (this.#deferringSince ?? now) + PATIENCE_MS
     return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))

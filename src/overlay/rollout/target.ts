@@ -17,7 +17,10 @@ import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
 export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string }
 
-/** The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so the retries would never stop. */
+/**
+ * The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so without a minimum a short
+ * delay would cause an endless stream of retries.
+ */
 const LEAST_WAIT_MS = 60_000
 
 interface Knowledge {
@@ -142,7 +145,8 @@ function nextTarget(state: ObjectState, held: { version: number; entry: string }
   if (step === undefined) return { target: undefined, reason: '' }
   const { target, way } = step
   if (way === undefined) {
-    // The object runs an abandoned or disputed branch of a fork (T6). The entry that ended the fork may not cover that branch.
+    // The object runs an abandoned or disputed branch of a fork (T6). The entry that resolved the fork may have no upgrade path
+    // from that branch.
     const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
     const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }

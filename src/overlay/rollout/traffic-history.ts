@@ -23,12 +23,12 @@ const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
 const CHUNK_CALLS = 128
 /**
- * Two rates count as different only if the difference exceeds both of these thresholds. The second threshold is strict, because
+ * Two rates count as different only if the difference exceeds both of these thresholds. The second threshold is high, because
  * the test is repeated for every window.
  */
 const CHANGE_DIFFERENCE = 0.01
 const CHANGE_DEVIATIONS = 5
-/** Older calls lose weight beyond these times, provided that MOST_WEIGHT calls remain. */
+/** Calls that are older than these limits lose weight, as long as at least `MOST_WEIGHT` calls remain. */
 const RECENT_MS = 5 * MINUTE_MS
 const USUAL_MS = 60 * MINUTE_MS
 /**
@@ -81,7 +81,7 @@ function fade(period: Period, keptMs: number): Period {
   return factor >= 1 ? period : { ...scaleSample(period, factor), ms: period.ms * factor }
 }
 
-/** @param ms the time in which the calls of the window were made */
+/** @param ms the length of the period in which the window's calls were made */
 export function addWindow(history: TrafficHistory, window: CallSample, ms: number, fault?: string): TrafficHistory {
   const chunk = add(history.chunk, { calls: window.calls, failed: window.failed, durations: window.durations, ms })
   const counted = { ...history, served: history.served + window.calls, fault: fault ?? history.fault, chunk }
@@ -99,7 +99,7 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
     return { ...next, level, usual: fade(add(usual, noise), USUAL_MS), rise: NONE }
   }
   const risen = add(rise, chunk)
-  // A rise that lasts for an hour becomes the new normal. Otherwise it would halt every later rollout.
+  // A rise that lasts for an hour becomes the new normal. Otherwise the rise would halt every later rollout.
   return { ...next, level, ...(risen.ms > USUAL_MS ? { usual: risen, rise: NONE } : { rise: risen }) }
 }
 
