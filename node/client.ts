@@ -72,7 +72,7 @@ export interface Client {
   upgrade(hash: string): Promise<UpgradeParts>
   injectStatement(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
-  /** Returns the fleet's current trusted keys, by applying the newer roots that a peer has to the given root. */
+  /** Returns the keys that the fleet currently trusts. It starts from the given root and applies any newer roots that a peer has. */
   trust(): Promise<Trust>
   /** Returns the peer's upgrade log entries and statements, with the keys that signed them. */
   signed(): Promise<SignedItem[]>
@@ -85,11 +85,11 @@ export interface Client {
   close(): Promise<void>
 }
 
-/** A call triggers a refresh of the cached status if it is older than this. */
+/** If the cached status is older than this, the next call triggers a refresh. */
 const STALE_MS = 5_000
-/** The maximum age of the status while no known peer serves the version of the call. */
+/** The maximum age of the cached status when no known peer serves the version that a call needs. */
 const UNSERVED_STALE_MS = 200
-/** The maximum age of the cached rosters. A roster never changes, but a conflicting statement may dispute it. */
+/** The maximum age of the cached rosters. A roster never changes, but it can become disputed if a conflicting statement appears. */
 const ROSTERS_STALE_MS = 60_000
 /** The maximum age of the cached rosters while a call is waiting for an unknown roster. */
 const UNKNOWN_ROSTER_STALE_MS = 1_000
@@ -349,7 +349,7 @@ class LightClient implements Client {
 
   /** Fetches the rosters from the history, because the status contains only the newest ones. */
   #refreshRosters(): Promise<void> {
-    // A failure is reported by the call that needs the roster, as an unknown roster.
+    // Ignore failures here. A call that needs the roster will report it as unknown.
     this.#requestedRosters ??= this.#requestRosters()
       .catch(() => undefined)
       .finally(() => {
@@ -430,7 +430,7 @@ class LightClient implements Client {
     throw new Refusal(worst.code, failures.map(({ message }) => message).join('; '), { cause: worst })
   }
 
-  /** Explains why a class or version does not exist, according to the upgrade log in the cached status. */
+  /** Explains why a class or version does not exist, based on the upgrade log in the cached status. */
   #absence(className: string, version: number): string | undefined {
     const { log = [], fork = [] } = this.#status ?? {}
     if (fork.length > 0) return undefined

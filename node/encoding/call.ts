@@ -32,13 +32,13 @@ export interface Call {
    */
   entry?: string | undefined
   /**
-   * The name of the object, set if the caller can run its simulation objects locally. A callee that does not serve the version
-   * then responds with `Misplaced` and lists the versions that it does serve (SPEC G6).
+   * The object's name. It is set if the caller can run the object's simulation objects locally. In that case, a callee that
+   * does not serve the requested version responds with `Misplaced` and lists the versions that it does serve (SPEC G6).
    */
   object?: string | undefined
   /** The object whose code is making the call (SPEC A8). */
   by?: string | undefined
-  /** If a simulation object on the caller's node makes this call, the version that the simulation object simulates (SPEC G5). */
+  /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
@@ -86,7 +86,7 @@ export function encodeArguments(
       )
   }
   // Class instances are accepted, because programs written for earlier releases pass them and rely on their fields being sent.
-  // Only strings with a lone surrogate are rejected, because encoding would corrupt them.
+  // The only values rejected here are strings with a lone surrogate, which encoding would corrupt.
   const found = needsCare(call.args) ? findInexact(call.args) : undefined
   if (found?.what === HALF_SURROGATE)
     throw new CallError(

@@ -14,8 +14,8 @@ export { MAX_DEPTH, MAX_OBJECTS }
 
 const MAX_BIGINT_BYTES = 1024
 /**
- * cbor-x drops a leading byte order mark from strings longer than this if it runs without its native addon, as it does in
- * hosted processes.
+ * Without its native addon, cbor-x drops a leading byte order mark from strings longer than this. Hosted processes run without
+ * the addon.
  */
 const MAX_SHORT_STRING_BYTES = 64
 const TAG_DATE = 1
@@ -80,7 +80,7 @@ export function decodeChecked(bytes: Uint8Array, keepsMarks: boolean, end = byte
   }
 }
 
-/** Decodes strings, arrays and maps itself to preserve byte order marks, and leaves all other items to cbor-x. */
+/** Preserves byte order marks by decoding strings, arrays and maps here. All other items are left to cbor-x. */
 function decodeWithMarks(bytes: Uint8Array): unknown {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   let at = 0

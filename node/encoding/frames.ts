@@ -14,10 +14,13 @@ const NOTHING = new Uint8Array()
 
 const unshared = new WeakSet<ArrayBufferLike>()
 
-/** Returns whether nothing else uses the buffer of these bytes, so that it can be freed or transferred to another thread. */
+/**
+ * Returns whether these bytes have their underlying buffer to themselves. If so, the buffer can be freed or transferred to
+ * another thread.
+ */
 export const isUnshared = (bytes: Uint8Array): boolean => unshared.has(bytes.buffer)
 
-/** Records that nothing else uses the buffer of these bytes. */
+/** Records that these bytes have their underlying buffer to themselves. */
 export function asUnshared(bytes: Uint8Array): Uint8Array {
   unshared.add(bytes.buffer)
   return bytes

@@ -1,6 +1,7 @@
 /**
- * Encodes user values for calls and for the store (SPEC N3, H16). Unlike peer messages, these values may contain -0, and code
- * packed by earlier releases may pass values that encoding alters. Every release can decode what this module writes.
+ * Encodes user values for calls and for the store (SPEC N3, H16). Unlike peer messages, these values may contain -0. Code
+ * packed by earlier releases may also pass values that change when they are encoded. Every release can decode what this module
+ * writes.
  */
 import { addExtension } from 'cbor-x'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -41,13 +42,13 @@ let warn: Log | undefined
 const logged = new Set<string>()
 const MAX_LOGGED = 100
 /**
- * The full search for altered values finds two more kinds of change than the quick check. The full search runs for each of the
- * first `SEARCHED` values, and after that for one value in every `SEARCHED`.
+ * A full search detects two kinds of alteration that the quick check misses. It runs on each of the first `SEARCHED` values,
+ * and then on one value in every `SEARCHED`.
  */
 const SEARCHED = 101
 let encoded = 0
 
-/** Makes this process log any value that encoding alters. */
+/** Enables logging of values that change when they are encoded. The setting applies to the whole process. */
 export function logChangedValues(log: Log | undefined): void {
   warn = log
   logged.clear()
@@ -88,9 +89,9 @@ const LONG_HEAD = 27
 const LONG_HEAD_BYTES = 9
 
 /**
- * Encodes a value for the store. Earlier releases stored byte order marks but dropped them from long strings on reading, and
- * entries written by those releases must still be read that way. An entry whose marks must be preserved therefore carries a
- * flag: its first CBOR length is encoded in eight bytes. No earlier release encodes the length that way.
+ * Encodes a value for the store. Earlier releases stored byte order marks, but dropped them from long strings on reading, and
+ * entries written by those releases must still be read that way. An entry whose marks must be preserved is therefore flagged by
+ * encoding its first CBOR length in eight bytes, which no earlier release does.
  */
 export function encodeStored(key: string, value: Value): Uint8Array {
   const bytes = encodeValueToScratch(value, key)

@@ -71,7 +71,7 @@ export interface LoggedLine {
   fields: Readonly<Record<string, Value>>
 }
 
-/** One peer of a test group. Its methods accept a class name from any version of the class. */
+/** One peer of a test group. Its methods accept the name that a class has in any of its versions. */
 export interface TestPeer {
   readonly peer: string
   /**
@@ -148,7 +148,7 @@ function buildLineage(name: string, { object, version = 1, state = {}, upgrades 
     old = code.new
     return code
   })
-  // A node learns its first class from an upgrade, so supply a placeholder upgrade that is never run.
+  // A node takes its initial class from an upgrade, so supply a placeholder upgrade that is never run.
   const none = { from: version, to: version + 1, old, new: old, future: null, past: null, transform: null }
   return { codes: codes.length > 0 ? codes : [none], names, upgrades: upgrades.length, state }
 }

@@ -1,7 +1,7 @@
 /**
- * Runs the check that needs no specification for each class of a packed upgrade (SPEC Q39 to Q42). The check calls the author's
- * code with generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use
- * the network.
+ * Runs the specification-free check on each class of a packed upgrade (SPEC Q39 to Q42). The check calls the author's code with
+ * generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use the
+ * network.
  */
 import { fork } from 'node:child_process'
 import { mkdir, realpath } from 'node:fs/promises'
@@ -69,7 +69,7 @@ async function checkChain(
 
 async function runChild(work: ChainWork, progress: Progress) {
   const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${work.directory}`, '--allow-worker']
-  // Node uses its compile cache only if it may write to it. The cache saves about half a second of CPU time.
+  // Node uses its compile cache only if it has write access to the cache. Caching saves about half a second of CPU time.
   const cache = getCompileCacheDir()
   if (cache !== undefined) confinement.push(`--allow-fs-write=${dirname(cache)}`)
   const child = fork(CHILD, [], {
@@ -77,7 +77,7 @@ async function runChild(work: ChainWork, progress: Progress) {
     // Like a hosted process, the child does not inherit the environment variables, which may hold credentials.
     env: cache === undefined ? {} : { NODE_COMPILE_CACHE: dirname(cache) },
     cwd: work.directory,
-    // The output is discarded, because each of thousands of calls may print a line.
+    // The output is discarded, because the check makes thousands of calls and each one may print a line.
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
     serialization: 'advanced'
   })

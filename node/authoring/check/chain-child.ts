@@ -31,13 +31,16 @@ export type ChainOutcome = { report: InvisibilityReport } | { failed: string }
 
 /** The CPU time after which a step is treated as an infinite loop. */
 const STUCK_MS = 3_000
-/** A history takes 10 to 40 ms of CPU time. Code that takes much longer, such as a password hash, gets fewer histories. */
+/**
+ * A history normally takes 10 to 40 ms of CPU time. If the code is much slower, for example because it hashes passwords, fewer
+ * histories are run.
+ */
 const CPU_MS_PER_HISTORY = 250
 /** The corresponding limit in elapsed time, for code that waits instead of using the CPU. */
 const WAITING_MS_PER_HISTORY = 5_000
-/** Code that uses files is slower, so it runs only this fraction of the histories. */
+/** Code that uses files is slower, so only this fraction of the histories is run for such code. */
 const SHARE_WITH_FILES = 0.4
-/** Longer chains run fewer histories, but never less than this fraction. */
+/** Fewer histories are run for longer chains, but never less than this fraction of the usual number. */
 const LEAST_SHARE = 0.5
 /** A check with at most this many histories is too short to benefit from the optimizing compiler. */
 const FEW_HISTORIES = 200
@@ -107,7 +110,7 @@ process.once('message', async (work: ChainWork) => {
   // with every run. The process is killed at the end, so the cache is not saved again.
   flushCompileCache()
   if (work.histories <= FEW_HISTORIES) for (const flag of SHORT_CHECK_FLAGS) setFlagsFromString(flag)
-  // Many generated calls throw, and no report shows a stack.
+  // Skip stack traces. Many generated calls throw, and reports never show the stack.
   Error.stackTraceLimit = 0
   // Generated input may make one of the code's timers throw. A real peer would just restart the object, so the check continues.
   const strays = new Set<string>()

@@ -42,8 +42,8 @@ export class ChainCode {
   /** The names of the methods that have run since the caller last cleared this list. */
   readonly route: string[] = []
   /**
-   * The versions for which a later link of the running chain supplies a hand-written adapter. The derived simulation objects of
-   * these versions run that adapter.
+   * The versions whose hand-written adapter is supplied by a later link in the running chain. For each of these versions, the
+   * derived simulation object runs that adapter.
    */
   readonly adapted = new Set<number>()
   /** An offset that is added to the version number that the code sees in `context.version`. */
@@ -126,7 +126,7 @@ export class ChainCode {
     }
   }
 
-  /** The methods that the new version's form lists under `through`, whose calls are served by the new class. */
+  /** The methods listed under `through` in the new version's form. Calls to these methods are served by the new class. */
   get through(): string[] {
     const [old, next] = this.#lastTwo.map((one) => this.#formOf(one))
     return next === undefined || next.number === old?.number ? [] : Object.keys(next.through)
@@ -156,8 +156,8 @@ export class ChainCode {
    */
   #identityOf(planned: PlannedVersion): string {
     const [earlier] = versionsLike(this.#classOf(planned))
-    // Replaced versions are skipped, because a version that reintroduces a replaced version with `again` contains corrected
-    // code.
+    // Skip replaced versions. A version that reintroduces one with `again` contains corrected code, so the two are not
+    // identical.
     const original = this.#plan.versions.find(({ version, isReplaced }) => version === earlier && !isReplaced)
     if (original !== undefined && original !== planned) return this.#identityOf(original)
     const path = join(planned.directory, planned.upgrade.object)

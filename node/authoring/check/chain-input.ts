@@ -19,7 +19,7 @@ export interface ChainInput {
   bundle: Uint8Array
   /** The upgrade files of earlier versions. */
   parents: readonly string[]
-  /** The methods whose behaviour changes on purpose, by the name of their class in the new version. */
+  /** The methods whose behaviour is meant to change, keyed by the class's name in the new version. */
   changes: Readonly<Record<string, readonly string[]>>
   /** The newest version that the fleet has retired. */
   retired: number
@@ -33,8 +33,8 @@ export interface PlannedVersion {
   /** The methods that callers use, with their types if the bundle has them. */
   methods: Record<string, Signature | null>
   /**
-   * The transform functions for peers that skip versions. Each pair has the version that the peer runs and the module that
-   * converts its state.
+   * The transform functions for peers that skip versions. Each pair consists of the version that the peer runs and the module
+   * that converts the peer's state.
    */
   ways: [version: number, transform: string | null][]
   isReplaced: boolean

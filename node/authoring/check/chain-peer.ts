@@ -19,7 +19,7 @@ export interface PeerSurroundings {
   code: ChainCode
   codes: readonly CheckedCode[]
   watchdog: Watchdog
-  /** The directory for the peer's files. If it is undefined, code that asks for its directory aborts the check with NeedsDirectory. */
+  /** The directory for the peer's files. If it is undefined and the code asks for a directory, the check is aborted with NeedsDirectory. */
   directory: string | undefined
 }
 
@@ -44,8 +44,9 @@ const RETRIED: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown', '
 class Waits extends Error {}
 
 /**
- * Runs one object through the steps of a history: upgrades, calls and the passing of time. A level is an index into the
- * versions of the class. Steps run one at a time under the watchdog, and errors of the author's code are turned into responses.
+ * Runs one object through the steps of a history: upgrades, calls and the passing of time. A level is an index into the class's
+ * list of versions. Steps run one at a time under the watchdog, and errors thrown by the author's code are turned into
+ * responses.
  */
 export class MemoryPeer implements ChainPeer {
   readonly #around: PeerSurroundings
@@ -84,8 +85,8 @@ export class MemoryPeer implements ChainPeer {
   #install(level: number): Promise<void> {
     const { codes, directory } = this.#around
     const last = codes.at(-1)!
-    // A MemoryNode starts with the old class of its first upgrade, so installing the newest version needs an upgrade from that
-    // version to itself.
+    // A MemoryNode starts with the old class of its first upgrade. To start at the newest version, it is given an upgrade from
+    // that version to itself.
     const ahead = level < codes.length ? codes.slice(level) : [{ ...last, from: last.to, old: last.new }]
     const outward = async (): Promise<Value> => {
       this.#hasCalledOut = true
@@ -185,10 +186,10 @@ function classifyError(error: unknown, route: string, failure: Obstacle | undefi
   const { name } = causes[0] ?? {}
   if (name === 'Disallowed' && route.length > 0) return none('refused')
   if (route.length === 0 && (name === 'Unavailable' || name === 'Retired')) return none('unserved')
-  // Callers retry after these errors, so they are not the response of the call.
+  // A real caller would retry after these errors, so they do not count as the call's response.
   if (causes.some((one) => RETRIED.has(one.name)))
     return { kind: 'none', obstacle: 'unavailable', text: errorMessage(error), mayHaveEffect: true }
-  // Unwrap the error, because the chain adds the name of the link, which differs between versions.
+  // Unwrap the error. The chain's wrapper includes the link's name, and that name differs between versions.
   const own = name === 'ApplicationError' && causes[0]!.cause !== undefined ? causes[0]!.cause : error
   const text = `${own instanceof Error && own.name !== 'Error' ? `${own.name}: ` : ''}${errorMessage(own)}`
   return { kind: 'error', label: /^[A-Z]\w*(?=:)/.exec(text)?.[0] ?? '', text, route }

@@ -1,7 +1,7 @@
 /**
- * Formats the report of the check that needs no specification (SPEC Q42). The report says what was compared and what was not. A
- * finding with the severity `broken` fails the check, and a difference fails it only with `--strict`. Otherwise a difference, a
- * warning, or a class for which nothing was compared makes the verdict inconclusive.
+ * Formats the report of the specification-free check (SPEC Q42). The report says what was compared and what was not. A finding
+ * with the severity `broken` always fails the check, whereas a difference fails it only with `--strict`. If the check does not
+ * fail, the verdict is inconclusive when there is a difference, a warning, or a class for which nothing was compared.
  */
 
 import { formatCount } from '../../../src/format.ts'

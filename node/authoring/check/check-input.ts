@@ -94,7 +94,7 @@ async function buildNew(
 /** The previous version of a class, with the path of its unpacked module. */
 type OldObject = ClassInForce & { module: string }
 
-/** Unpacks the code of the class. Of the earlier upgrade files that contain the class, the newest is used. */
+/** Unpacks the class's code from the newest of the earlier upgrade files that contain the class. */
 async function oldObject(
   name: string,
   version: number,

@@ -104,7 +104,7 @@ function startChild(): ChildProcess {
   const compiled = process.env[COMPILE_CACHE] === undefined ? getCompileCacheDir() : undefined
   return fork(import.meta.filename, ['--check', ...(compiled === undefined ? [] : [SHARED_CACHE_FLAG])], {
     execArgv: [...LOADING],
-    // Node appends a subdirectory for its own version, so pass the parent directory.
+    // Node appends a version-specific subdirectory to the cache path, so pass the directory above that one.
     env: compiled === undefined ? process.env : { ...process.env, [COMPILE_CACHE]: dirname(compiled) },
     stdio: ['ignore', 2, 2, 'ipc'],
     // Arguments may be bigints, dates or infinities, which JSON cannot represent.

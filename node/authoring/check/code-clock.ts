@@ -1,6 +1,7 @@
 /**
- * The simulated clock that the code under check sees (SPEC Q37). Time stands still until a history advances it. The timers that
- * become due then fire immediately and in order, and each sees its own due time.
+ * The simulated clock that the code under check sees (SPEC Q37). Time stands still until a history advances the clock. Any
+ * timers that become due then fire immediately and in order. While a timer's callback runs, the clock shows that timer's due
+ * time.
  */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { syncBuiltinESMExports } from 'node:module'
@@ -19,7 +20,7 @@ const MAX_READS = 1_000
  * interval would fire millions of times in a simulated month.
  */
 const EXACT_RUNS = 64
-/** Beyond that limit, each interval or newly set timer skips this fraction of the remaining time. */
+/** Once `EXACT_RUNS` is exceeded, each interval or newly set timer skips ahead by this fraction of the remaining time. */
 const SKIPPED_SHARE = 0.25
 
 interface Timer {

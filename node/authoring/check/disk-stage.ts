@@ -62,7 +62,7 @@ export class DiskStage implements Stage {
   }
 }
 
-/** The free space that an in-memory file system needs to hold the state of small histories. */
+/** An in-memory file system needs this much free space to hold the state of small histories. */
 const MIN_FREE_BYTES = 256 * 1024 * 1024
 
 /**

@@ -15,7 +15,7 @@ type Operation = (...args: any[]) => any
 type Operations = Record<string, Operation>
 
 const processes = new AsyncLocalStorage<SimulatedProcess>()
-/** Returns a promise that never settles. Code of a killed process awaits it and so never continues. */
+/** Returns a promise that never settles. Code in a killed process awaits this promise, and so never resumes. */
 const never = (): Promise<never> => new Promise(() => undefined)
 
 /**

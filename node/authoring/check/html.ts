@@ -36,7 +36,7 @@ const CLASS_OF: Readonly<Record<string, string>> = {
 export interface Conclusion {
   ok: boolean
   verdict: string
-  /** The report of the check that needs no specification. */
+  /** The report of the specification-free check. */
   lines: readonly string[]
 }
 

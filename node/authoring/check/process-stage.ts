@@ -16,10 +16,7 @@ import type { ObjectProcess, Outward } from '../../host-protocol/host.ts'
 import { CHECKED, isIdempotent, type LinkedCode, planTransform, selectLinks, withRetries } from './code.ts'
 
 const STOP_MS = 5_000
-/**
- * The timeout of a call. It is as long as the watchdog's limit for in-memory calls, so that a busy machine does not cause a
- * false violation.
- */
+/** The timeout for a call. It matches the watchdog's limit for in-memory calls, so that a busy machine does not cause a false violation. */
 const CALL_MS = 300_000
 
 export class ProcessStage implements Stage {

@@ -15,7 +15,7 @@ export interface ClassReport {
   /** Where the check ran: 'in memory' or 'on a disk'. It is null if the class has no specification. */
   stage: string | null
   check: CheckReport | null
-  /** The file of the failing history, if an earlier check had already found that history. */
+  /** The file that holds the failing history, if an earlier check had already found that history. */
   failedBefore?: string
   /** The calls that could be disallowed to prevent the violation, or null if no candidate prevents it. It is set only with `suggest`. */
   suggestion?: readonly SuggestedRefusal[] | null
@@ -50,7 +50,7 @@ export interface KeptHistory {
 
 export type Versions = Pick<ClassReport, 'from' | 'to'>
 
-/** Returns the lines to print. The start of a future simulation object is omitted if the next call implies it. */
+/** Returns the lines to print. The line that starts a future simulation object is omitted if the next call implies that step. */
 export const shownLines = (lines: readonly Line[]): Line[] =>
   lines.filter(
     ({ step }, at) => step.do !== 'simulate' || callsOf(lines[at + 1]?.step ?? step).every(({ side }) => side === 'old')

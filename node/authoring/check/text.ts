@@ -88,7 +88,7 @@ export function extentText(reports: readonly ClassReport[]): string | null {
 
 const isViolated = ({ passes }: CheckReport): boolean => passes.some((pass) => pass.violation !== null)
 
-/** Lists the results that no simulation object could determine with the chosen interceptions. */
+/** Lists the results that no simulation object could work out from the calls that it intercepts. */
 function causeLines(check: CheckReport): string[] {
   const cause = isViolated(check) ? 'possible cause' : 'possible problem that no history triggered'
   return check.undecided.map((one) => `${cause}: ${undecidedText(one)}`)
@@ -144,7 +144,7 @@ export function distinct({ passes }: CheckReport): Violation[] {
   return [...found.values()]
 }
 
-/** More than this many consecutive calls of the same method are abbreviated. */
+/** A run of consecutive calls to the same method is abbreviated if it is longer than this. */
 const MAX_RUN = 8
 /** The number of calls that are shown at the start of an abbreviated run. */
 const SHOWN_OF_RUN = 3
@@ -191,7 +191,7 @@ function refusalText({ phase, method, args }: Droppable): string {
   return `the refusal of ${which} ${phase} the upgrade`
 }
 
-/** Describes the first violation in one line. If there is none, it names the first method that a simulation object lacks. */
+/** Describes the first violation in one line. If there is no violation, the line names the first method that a simulation object lacks. */
 export function historyText(report: ClassReport): string {
   const violation = report.check?.passes.find((pass) => pass.violation !== null)?.violation
   if (violation !== undefined && violation !== null) {

@@ -118,8 +118,8 @@ export class Watchdog {
 }
 
 /**
- * Writes the name of the running call to the file, and returns whether a call was running. Time between calls is not reported,
- * because evaluating a specification may legitimately take long.
+ * Writes the name of the running call to the file, and returns whether a call was running. A delay between calls is not
+ * reported, because evaluating a specification can legitimately take a long time.
  */
 function report({ shared, file }: Watched, how: string): boolean {
   const [, length = 0] = new Int32Array(shared, 0, 2)

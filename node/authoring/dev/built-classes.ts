@@ -20,8 +20,8 @@ export interface BuiltClass {
   /** The past simulation objects and then the object, in ascending order of version. */
   links: LinkPlan[]
   /**
-   * The number of links, counted from the end of the list, that must start. These links are written by the author. The class
-   * runs even if an earlier link fails to start.
+   * The number of links at the end of the list that must start successfully. These are the links that the author wrote. The
+   * class still runs if an earlier link fails to start.
    */
   required: number
 }

@@ -59,7 +59,7 @@ export interface DevListener {
 const LOOPBACK = '127.0.0.1'
 const FIRST_PORT = 4400
 const HEADERS_MS = 10_000
-/** The delay between a file change and the rebuild. Editors save a file in several steps. */
+/** The delay between a file change and the rebuild. It is needed because editors save a file in several steps. */
 const SETTLE_MS = 100
 /** Matches Node's own messages about the inspector. They are hidden, because `dev` prints the debugger port itself. */
 const INSPECTOR_MESSAGE =
@@ -87,8 +87,8 @@ export async function dev(init: DevInit): Promise<void> {
       async () => {
         try {
           const isStarted = await Promise.race([session.start().then(() => true), interrupted.then(() => false)])
-          // Startup may hang, for example in a migration, so do not wait for it. Exiting kills the processes and removes the
-          // files that startup has created.
+          // Startup may hang, for example in a migration, so exit without waiting for it. Exiting kills any processes that have
+          // been started and removes any files that have been created.
           if (!isStarted) process.exit(0)
           await interrupted
         } finally {
@@ -198,7 +198,7 @@ class Session {
     }, SETTLE_MS)
   }
 
-  /** Reports a failed reload. The previous code may have failed to restart too, for example on state that the new code changed. */
+  /** Reports a failed reload. The previous code may also have failed to restart, for example because the new code changed the state. */
   async #reportFailure({ message }: Error): Promise<void> {
     const outcomes = await Promise.allSettled([...this.#running.values()].map(({ process }) => process))
     const stopped = [...this.#running.keys()].filter((_, at) => outcomes[at]!.status === 'rejected')

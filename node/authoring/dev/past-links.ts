@@ -6,8 +6,8 @@ import type { ClassInForce } from '../pack/former-code.ts'
 import { buildLog, type Parent, unpackUpgrade } from '../pack/parent-files.ts'
 
 /**
- * Returns the source of the past adapter that is used when no upgrade files are given. The adapter runs the former class, which
- * the form specifies. An inherited form is ignored, because it does not describe the previous version.
+ * Returns the source of the past adapter that is used when no upgrade files are given. The adapter runs the previous version's
+ * class, which it takes from the form. An inherited form is ignored, because it does not describe the previous version.
  */
 export const sourcePastText = (object: string): string => `import Class from '${object}'
 import { pastOf } from 'upstart-peer/forms'

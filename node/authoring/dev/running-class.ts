@@ -85,8 +85,8 @@ export class RunningClass {
   }
 
   /**
-   * Restarts the object with new code. If the new code fails to start, this method restarts the previous code and throws the
-   * error of the new code. Calls that arrive in the meantime wait for whichever process starts.
+   * Restarts the object with new code. If the new code fails to start, this method restarts the previous code and then rethrows
+   * the error. Calls that arrive in the meantime wait for whichever process starts.
    */
   async reload(built: BuiltClass): Promise<void> {
     const changed = this.#process
@@ -169,7 +169,7 @@ export class RunningClass {
     await Promise.allSettled([this.#process])
   }
 
-  /** Starts code that has run before, and logs the reason if it no longer starts. */
+  /** Restarts code that has run before. If the code now fails to start, the reason is logged. */
   async #restart(built: BuiltClass): Promise<ObjectProcess> {
     try {
       return await this.#start(built)

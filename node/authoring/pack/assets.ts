@@ -11,7 +11,7 @@ import { pathSchema } from '../../../src/names.ts'
 import { findFiles, packageOf } from './file-trees.ts'
 import { describeFiles, isPublished, secretIn } from './secrets.ts'
 
-/** The advice for code that needs its own files or a native addon. */
+/** The advice that is shown when code needs its own files or a native addon. */
 export const AS_PROGRAM =
   "run the class as a program, so that its packages are shipped as files; for example, write object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/programs.md)"
 /** Packages whose only purpose is to load native addons. */
@@ -78,7 +78,8 @@ interface CollectedFiles {
 }
 
 /**
- * Collects the file or directory that a module names. Returns undefined if it cannot have the same relative path in the bundle.
+ * Collects the file or directory that a module refers to. Returns undefined if its path relative to the module cannot be
+ * preserved in the bundle.
  * @param directory the directory that contains `upgrade.ts`
  * @param source the module's source file, relative to `directory`
  * @param built the module's path in the bundle
@@ -124,7 +125,7 @@ export interface Asset {
 export interface CollectedAssets {
   /** The files to include, by their path in the bundle. */
   assets: Map<string, Asset>
-  /** Notes on which files were included, and on code that will probably not find its files. */
+  /** Notes on which files were included, and on code that will probably be unable to find its files. */
   warnings: string[]
 }
 

@@ -22,7 +22,8 @@ const CORE = resolve(import.meta.dirname, '../../../src')
 /**
  * How a built module gets the code of `upstart-peer`.
  * - `copied` includes the code in the module. Bundles need this.
- * - `linked` imports the running package, which builds ten times faster. It only works for modules that are used locally.
+ * - `linked` imports the code from the running package. This makes the build ten times faster, but only works for modules that
+ *   are used locally.
  */
 type Own = 'copied' | 'linked'
 
@@ -41,8 +42,8 @@ const ownPackage = (own: Own): Plugin => ({
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
-    // Examples and fixtures of this repository import its sources by path. These imports must resolve to the same modules as
-    // imports by package name.
+    // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same
+    // modules as imports by package name.
     onResolve({ filter: /^\.\.?\//, namespace: 'file' }, ({ resolveDir, path }) => {
       const inside = relative(CORE, join(resolveDir, path))
       return inside.startsWith('..') ? null : core(inside)
@@ -144,7 +145,7 @@ export interface Built {
   files: BuiltFile[]
   /** The source files whose private keys ended up in the built modules, each with a description of the key. */
   keys: ReadonlyMap<string, string>
-  /** Notes on files that were included because the code names them, and on code that will probably not find its files. */
+  /** Notes on files that were included because the code refers to them, and on code that will probably be unable to find its files. */
   warnings: string[]
 }
 

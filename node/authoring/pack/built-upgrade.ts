@@ -29,13 +29,13 @@ export interface BuiltUpgrade extends Built {
   /** The new names of the classes that have a hand-written transform function. */
   convertedByHand: ReadonlySet<string>
   /**
-   * The older versions that must be retired before this upgrade, because their derived simulation objects cannot run on it. The
-   * key is the new name of the class.
+   * The older versions that must be retired before this upgrade, because their derived simulation objects cannot run on top of
+   * the new version. The key is the class's new name.
    */
   stranded: ReadonlyMap<string, readonly number[]>
   /** The rolled-back version that this version reintroduces. */
   again?: number | undefined
-  /** Notes on forms that could not be tested for lack of example values, by the new name of the class. */
+  /** Notes on forms that could not be tested because they have no example values, keyed by the class's new name. */
   untried: ReadonlyMap<string, readonly string[]>
   /** The built transform function that the author wrote for the rollback, by the new name of the class. */
   undo: ReadonlyMap<string, BuiltTransform>
@@ -181,9 +181,9 @@ function findUndoModule({ from, undo }: ClassDefinition, directory: string): str
 }
 
 /**
- * Generates the wrappers around the author's modules. Each class gets the methods that are called by the next version's derived
- * simulation objects. Programs do not get these methods, because they keep their state elsewhere. The past simulation objects
- * of HTTP services are wrapped so that they can recognize later versions with the same code.
+ * Generates the wrappers around the author's modules. The wrapper of a class adds the methods that the next version's derived
+ * simulation objects will call. Programs do not get these methods, because they keep their state elsewhere. The past simulation
+ * objects of HTTP services are wrapped so that they can recognize later versions with the same code.
  */
 function linkedTexts(
   { classes, programs }: UpgradeDefinition,

@@ -77,7 +77,7 @@ function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts
     ...commonFields(upgrade, replaced),
     object,
     transform: undo === undefined ? null : writtenTransform(old.to, undo.module.endsWith('.undo.js'), undo, parts),
-    // Members that still run the previous version keep their data in place.
+    // Members that are still on the previous version need no migration, so their data stays in place.
     ways: [{ from: replaced.entry.hash, transform: null }],
     future: null,
     past: null,
@@ -225,8 +225,8 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
 }
 
 /**
- * With `past: 'subtype'`, the derived simulation objects of older versions accessed the state directly. After the rollback,
- * their requests pass through the rollback's past simulation object, which therefore has to forward the requests.
+ * With `past: 'subtype'`, the derived simulation objects of older versions accessed the state directly. After the rollback, the
+ * rollback's past simulation object sits between them and the state, so it has to forward their requests.
  */
 function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts }: Parts): string {
   if (upgrade.past !== 'subtype' || !hasFormMethods(replaced.upgrade.interface.methods)) return past

@@ -32,7 +32,10 @@ export interface Derived {
   /** The already built files that the generated modules import. */
   files: Map<string, Uint8Array>
   notes: string[]
-  /** A note if the form has no example values to test. It is shown unless the class passed a check against its specification. */
+  /**
+   * A note for the author if the form has no example values to test. The note is suppressed if the class passed a check against
+   * its specification.
+   */
   untried: string[]
 }
 
@@ -102,8 +105,8 @@ export function derive(succession: Succession): Derived {
 }
 
 /**
- * Returns source that imports the author's class and marks it with the versions that it reintroduces. Anything that is derived
- * from the class reads that mark, even in the author's own modules.
+ * Returns source code that imports the author's class and marks it with the versions that it reintroduces. The mark is visible
+ * to everything that is derived from the class, even in the author's own modules.
  */
 const classText = (object: string, again: readonly number[]): string =>
   `import Class from '${object}'\n${again.length === 0 ? '' : `import { sameRelease } from 'upstart-peer/forms/linked'\nsameRelease(Class, [${again.join(', ')}])\n`}`
@@ -127,7 +130,7 @@ function futureText({ definition: { future }, before: { upgrade, entry } }: Succ
   return `${Future}import { restingOn } from 'upstart-peer/forms/linked'\nexport default restingOn(Future, ${JSON.stringify(base)})\n`
 }
 
-/** Explains, for the past and the future simulation object, why it cannot be derived and what the author can do. */
+/** Explains why the past or the future simulation object cannot be derived, and what the author can do about it. */
 function whyNot({ definition, object, before, former }: Succession): { past?: string; future?: string } {
   const { needs, past, transform } = definition
   const { upgrade, entry } = before
@@ -209,7 +212,7 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
 export const withExactValues = (module: string, text: string): string =>
   `import * as own from '${module}'\nimport { exact } from 'upstart-peer/forms/linked'\nexact(own.default)\n${text}`
 
-/** Wraps the transform function of a class without a new form. Its state may still contain side rows from earlier forms. */
+/** Wraps the transform function of a class that has no new form. The class's state may still contain side rows from earlier forms. */
 export const linkedTransformText = (transform: string): string =>
   `import * as module from '${transform}'\nimport { linkedTransform } from 'upstart-peer/forms/linked'\nexport default linkedTransform(module.default)\n`
 

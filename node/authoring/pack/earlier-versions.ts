@@ -1,6 +1,6 @@
 /**
- * Examines the versions that precede the version that is being upgraded (SPEC U13, C45). This module finds the versions that
- * the upgrade reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
+ * Examines the history of a class before it is upgraded (SPEC U13, C45). This module finds the versions that the upgrade
+ * reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
@@ -85,12 +85,12 @@ export interface OlderVersionsInit {
   hasNewForm: boolean
   lineage: readonly ClassInForce[]
   paths: readonly string[]
-  /** Versions up to this one are retired. */
+  /** All versions up to and including this one are retired. */
   retired: number
 }
 
 export interface OlderVersions {
-  /** The versions whose simulation objects cannot start on this upgrade. The upgrade succeeds only after they have been retired. */
+  /** The versions whose simulation objects cannot start after this upgrade. The upgrade fails until these versions have been retired. */
   stranded: number[]
   notes: string[]
 }

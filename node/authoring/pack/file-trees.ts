@@ -76,8 +76,8 @@ export async function findFiles(directory: string, root: string, exclude: readon
 }
 
 /**
- * Reads a symlink, or returns null if the path is not a symlink. `isKept` says whether the symlink works wherever the tree is
- * unpacked. If it does not, its target has to be packed instead.
+ * Reads a symlink, or returns null if the path is not a symlink. `isKept` is true if the symlink will work wherever the tree is
+ * unpacked. Otherwise the symlink's target has to be packed instead.
  */
 async function linkAt(path: string, top: string): Promise<{ target: string; isKept: boolean } | null> {
   if (!(await lstat(path).catch(unreadable(path))).isSymbolicLink()) return null
@@ -164,7 +164,7 @@ export const isFile = (path: string): boolean => existsSync(path) && statSync(pa
 export const packageOf = (path: string): string | undefined =>
   /.*(?:node_modules|site-packages)\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1]
 
-/** The size error lists at most `SHOWN` paths. It omits any path whose share of the total size is less than `LEAST`. */
+/** The error for an oversized bundle lists at most `SHOWN` paths, and omits any path whose share of the total size is less than `LEAST`. */
 const SHOWN = 5
 const LEAST = 0.01
 /** If one entry accounts for at least this fraction of a directory, the error names the entry instead of the directory. */

@@ -17,7 +17,7 @@ export interface ClassInForce {
 /** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
 
-/** Returns whether a class is an external program. `pack` gives the wrapper module of a program this suffix. */
+/** Returns whether a class is an external program, judging by the suffix that `pack` gives to a program's wrapper module. */
 export const isProgram = ({ object }: Pick<ClassUpgrade, 'object'>): boolean => object.endsWith('.object.js')
 
 /** Returns whether only other objects of the same class may call a method. */
@@ -91,8 +91,8 @@ export function ownText(module: string): string {
 }
 
 /**
- * Guesses whether a class uses `context.directory`. The guess only selects a scaffold and a hint. Peers do not rely on the
- * guess, because they check which files actually exist.
+ * Guesses whether a class uses `context.directory`. The guess is used only to choose a scaffold and a hint. Peers do not rely
+ * on it, because they check which files actually exist.
  * @param text the author's part of the built module
  */
 export const usesFiles = (text: string): boolean =>

@@ -109,7 +109,7 @@ export function checkInterception(which: string, { intercepts }: Pick<Simulation
   )
 }
 
-/** Returns a warning for each method that an adapter forwards although its delegate cannot accept the call. */
+/** Returns a warning for each method that an adapter forwards to a delegate that cannot accept the call. */
 export function forwardingWarnings(
   which: string,
   { statics: { forwarded = [] }, interface: { methods } }: { statics: Statics; interface: Interface },

@@ -38,7 +38,7 @@ export interface Statics {
   writesState?: boolean
   /** The earlier versions that this version restores or reintroduces. */
   sameAs?: readonly number[]
-  /** For a past simulation object, the methods of the adapters that it supplies for older versions. The key is the older version. */
+  /** For a past simulation object that supplies adapters for older versions, maps each of those versions to its adapter's methods. */
   adapters?: Record<number, string[]>
   /** Whether this is a derived simulation object that can run an adapter from `adapters` instead of the simulated class. */
   takesAdapter?: boolean
@@ -164,8 +164,8 @@ function implementedBy(prototype: object | null): string[] {
 }
 
 /**
- * Guesses whether a class or one of its base classes writes to `context.state`. Derived classes are ignored, because the
- * transform function already handles their state.
+ * Guesses whether a class or one of its base classes writes to `context.state`. Classes that are derived from a form are
+ * ignored, because the transform function already handles their state.
  */
 function writesState(exported: unknown): boolean {
   if (typeof exported !== 'function' || exported === Function.prototype || Object.hasOwn(exported, DERIVED))
@@ -244,7 +244,7 @@ async function inspectModules(inspections: Inspection[]): Promise<Outcome> {
       found.push(await inspectModule(inspection))
     } catch (error) {
       const { name, message } = error as Error
-      // The built upgrade has its own copy of the class Refusal, so `instanceof` does not work.
+      // The built upgrade has its own copy of the Refusal class, so `instanceof` does not work.
       if (errorCode(error) === name) return { ok: false, name, message }
       return { ok: false, name: 'Malformed', message: `${inspection.name}: importing it failed: ${message}` }
     }

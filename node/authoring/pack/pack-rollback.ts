@@ -139,7 +139,7 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
 
 /**
  * Builds the derived rollback. Returns its files, or the reason why it cannot be built.
- * @throws Refusal instead of returning a reason, if the author has written a reverse migration
+ * @throws Refusal if it cannot be built and the author has written a reverse migration
  */
 async function derivedFiles(
   plan: RollbackPlan,

@@ -53,8 +53,8 @@ export interface PackOptions {
   /** The keys that sign the upgrade. @default none */
   signers?: readonly Signer[]
   /**
-   * Returns additional files for the bundle, such as the rollback. It receives the upgrade as packed without those files, and
-   * `writeTo` saves that upgrade as an unsigned file.
+   * Returns additional files for the bundle, such as the rollback. The function receives the upgrade as it would be packed
+   * without those files, and can call `writeTo` to save that upgrade as an unsigned file.
    * @default none
    */
   beside?: (
@@ -62,7 +62,7 @@ export interface PackOptions {
     built: BuiltUpgrade,
     writeTo: (path: string) => Promise<void>
   ) => Promise<ReadonlyMap<string, Uint8Array>>
-  /** The upgrade files of the parents. Classes with a form need the previous code from them. @default none */
+  /** The parents' upgrade files. Classes with a form take the previous version's code from these files. @default none */
   files?: readonly string[]
   /** The newest version that the fleet has retired. Its callers no longer have to be served. @default none */
   retired?: number | undefined
@@ -79,7 +79,7 @@ export interface PackOptions {
 export interface FinishedUpgrade {
   upgrade: Envelope<Manifest>
   bundle: Uint8Array
-  /** The methods whose behaviour changes on purpose, by the name of their class in the new version. */
+  /** The methods whose behaviour is meant to change, keyed by the class's name in the new version. */
   changes: Record<string, readonly string[]>
 }
 
@@ -170,8 +170,8 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
 
 /**
  * Finds the rollback of version `again`.
- * @throws Refusal if that version was not rolled back. It may then still be running, so its callers cannot be redirected to
- * another version.
+ * @throws Refusal if that version was not rolled back. Such a version may still be running, so its callers cannot be redirected
+ * to another version.
  */
 function findRollback(again: number, earlier: readonly Envelope<Manifest>[]): Manifest {
   const { hash } = entryNamed(String(again), earlier)
@@ -204,9 +204,9 @@ function checkReplaced(
 }
 
 /**
- * Returns the interface of an object as the manifest lists it. The generated methods for derived simulation objects are listed
- * only if a derived simulation object calls them. If they were always listed, earlier releases would reject a hand-written
- * simulation object for lacking methods that its author has never seen.
+ * Returns an object's interface as it appears in the manifest. The methods that `pack` generates for derived simulation objects
+ * are listed only if such a simulation object calls them. Otherwise, earlier releases would reject a hand-written simulation
+ * object for lacking methods that its author has never seen.
  */
 function listed(own: Interface, former: Interface | undefined, past: ClassUpgrade['past']): Interface {
   const called = asCalled(own)
@@ -225,8 +225,8 @@ export function classUpgrade(
   const simulation = (module: string | null): Simulation | null => {
     if (module === null) return null
     const { statics: _, ...found } = declared.get(module)!
-    // The object's module can also be used as a simulation object. That simulation object offers only the methods that the
-    // author wrote.
+    // The object's module can also be used as a simulation object, in which case it offers only the methods that the author
+    // wrote.
     const own = module === definition.object ? withoutFormMethods(found.interface.methods) : found.interface.methods
     return { module: bundledPath(module), ...found, interface: { ...found.interface, methods: own } }
   }

@@ -88,7 +88,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     for (const one of found.get(module)!) {
       const isSingle = service === undefined && isPlain(one) && (!areMany || isSource(one.path))
       if (!isSingle) packed.push(one)
-      // Individually packed files are all executable, so this file has to be executable in the archive too.
+      // This file would have been packed individually, and such files are always executable. Make it executable in the archive
+      // too.
       else if (await isShared(directory, one, lenders)) packed.push({ ...one, mode: 0o755 })
       else single.push(`./${one.path}`)
     }
@@ -206,7 +207,7 @@ function bytesByPackage(files: readonly FoundFile[]): Record<string, number> {
 
 /**
  * Returns the module for a server. The module holds only the recipe that the peer runs (see `node/server`). Its constructor is
- * called only on a peer that was downgraded to a release without support for servers.
+ * never called, unless the peer has been downgraded to a release that does not support servers.
  */
 const serverText = (recipe: object): string => `export default class Server {
   static methods = {}

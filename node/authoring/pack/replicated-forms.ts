@@ -1,7 +1,7 @@
 /**
- * Assigns a key to each form of a replicated class (SPEC E10). The position of a form does not identify it, because the version
- * after a rollback can have a different form at the same position. The key therefore names the version that introduced the
- * form, and later versions copy it from the previous version's bundle.
+ * Assigns a key to each form of a replicated class (SPEC E10). A form cannot be identified by its position, because the version
+ * after a rollback can have a different form at the same position. The key therefore includes the version that introduced the
+ * form, and each later version copies the key from its predecessor's bundle.
  */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -101,7 +101,8 @@ export async function formKeysOf(
     const isDeclared = since !== undefined && since !== same?.since
     const isInherited = same !== undefined && known === inForce && !isDeclared
     if (isInherited && isEdited(form, same)) noteEdit(form, at, step)
-    // Comparing the source of the conversions misses edits to helper functions and constants, so remind the author.
+    // Only the source of the conversions is compared, so edits to helper functions and constants go unnoticed. Remind the
+    // author to check.
     else if (isInherited && step.upgrade.replaces.length > 0 && at === inForce.length - 1)
       step.notes.push(
         `${step.name}: its form ${at + 1} is assumed to be the same as in the replaced version. If the form stores its values differently, write "since: ${version}" next to "from"`
@@ -129,8 +130,8 @@ const isEdited = (one: FormFacts, other: FormFacts): boolean =>
   withoutRenaming(one.code) !== withoutRenaming(other.code)
 
 /**
- * Reports edited conversions. Only the author knows whether they still store the same values. When a version is replaced, the
- * edit could equally be a bug fix or a new form, so the author has to say which it is.
+ * Reports conversions that have been edited. Only the author knows whether the form still stores the same values. When a
+ * version is replaced, the edit could be either a bug fix or a new form, so the author has to say which it is.
  */
 function noteEdit({ since }: FormFacts, at: number, { name, upgrade, former, notes }: FormStep): void {
   const { version } = former

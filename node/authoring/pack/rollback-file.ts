@@ -42,8 +42,8 @@ function packedRollback({ upgrade, bundle }: PackedUpgrade): Promise<FoundRollba
 }
 
 /**
- * Adapts the rollback of a replaced version to the replacing upgrade, which has the same state format and methods. Peers may be
- * running either of the two versions.
+ * Adapts a replaced version's rollback so that it undoes the replacement, which has the same state format and methods. Peers
+ * may be running either of the two versions.
  */
 function inherited(
   { manifest, code }: FoundRollback,
@@ -92,8 +92,8 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
 }
 
 /**
- * Returns the entry in the file if it is the same rollback and is still valid. Reusing the entry keeps any signatures that
- * other people have already added.
+ * Returns the entry from the existing file, provided that it describes the same rollback and is still valid. Reusing the entry
+ * keeps any signatures that other people have already added.
  */
 async function signedBefore(
   path: string,

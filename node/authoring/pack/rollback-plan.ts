@@ -72,8 +72,8 @@ export function findMissingPart({ upgrade, isServer }: ClassRollback, built: Bui
 }
 
 /**
- * Returns the manifest of a derived or hand-written rollback as it is stored in the upgrade's bundle. The hash of the upgrade
- * depends on this manifest, so the manifest contains a placeholder instead of that hash.
+ * Returns the manifest of a derived or hand-written rollback as it is stored in the upgrade's bundle. The manifest cannot
+ * contain the upgrade's hash, because that hash depends on the manifest, so it contains a placeholder instead.
  * @param parents the entries before the undone upgrade
  * @param name the name of the rollback in error messages
  */

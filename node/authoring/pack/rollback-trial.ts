@@ -35,7 +35,7 @@ export interface TrialInit {
 
 /**
  * Starts each object of the rollback on an empty state.
- * @throws Refusal CheckFailed if an object fails to start although the version that it restores does start
+ * @throws Refusal CheckFailed if an object fails to start but its original version starts successfully
  */
 export async function tryRollback({ path, manifest, before, files }: TrialInit): Promise<void> {
   for (const upgrade of manifest.classes) {
@@ -60,7 +60,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
       if (failure === undefined) continue
       const code = join(work, `${upgrade.to}.former`)
       await writeModules(code, await formerCode(former, files))
-      // The object may simply need data to start. In that case the original version fails too.
+      // The object may simply be unable to start without data. If so, the original version will fail too.
       const isAlike = (await tryStart(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
       if (!isAlike) throw cannotStart(upgrade.to, failure)
     }

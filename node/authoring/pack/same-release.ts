@@ -8,7 +8,10 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 
 export const isService = ({ methods }: Interface): boolean => Object.hasOwn(methods, HTTP_METHOD)
 
-/** Returns a list with the earlier version that a class restores or reintroduces, or an empty list. */
+/**
+ * Returns the earlier version that a class restores or reintroduces, as a one-element list. The list is empty if there is no
+ * such version.
+ */
 export function releasesOf({ object }: ClassUpgrade): number[] {
   const release = releaseOf(object)
   return release === undefined ? [] : [release]

@@ -16,8 +16,8 @@ import { Refusal } from '../../../src/errors.ts'
 import { type FoundFile, packageOf } from './file-trees.ts'
 
 /**
- * A detected secret. The kind `key` is certainly a private key. The kind `secret` is a type of file that usually contains
- * passwords or tokens.
+ * A detected secret. The kind `key` means that the file definitely contains a private key. The kind `secret` means that files
+ * of this type usually contain passwords or tokens.
  */
 export interface Secret {
   kind: 'key' | 'secret'
@@ -25,7 +25,7 @@ export interface Secret {
   what: string
 }
 
-/** Key formats without a text marker are small, so larger files are not parsed for them. */
+/** Keys in formats without a text marker are always small, so larger files are not checked for those formats. */
 const MAX_KEY_BYTES = 64 * 1024
 
 /**
@@ -38,8 +38,8 @@ const ENCODED = ['', 'RSA ', 'EC ', 'ENCRYPTED ', 'OPENSSH ']
 
 /** The prefixes of keys that can appear anywhere in a file, for example in JSON, YAML or source code. */
 const MARKERS: readonly [text: string, key: RegExp, what: string][] = [
-  // The header must be followed by key data. Code that parses keys contains only the header, and documentation replaces the
-  // data with dots.
+  // Require key data after the header. The header also appears on its own in code that parses keys, and in documentation that
+  // replaces the data with dots.
   [
     '-----BEGIN ',
     /^-----BEGIN (?:[A-Z0-9]+ )*PRIVATE KEY(?: BLOCK)?-----(?:\\[rn]|[\s"'`+,]|[A-Za-z-]+: [^\n\\]*(?:\n|\\[rn]))+[A-Za-z0-9+/=]{20}/,
@@ -163,8 +163,8 @@ export const isInstalledCode = (path: string): boolean => CODE.test(path) && isP
 const PROGRAM = /\.([cm]?[jt]sx?|py|rb|pl|php|sh)$/
 
 /**
- * Checks a file for secrets. For a symlink that points outside the tree, the target's name is checked too, because it may be a
- * configuration file of this host.
+ * Checks a file for secrets. If the file is a symlink that points outside the tree, the target's name is checked too, because
+ * the target may be one of this host's configuration files.
  */
 async function scanFile(directory: string, { path, outside }: FoundFile): Promise<Secret | undefined> {
   const contents = await readFile(join(directory, path))

@@ -16,15 +16,15 @@ export const DIRECT_CLIENTS =
 export const LOCALHOST_WARNING =
   'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis). Peers listen on loopback only, unless the operator specifies another address'
 
-/** Suggests making a program a server if it has access to the network. */
+/** If a program has network access, suggests turning it into a server. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
   if (needs?.network !== true || !isProgram({ object })) return []
   return [`${to} may use the network; ${DIRECT_CLIENTS}`]
 }
 
 /**
- * Checks a class upgrade in which the old or the new version is a server. The peer does not see the requests of a server, so
- * the checks of interfaces and adapters do not apply.
+ * Checks a class upgrade in which the old or the new version is a server. Requests to a server bypass the peer, so the
+ * interface and adapter checks do not apply.
  * @param former the class before the upgrade, or null for a new class
  * @returns notes for the author, or undefined if neither version is a server
  */

@@ -11,7 +11,7 @@ export type FileRange = [file: string, offset: number, length: number]
 /** Smaller files are not shared, because a reference would save almost nothing. */
 export const LEAST_SHARED_BYTES = 8 * 1024
 
-/** Returns whether a file is the archive of a program, judging by the names that `pack` gives them. */
+/** Returns whether a file is a program's archive, judging by the name that `pack` gives to such archives. */
 const isProgramArchive = (name: string): boolean => /\.(server|object|transform|undo|from-\w+)\.tar$/.test(name)
 
 interface ArchivedFile {

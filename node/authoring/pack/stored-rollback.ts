@@ -1,7 +1,7 @@
 /**
- * Stores the bundle of a rollback inside the bundle of its upgrade (SPEC U12, X13). Usually it is a single file, which every
- * release can read. The rollback of a server may instead be stored as a list of byte ranges in other files of the bundle. That
- * is safe because releases that do not know this format cannot run servers anyway.
+ * Stores a rollback's bundle inside the bundle of its upgrade (SPEC U12, X13). It is usually stored as a single file, which
+ * every release can read. A server's rollback may instead be stored as a list of byte ranges that refer to other files in the
+ * bundle. That is safe because releases that do not understand this format cannot run servers anyway.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -18,7 +18,7 @@ import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
 
 /** The file that lists, in order, the byte ranges that make up the rollback's bundle. */
 const RANGES = 'undo/ranges.json'
-/** The file with the bytes of the rollback that no other file contains. */
+/** The file that holds the parts of the rollback that are not found in any other file. */
 const OWN_BYTES = 'undo/own.bin'
 /** The range format is used only if it saves at least this many bytes. */
 const LEAST_SAVED_BYTES = 1024 * 1024

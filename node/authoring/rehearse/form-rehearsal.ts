@@ -22,8 +22,8 @@ export function readFormResult(directory: string): RehearsedForm | null {
 }
 
 /**
- * Returns why a rehearsal fails although all its steps succeeded, or undefined if there is no such finding.
- * @param accepted the prefixes of the rules whose findings the operator expects
+ * Returns a finding that fails the rehearsal even though all steps succeeded, or undefined if there is none.
+ * @param accepted the prefixes of the rules for which the operator expects findings
  */
 export function findingIn(
   { rules, entries, unmatched }: RehearsedForm,

@@ -54,7 +54,7 @@ export interface RehearsalInit {
   requests?: { sent: readonly RecordedRequest[]; credentials: Readonly<Record<string, string | undefined>> } | undefined
   /** The permissions that the code is granted if the upgrade asks for them (SPEC H11). */
   allowed: readonly string[]
-  /** The prefixes of the form rules whose findings are expected. @default none */
+  /** The prefixes of the form rules for which findings are expected. @default none */
   accepted?: readonly string[]
   /** The directory for the copies, which are removed afterwards. @default the system's temporary directory */
   work?: string | undefined
@@ -94,7 +94,7 @@ export interface Rehearsal {
   /** The rehearsal of the rollback on the upgraded state. If it is null, `noRollback` gives the reason. */
   rollback: Rehearsal | null
   noRollback: string | null
-  /** What was tested if the class is a server. The server itself is never started. */
+  /** For a server, the steps that were tested. The server itself is never started. */
   server?: RehearsedServer
 }
 
@@ -227,13 +227,13 @@ interface Before {
   observers: Observers | undefined
   answers: Answers
   player: RequestPlayer | undefined
-  /** The HTTP statuses from a first and a second replay, because sending a request again may give a different response. */
+  /** The HTTP statuses from two separate replays. Both are kept because a request may get a different response when it is sent again. */
   statuses: readonly Statuses[]
 }
 
 /**
  * Rehearses the upgrade or the rollback of one object. An instance runs once, and works only on copies of the state. It tracks
- * the current step and the code's output, so that a failure can be reported with both.
+ * the current step and the code's output, so that both can be included in a failure report.
  */
 class ObjectRehearsal {
   /** The responses before the upgrade. `run` fills them in. */
@@ -371,8 +371,8 @@ class ObjectRehearsal {
   }
 
   /**
-   * Records the responses of the old version on a separate copy of the state. Its future simulation object serves the calls at
-   * the new version.
+   * Records the old version's responses, using a separate copy of the state. Calls at the new version are served by the future
+   * simulation object.
    */
   async #recordBaseline(
     host: ProcessHost,

@@ -22,8 +22,8 @@ const TIMEOUT_MS = 30_000
 const NO_ANSWER = 0
 
 /**
- * Replays the same list of requests any number of times. Credentials from responses are used only within one replay, while
- * `lacking` accumulates over all replays.
+ * Replays the same list of requests any number of times. Credentials that are taken from responses last for only one replay,
+ * whereas `lacking` accumulates across all replays.
  */
 export class RequestPlayer {
   readonly #requests: readonly RecordedRequest[]

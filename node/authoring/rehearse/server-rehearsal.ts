@@ -83,7 +83,7 @@ export async function rehearseServer(init: ServerRehearsalInit, result: Measured
   const described = { ...IDENTITY, host, object, className, version, module: module!, attemptDirectory, needs, log }
   const checkMs = await checkAndInstall(described, server, begin)
   result.newStateBytes = await sizeOf(attemptDirectory)
-  // Without a migration, the check runs while the old version still serves, and nothing is copied.
+  // Without a migration, nothing is copied, and a peer runs the check while the old version is still serving.
   if (migrated) result.startMs = checkMs
   else result.neededBytes = Math.max(0, result.newStateBytes - result.stateBytes) + HOST_DEFAULTS.reserveBytes
   return attemptDirectory

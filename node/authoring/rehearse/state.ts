@@ -215,8 +215,8 @@ function keepStopped(data: string): () => void {
         fix: `stop the peer, or pass ${COPY}`,
         cause
       })
-    // A killed peer has left a journal that a read-only connection cannot roll back. SQLite rolls back the copied journal when
-    // the copy of the store is opened.
+    // The peer was killed and left a journal, which a read-only connection cannot roll back. The journal is copied with the
+    // store, and SQLite rolls it back when the copy is opened.
     return () => undefined
   }
   return () => database.close()

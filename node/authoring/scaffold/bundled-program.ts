@@ -49,9 +49,9 @@ export interface Bundled {
 }
 
 /**
- * Makes the service's command start a bundled program where possible.
- * @param isRunning whether the service is running on this host. If it is, the installed program is the correct program for the
- * first version.
+ * Rewrites the service's command to start a bundled program where possible.
+ * @param isRunning whether the service is running on this host. If so, the program that is installed here is the right one to
+ * bundle in the first version.
  */
 export function bundleProgram(service: RunningService, isRunning: boolean): Bundled {
   const { command, directory, hasFiles } = service
@@ -65,7 +65,7 @@ export function bundleProgram(service: RunningService, isRunning: boolean): Bund
     command: command.replace(word, () => quoted(`./${path}`))
   })
   if (isAbsolute(code) && isInside(directory, code)) {
-    // A name without a slash would be looked up in the PATH of the host.
+    // A name without a slash would be looked up in the host's PATH.
     const path = relative(directory, code)
     return { service: kind === 'program' && !path.includes('/') ? naming(path) : service, notes: [] }
   }

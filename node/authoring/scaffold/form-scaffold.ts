@@ -32,7 +32,10 @@ export function formBaseOf(methods: Interface['methods'], text: string): FormBas
   return { hasForm: /\bstatic form\s*=/.test(own), acceptsRequests: acceptsRequests(methods, text) }
 }
 
-/** Returns whether every class can have a form. The scaffold uses forms for all classes or for none, because they share one rollback. */
+/**
+ * Returns whether every class can have a form. The scaffold uses forms either for all classes or for none, because the classes
+ * share one rollback.
+ */
 export const canHaveForms = (running: readonly Running[]): running is readonly Formed[] =>
   running.length > 0 && running.every(({ form }) => form !== undefined)
 

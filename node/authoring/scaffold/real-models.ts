@@ -11,8 +11,8 @@ const unformatted = (text: string): string => text.replaceAll(/[\s;,'"]/g, '')
 const sourceText = ({ module, node }: Found): string => unformatted(module.text.slice(node.start!, node.end!))
 
 /**
- * Returns whether a class has a usable model. The placeholder model is usable as long as the class still has the methods that
- * `init` generated together with the placeholder.
+ * Returns whether a class has a usable model. The placeholder model is usable only as long as the class still has the methods
+ * that `init` generated for it.
  * @param directory the sources of the version that introduced this class
  */
 export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Promise<boolean> {
@@ -35,8 +35,8 @@ export async function hasRealModel(directory: string, upgrade: ClassUpgrade): Pr
       : []
   )
   if (!methods.every((one) => Object.hasOwn(upgrade.interface.methods, one.name))) return false
-  // A re-exported model can be trusted, because a later version re-exports an earlier model only if the later version was
-  // checked with that model.
+  // A re-exported model can be trusted, because a version re-exports an earlier model only if it was checked against that
+  // model.
   if (dirname(model.module.path) !== dirname(file)) return true
   const source = join(directory, object.replace(/\.js$/, '.ts'))
   const code = existsSync(source) ? unformatted(await readFile(source, 'utf8')) : undefined

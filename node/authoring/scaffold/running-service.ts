@@ -14,7 +14,10 @@ export interface RunningService {
   directory: string
   /** Whether `directory` exists and has files that belong in the bundle. */
   hasFiles: boolean
-  /** A program of the host that is copied into the bundle. `from` is its absolute path, and `to` is its path in the service's directory. */
+  /**
+   * A program that is installed on the host and is copied into the bundle. `from` is its absolute path, and `to` is its path in
+   * the service's directory.
+   */
   program?: { from: string; to: string }
   /** The working directory of a service without files of its own. */
   runsIn?: string | undefined
@@ -42,7 +45,7 @@ export interface HostSetup {
   /** The name of the class. */
   name: string
   isServer: boolean
-  /** The values of these flags of `upstart-peer`. */
+  /** The value of each of these `upstart-peer` flags. */
   settings: Record<'label' | 'allow' | 'adopt' | 'proxy', readonly string[]>
   /** The options for `upstart adopt`, or undefined if the service has no data. */
   adopt: string | undefined
@@ -62,7 +65,7 @@ export interface ServiceData {
 }
 
 /**
- * Drops each path that is inside another path of the list. A separate copy of the inner path would become stale, and would
+ * Drops any path that lies inside another path in the list. A separate copy of the inner path would become stale, and would
  * overwrite the current data when the data is moved back.
  */
 export const outermost = (paths: readonly string[]): string[] =>
@@ -105,7 +108,7 @@ function leadsTo(link: string, path: string): boolean {
 export const dataElsewhere = (service: Places): ServiceData[] =>
   dataOf(service).filter(({ path }) => !isInside(service.directory, path))
 
-/** Rewrites the absolute paths in a string to the relative paths that the service has under a peer. */
+/** Replaces the absolute paths in a string with the relative paths that apply when a peer runs the service. */
 export function placed(service: Places, text: string): string {
   let changed = text
   for (const { path, name } of dataElsewhere(service)) changed = changed.replaceAll(path, name)
@@ -113,8 +116,8 @@ export function placed(service: Places, text: string): string {
 }
 
 /**
- * Lists the host files that sandboxed code could not see although the command or its variables refer to them, such as a
- * configuration file.
+ * Lists the host files that the command or its variables refer to but that would be invisible in the sandbox. A configuration
+ * file is a typical example.
  */
 export function listHostFiles(service: RunningService): string[] {
   const values = Object.values(service.environment)

@@ -106,8 +106,8 @@ export const ${name} = defineType({
 `
 
 /**
- * The access rules, needs and hosts of a class. They are copied to the next version. Otherwise that version would be open to
- * every caller and would be installed on every peer.
+ * A class's access rules, needs and hosts. They are copied to the next version, which would otherwise be open to every caller
+ * and installed on every peer.
  */
 interface Permissions extends Pick<ClassUpgrade, 'access' | 'needs'> {
   /** The peers that host the class, if its schedule selects them by label. */
@@ -122,7 +122,7 @@ export interface Running extends Permissions {
   code: string
   /** The module that exports the class's model under the class's name, or null if there is none. */
   models: string | null
-  /** The transform functions from older versions that peers may be running, if the newest version is being replaced. */
+  /** If the newest version is being replaced, the transform functions for the older versions that peers may still be running. */
   ways: readonly Way[]
   /** The facts that are needed to generate the next version's form, or undefined if the next version cannot have a form. */
   form?: FormBase | undefined
@@ -371,7 +371,7 @@ export default ${name}
 ${known === '' ? '' : `\n${known.replaceAll(/\bunknown\b/g, 'any')}`}`
 }
 
-/** The conversion from an older version of a class to the newest version, which is being replaced. */
+/** The conversion of a class from an older version to the version that is being replaced. */
 export interface Step {
   from: number
   to: number
@@ -382,13 +382,13 @@ export interface Step {
   transform: string | null | undefined
 }
 
-/** A `Step` in the representation that the generated sources use. */
+/** A `Step` as it is represented in the generated sources. */
 export interface Way extends Omit<Step, 'transform'> {
   /** A module that the new sources import, or a program whose files are next to them. */
   transform: string | TransformProgram | null | undefined
 }
 
-/** For each class of a replaced upgrade, returns the steps from the other versions that peers may be running. */
+/** For each class of a replaced upgrade, returns one step for every other version that peers may be running. */
 export function stepsOn(
   upgrades: readonly Envelope<Manifest>[],
   replaces: ReadonlySet<string>

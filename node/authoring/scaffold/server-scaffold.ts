@@ -20,12 +20,12 @@ export interface FirstServer {
   name: string
   command: ServerCommand
   environment: ServerRecipe['environment']
-  /** Files in the directory that are packed although they may hold secrets. */
+  /** The files in the directory that are packed even though they may hold secrets. */
   files: readonly string[]
   stop: ServerRecipe['stop']
   /** The ports on which the server listens. There is at least one. */
   ports: readonly number[]
-  /** The files of the host that the server reads. */
+  /** The host files that the server reads. */
   needs: readonly string[]
 }
 
@@ -92,8 +92,8 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
     finish === undefined
       ? ''
       : `${OF_RECIPE}// The previous version had this step. Uncomment the line if this version needs the step too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
-  // `pack` rejects the sources until the author writes this script. With null instead of a script, the server could open data
-  // that is in the wrong format.
+  // Refer to a script that does not exist yet, so that `pack` rejects the sources until the author writes it. Null would be
+  // accepted, and the server could then open data that is in the wrong format.
   const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {

@@ -1,6 +1,6 @@
 /**
- * Copies the directory of an existing service into the sources of version 1, without its data, version control history and
- * secrets (SPEC C31).
+ * Copies an existing service's directory into the sources of version 1, leaving out data, version control history and secrets
+ * (SPEC C31).
  */
 import { constants, type Dirent, existsSync } from 'node:fs'
 import { copyFile, mkdir, readdir, readFile, readlink, stat, symlink } from 'node:fs/promises'
@@ -49,8 +49,8 @@ export async function copyService(service: RunningService, to: string, upgrades:
     const { size } = await stat(path)
     const secret = secretIn(name, size > MAX_SECRET_BYTES ? new Uint8Array() : await readFile(path))
     if (isPublished(name)) {
-      // Copy the file even if it contains a key. Omitting the file would silently break the package. If the file is copied,
-      // `pack` reports the key.
+      // Copy the file even if it contains a key, because omitting it would silently break the package. `pack` will report the
+      // key later.
       if (secret?.kind === 'key') inPackages.push(name)
       return false
     }

@@ -31,7 +31,10 @@ export interface ServiceFacts {
   stop?: UnitStop
   /** The environment variables that the command needs. */
   environment: Readonly<Record<string, string>>
-  /** The unit's environment file, if it has exactly one, and the variables that a peer would read from it. */
+  /**
+   * The unit's environment file and the variables that a peer would read from it. This is set only if the unit has exactly one
+   * such file.
+   */
   variablesFile?: { path: string; values: Readonly<Record<string, string>> }
   /** The absolute paths of the files and directories that the service writes. */
   writes: readonly string[]
@@ -58,8 +61,7 @@ const LISTENING = '0A'
 
 /**
  * Reads the facts about a running process from /proc.
- * @param code the directory with the service's code. It defaults to the working directory of the process, unless the working
- * directory is the root directory.
+ * @param code the directory that holds the service's code. It defaults to the process's working directory, unless that is `/`.
  */
 export async function factsOfProcess(pid: number, code?: string): Promise<ServiceFacts> {
   const of = join(PROC, String(pid))
@@ -206,8 +208,8 @@ export async function namesInCode(directory: string, names: ReadonlySet<string>)
 const NOT_DATA = /^\/(usr|bin|sbin|lib|lib64|etc|opt|run|dev|proc|sys|var\/(log|run))(\/|$)/
 
 /**
- * Guesses where a service stores data in files that are not currently open. The candidates are the paths in the service's
- * command and variables, and its usual directory in /var/lib.
+ * Guesses where a service stores data when the files are not currently open. The candidates are the paths in the service's
+ * command and variables, and the service's usual directory in /var/lib.
  */
 export function guessData({ environment, unit }: ServiceFacts, command: string, code: string | undefined): string[] {
   const isCode = (path: string): boolean =>
@@ -276,7 +278,10 @@ async function guessPort(directory: string, command: string): Promise<number | u
   return found === null ? undefined : Number(found[1])
 }
 
-/** Replaces an npm command with the script that the command runs. Hosts may not have npm, and npm hides how its child process exited. */
+/**
+ * Replaces an npm command with the script that the command runs. Hosts may not have npm, and npm hides the exit status of its
+ * child process.
+ */
 export async function withoutNpm(directory: string, command: string): Promise<string> {
   const name = /^(?:npm|yarn|pnpm)\s+(?:run\s+)?([\w:-]+)\s*$/.exec(command.trim())?.[1]
   const script = name === undefined ? command : ((await findScript(directory, name)) ?? command)
@@ -288,8 +293,8 @@ export async function withoutNpm(directory: string, command: string): Promise<st
 }
 
 /**
- * If the command starts a script in a Python environment, prepends the relative path of the environment's interpreter. The
- * script's shebang line has an absolute path that will not exist under a peer.
+ * If the command starts a script in a Python environment, this function prepends the relative path of that environment's
+ * interpreter. The script's shebang line cannot be used, because its absolute path will not exist when a peer runs the service.
  */
 export async function withInterpreter(directory: string, command: string): Promise<string> {
   const [script] = command.split(' ', 1)

@@ -106,7 +106,7 @@ async function rewriteCommand(service: RunningService): Promise<string[]> {
   })
   const isNamed = assigned.some(({ name }) => new RegExp(`\\$\\{?${name}\\b`).test(own))
   const variables = assigned.map(({ text }) => text)
-  // Use "export" here, because the shell would expand the variables in the command before "env" had set them.
+  // Use "export" rather than "env", because the shell would expand the command's variables before "env" could set them.
   if (isNamed) return ['sh', '-c', `export ${variables.join(' ')} && exec ${toldPort(own)}`]
   const line = [...variables, toldPort(own)].join(' ')
   if (PLAIN.test(line) && !ASSIGNMENT.test(line)) return line.split(' ')

@@ -24,7 +24,10 @@ export interface ServiceVariables {
 
 const DIRECTORY = '/etc/upstart-peer'
 const PATH = /^\/[\w@%+=:,./ -]*$/
-/** Returns whether a value is an absolute path. A Base64 key may also begin with a slash, so the top-level directory has to exist. */
+/**
+ * Returns whether a value is an absolute path. A Base64 key may also begin with a slash, so a value counts as a path only if
+ * its top-level directory exists.
+ */
 const isPath = (value: string): boolean => PATH.test(value) && existsSync(`/${value.split('/')[1]}`)
 /** The conventional values of NODE_ENV. */
 const MODES = /^(production|development|test|staging)$/

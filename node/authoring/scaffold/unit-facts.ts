@@ -147,7 +147,7 @@ interface UnitSettings {
   environment: string[]
   /** The paths or glob patterns of environment files. A later file overrides an earlier one, and all of them override `environment`. */
   files: string[]
-  /** The variables that are removed last, as `NAME` or `NAME=value`. */
+  /** The variables to unset after all other settings have been applied, as `NAME` or `NAME=value`. */
   unset: string[]
   /** The names of the state directories in /var/lib. */
   states: string[]
@@ -170,7 +170,7 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
   const files: NonNullable<ServiceFacts['variablesFile']>[] = []
   for (const path of patterns.flatMap((one) => (/[*?[]/.test(one) ? globSync(one).sort() : [one]))) {
     const text = await readFile(path, 'utf8').catch((cause: unknown) => {
-      // A missing file is not reported, because a leading "-" in the unit makes it optional.
+      // A missing file is not reported, because the unit may have marked it as optional with a leading "-".
       if (!hasCode(cause, 'ENOENT'))
         notes.push(`cannot read the variables in ${path}: ${obstacle(cause)}; run the command as root`)
       return undefined
@@ -191,8 +191,9 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
 }
 
 /**
- * systemd splits the value of a word `$NAME` at spaces and honours the quotes in the value. A shell would keep the quotes and
- * expand patterns. Each word of the value is therefore stored in a separate variable.
+ * When a word is just `$NAME`, systemd splits the variable's value at spaces and honours any quotes in it. A shell would
+ * instead keep the quotes and expand glob patterns. To get the same result in a shell, each word of the value is stored in a
+ * separate variable.
  */
 function splitQuotedValues(words: readonly string[], variables: Record<string, string>): string[] {
   return words.flatMap((word) => {

@@ -72,8 +72,8 @@ export const gatewayCommand = (...plans: readonly Pick<ClientPlan, 'className' |
   )
 
 /**
- * The HTTP status of each error, grouped by whether the call was certainly not executed. Clients need this table because some
- * errors do not say whether the call was executed: errors from the first release, and errors from the gateway itself.
+ * The HTTP status of each error, grouped by whether the error proves that the call was not executed. Clients need this table
+ * because errors from the first release, and errors from the gateway itself, do not say whether the call was executed.
  */
 const STATUSES = {
   __NOT_EXECUTED__: {
@@ -86,7 +86,7 @@ const STATUSES = {
     Misplaced: 503
   },
   __MAYBE_EXECUTED__: {
-    // A proxy may also respond with Forbidden, so it does not prove that the call was not executed.
+    // Forbidden does not prove that the call was not executed, because a proxy may also send this error.
     Forbidden: 403,
     PayloadTooLarge: 413,
     ApplicationError: 422,

@@ -58,7 +58,7 @@ const PARTS_OF_NODES: Readonly<Record<string, string>> = {
   TSBigIntKeyword: HIDDEN_BIGINT,
   BigIntLiteral: HIDDEN_BIGINT
 }
-/** The class's interface is renamed to this before parsing, because its real name may be a keyword or shadow a built-in type. */
+/** The class's interface is given this name before parsing, because its real name may be a keyword or may shadow a built-in type. */
 const METHODS = '$$Methods'
 
 /** Limits the expansion of a generic type whose arguments grow at each level of recursion. */
@@ -179,7 +179,7 @@ export class ClientTypes implements Extension {
       if (argument !== undefined) mentions.push(...this.#hiddenPartsOf([argument]))
       else if (typeof found === 'object' && 'node' in found) nodes.add(found.node)
       else mentions.push(PARTS_OF_NODES[node.type] ?? PARTS_OF_NAMES[name] ?? name)
-      // The argument of Uint8Array<ArrayBuffer> is not a part of the value.
+      // The type argument in Uint8Array<ArrayBuffer> does not describe a part of the value.
       if (PARTS_OF_NAMES[name] === undefined) for (const child of childrenOf(node)) nodes.add(child)
     }
     return mentions

@@ -63,7 +63,7 @@ export class TypeReader {
     this.#depth = depth
   }
 
-  /** Reads a parameter. A rest parameter becomes two optional parameters. */
+  /** Reads a parameter. A rest parameter is represented as two optional parameters. */
   parameter(node: Node): Field[] {
     const type = this.type((node as { typeAnnotation?: Node | null }).typeAnnotation)
     if (node.type === 'Identifier') return [{ name: node.name, type, isOptional: node.optional === true }]

@@ -68,7 +68,8 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
   const { methods, leftOut } = types.select(whyNot)
   const [moduleNames, methodNames] = [PythonNames.ofModule(), PythonNames.local()]
   const own = moduleNames.take(className)
-  // Keywords are named last, so that a method that is really called `from_` keeps its name and `from` gets a different one.
+  // Methods whose names are Python keywords are named last. That way, a method that is really called `from_` keeps its name,
+  // and `from` gets a different one.
   const byPriority = methods.toSorted((a, b) => Number(KEYWORDS.includes(a.name)) - Number(KEYWORDS.includes(b.name)))
   const named = new Map(byPriority.map(({ name }) => [name, methodNames.take(name)]))
   const isHidden = methods.some(({ name }) => BUILT_IN.includes(name))

@@ -57,8 +57,8 @@ class TypeWriter {
 
   /**
    * Returns the declaration of a parameter.
-   * @param isFollowed whether a required parameter follows this parameter. Earlier releases wrongly declared this parameter as
-   * optional even in that case.
+   * @param isFollowed whether a required parameter follows this one. Earlier releases wrongly declared such parameters as
+   * optional.
    */
   #parameter({ name, isOptional, isRest, annotation }: Parameter, isFollowed: boolean): string {
     const type = annotation === undefined ? 'unknown' : this.textOf(annotation)

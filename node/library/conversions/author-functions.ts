@@ -56,7 +56,10 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   const known = checked.get(convert)
   if (known !== undefined) return known
   let calls = 0
-  /** Once this flag is set, every call fails. Most later calls are not run twice, so they would otherwise succeed. */
+  /**
+   * Once this flag is set, every call fails. Without the flag, most later calls would succeed, because they are run only once
+   * and the difference would go unnoticed.
+   */
   let isUnstable = false
   const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
   const converted: Convert = (value, last, name) => {

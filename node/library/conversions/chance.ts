@@ -14,7 +14,10 @@ export interface Circumstances {
 }
 
 interface Watch {
-  /** The source that the watched code has used. It is null if the code has used none, and undefined while no code is being watched. */
+  /**
+   * The source of nondeterminism that the watched code has used. It is null if the code has used none, and undefined while no
+   * code is being watched.
+   */
   used: Source | null | undefined
 }
 
@@ -77,7 +80,7 @@ function watchCrypto(): Watch {
  */
 export function watched<Result>(run: () => Result, circumstances?: Circumstances): [Result, Source | null] {
   watch ??= (globalThis as { [WATCH]?: Watch })[WATCH] ??= watchCrypto()
-  // If one conversion calls another, the outer run already watches both.
+  // If one conversion calls another, the inner conversion is already being watched as part of the outer run.
   if (watch.used !== undefined) return [run(), null]
   if (realDate !== Date) {
     realDate = Date

@@ -12,7 +12,7 @@ import { removeTreeSync } from '../../files/removed-trees.ts'
 
 /**
  * The key under which a derived future simulation object stores the number of its side-row space. If the object serves calls
- * without the simulation object, the host discards this entry, which invalidates the side rows.
+ * while the simulation object is not running, the host discards this entry and thereby invalidates the side rows.
  */
 export const MARK = 'form'
 
@@ -80,9 +80,9 @@ const DISCARDING: KeyValueStore = {
 }
 
 /**
- * Builds the transform function for peers that skip a version, for the case where the skipped version has both a form and a
- * hand-written transform function. Only the hand-written function understands the data of the future simulation object. If such
- * data exists, the state is therefore converted to the skipped version and back, as it was on the peers that ran that version.
+ * Builds the transform function for peers that skip a version that has both a form and a hand-written transform function. Only
+ * the hand-written function understands the data stored by the future simulation object. So if there is any such data, the
+ * state is converted to the skipped version and back, just as it was on the peers that ran that version.
  * @param direct converts the state when the future simulation object has stored nothing
  */
 export function throughSkipped(

@@ -179,9 +179,9 @@ export class Conversion {
   }
 
   /**
-   * Corrects a value that was saved under an earlier, possibly faulty, revision of this form. If the saved value agrees with
-   * the source, it is returned unchanged. Otherwise the source takes precedence, and the saved value supplies only the data
-   * that the source cannot represent.
+   * Corrects a value that was saved under an earlier, possibly faulty, revision of this form. If the saved value is consistent
+   * with the source value, it is returned unchanged. Otherwise the source value takes precedence, and the saved value supplies
+   * only the data that the source version cannot represent.
    */
   reconciled(key: string, value: Value, kept: Value): Value {
     return this.convert(key, value, kept, this.revert(key, kept, value))

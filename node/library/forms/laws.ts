@@ -15,7 +15,10 @@ export interface FormReport {
   tried: number
   /** A message for each violated law, with the value that violates it. */
   broken: string[]
-  /** Older values that change when they are converted to the newer version and back. Older callers still read what they wrote. */
+  /**
+   * Older values that change when they are converted to the newer version and back. Older callers still read back exactly what
+   * they wrote.
+   */
   changed: string[]
   /** The prefixes whose conversions could not be tested because there are no sample values. */
   untried: string[]

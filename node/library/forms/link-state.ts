@@ -25,7 +25,7 @@ import {
 /** Returns the reason why a class rejects an entry, or undefined if the class accepts it. */
 export type Validator = (key: string, value: Value) => string | undefined
 
-/** A view, as seen by the underlying state that it is built on. */
+/** The interface through which an underlying state sees a view that is built on top of it. */
 interface Dependent {
   /** Whether the view keeps data that depends on the underlying entries, and so must be notified of changes. */
   readonly isWatching: boolean
@@ -54,8 +54,8 @@ export interface LinkState extends KeyValueStore {
   /** Returns the key under which an entry is kept in the store. */
   storedKey(key: string): string
   /**
-   * Returns the value that an entry had in this version before the object changed it in `start` or `stop`. The outdated side
-   * rows of the versions on `side` correspond to that value. Returns undefined if the entry was not changed in this way.
+   * Returns the value that an entry had in this version before the object's `start` or `stop` changed it. For the versions on
+   * `side`, the outdated side rows are based on that value. Returns undefined if the entry was not changed in this way.
    */
   baseline?(key: string, side: Side): Value
   /** Recomputes all side rows that depend on the entry's baseline. It must run before a call changes the entry. */
@@ -67,8 +67,8 @@ export interface LinkState extends KeyValueStore {
   /** Finds the state that callers of `version` see, searching the whole chain. @param asking a view that has already been searched */
   of(version: number, asking?: Dependent): LinkState | undefined
   /**
-   * Replaces the conversion of this view. A version that reintroduces a rolled-back version shares the view of the rolled-back
-   * version. However, it converts with its own form, which may contain a fix.
+   * Replaces this view's conversion. A version that reintroduces a rolled-back version shares that version's view, but needs to
+   * convert with its own form, which may contain a fix.
    * @param below the underlying state of the reintroducing version
    * @returns a function that restores the previous conversion, or undefined if this view is not built on `below`
    */
@@ -195,8 +195,8 @@ export interface StateViewInit {
   /** Whether the view's version is older or newer than the current object's. */
   side: Side
   /**
-   * The side-row space of an earlier version with the same form. Its rows apply to entries that have not changed since the rows
-   * were written.
+   * The side-row space of an earlier version with the same form. A row in that space is still valid if its entry has not
+   * changed since the row was written.
    */
   earlier: string | undefined
   /** Whether the side rows may have been written by an earlier revision of the form. @default false */
@@ -270,7 +270,7 @@ export class StateView implements LinkState, Dependent {
     return this.#hasRows || this.#dependents.isWatching(null)
   }
 
-  /** Whether this view may have side rows, in which case converting an entry is not enough to read it. */
+  /** Whether this view may have side rows. If so, a read has to consult them rather than just convert the entry. */
   get #hasRows(): boolean {
     const { rows } = this
     for (const space of this.#readSpaces) if (rows.has(space)) return true

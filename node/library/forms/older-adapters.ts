@@ -16,8 +16,8 @@ import { type AnyClass, checkedFunction } from './linked-class.ts'
 export type Adapters = Readonly<Record<number, AnyClass>>
 
 /**
- * The key under which the adapters are stored. They are stored both on the class and on the placeholder that the class returns
- * instead of a state. Bundles of other releases use this symbol, so it must not change.
+ * The key under which the adapters are stored, both on the class and on the placeholder that the class returns in place of a
+ * state. Bundles packed by other releases use this symbol, so it must not change.
  */
 const ADAPTERS = Symbol.for('upstart-peer/forms/adapters')
 /** Marks derived simulation objects that are able to run a replacement adapter. */
@@ -40,7 +40,7 @@ export function withOlderAdapters<Class extends AnyClass>(Past: Class, adapters:
   for (const [version, Adapter] of Object.entries(adapters)) checkAdapter(version, exact(Adapter))
   const given = {
     [ADAPTERS]: adapters,
-    // A simulation object packed by an earlier release calls this method first, so it is the place to report the problem.
+    // A simulation object packed by an earlier release calls this method before any other, so report the problem here.
     of(version: number): never {
       throw new Error(`the adapter of version ${version} was packed by an earlier release; retire that version`)
     }
@@ -61,8 +61,8 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
     throw new Refusal('Malformed', `withOlderAdapters: "${version}" must be a version number that maps to a class`, {
       fix: 'write withOlderAdapters(Past, { 1: AdapterOfVersion1 })'
     })
-  // The version's manifest is immutable and says that its simulation object intercepts nothing. That simulation object has also
-  // been started before, so `initial` would never run.
+  // The adapter cannot intercept calls, because the version's manifest is immutable and lists no interceptions. It cannot have
+  // `initial` either: the version's simulation object has already been started once, so `initial` would never run.
   if ((Adapter.intercepts ?? []).length > 0 || 'initial' in Adapter.prototype)
     throw new Refusal(
       'Malformed',

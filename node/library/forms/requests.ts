@@ -1,9 +1,9 @@
 /**
  * Lets simulation objects access the state of an object whose interface lacks `formRead` and `formChange` (SPEC V16).
  *
- * Earlier releases refuse to pack hand-written simulation objects for a class if methods have been added to those that the
- * author wrote. Requests for the state are therefore tunnelled through two of the class's existing methods, called carriers. A
- * request is a specially marked function, so no caller outside the process can send a request.
+ * If a class has methods that its author did not write, earlier releases refuse to pack hand-written simulation objects for it.
+ * Requests for the state are therefore tunnelled through two of the class's existing methods, called carriers. A request is a
+ * specially marked function, so it cannot be sent from outside the process.
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { MethodDeclarationInput } from '../../../src/versions/author-api.ts'
@@ -51,7 +51,7 @@ export const requestOf = (run: Run): Run => Object.assign(run, { [MARK]: true })
 export function acceptRequests(instance: object, { read, change }: Carriers, state: LinkState): void {
   for (const name of [read, change]) {
     const own = (instance as Record<string, unknown>)[name]
-    // The host reports declared methods that the class does not implement.
+    // Skip a method that is declared but not implemented. The host reports that error.
     if (typeof own !== 'function') continue
     const value = (...args: unknown[]): unknown => {
       const [run] = args

@@ -13,7 +13,7 @@ export { checkUnreserved, RESERVED }
 
 /**
  * Whether a scan of this prefix can return side rows. Only the first UTF-16 code unit is compared, because the reserved
- * character consists of two code units and a prefix may end between them.
+ * character takes two code units and a prefix may end after the first one.
  */
 export const reachesRows = (prefix = ''): boolean => prefix === '' || String(prefix)[0] === RESERVED[0]
 /** A prefix followed by this suffix sorts after every key that has the prefix. */
@@ -41,7 +41,7 @@ export const isStoredBaseline = (space: string): boolean => space.startsWith(STO
 const spaceIn = (row: string): string => row.split('/', 2).join('/')
 const versionOf = (space: string): number => Number.parseInt(space, 10)
 
-/** The maximum number of obsolete rows that one write deletes, so that no call takes long. */
+/** The maximum number of obsolete rows that one write deletes. The limit keeps individual calls fast. */
 const REMOVED_AT_ONCE = 20
 
 interface Unused {
@@ -52,12 +52,12 @@ interface Unused {
 }
 
 /**
- * The side rows of one object. The rows of each version are grouped in a space named 'VERSION/MARK', where they are keyed by
- * the entry's key in the store.
+ * The side rows of one object. Each version's rows are grouped in a space named 'VERSION/MARK', where they are keyed by the
+ * entry's key in the store.
  *
- * The view of a running version keeps that version's space up to date. This class marks the rows of other versions as outdated,
- * and gradually deletes the rows that are no longer needed. Its caches may list an empty space as filled, but they never list a
- * filled space as empty.
+ * While a version is running, its view keeps its space up to date. This class marks the rows of all other versions as outdated,
+ * and gradually deletes the rows that are no longer needed. Its caches may report that an empty space has rows, but never the
+ * reverse.
  */
 export class SideRows {
   readonly #state: KeyValueStore
@@ -216,8 +216,8 @@ export class SideRows {
       const space = spaceIn(row[0].slice(RESERVED.length))
       const isNew = found.at(-1) !== space
       if (isNew) found.push(space)
-      // If the skip did not leave the space, advance by one row. The in-memory stores of earlier releases sort the highest code
-      // points differently.
+      // If the previous attempt to skip this space landed inside it again, advance one row at a time. This can happen because
+      // the in-memory stores of earlier releases sort the highest code points differently.
       after = isNew ? prefixOf(space) + LAST : row[0]
     }
   }
@@ -229,7 +229,7 @@ export class SideRows {
   }
 }
 
-/** Returns the distinct spaces of versions, leaving out baselines and removing the outdated suffix. */
+/** Returns the distinct version spaces in the list. Baseline spaces are left out, and the suffix for outdated rows is removed. */
 const versionSpaces = (spaces: readonly string[]): string[] => [
   ...new Set(spaces.filter((space) => !space.endsWith(BASELINE)).map((space) => space.replace(OUTDATED, '')))
 ]

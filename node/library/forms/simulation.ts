@@ -26,8 +26,8 @@ import { adaptersOf, TAKES_ADAPTER } from './older-adapters.ts'
 import { baseOf, kindOf, requestOf } from './requests.ts'
 
 /**
- * The mark in the side-row space of a past simulation object. It is constant because the object never serves calls without its
- * past simulation objects, so their rows never become invalid.
+ * The MARK in the name of a past simulation object's side-row space. It can be constant because the object never serves calls
+ * without its past simulation objects, so their rows never become invalid.
  */
 export const PAST_MARK = 0
 /**
@@ -45,7 +45,7 @@ export interface SimulationInit {
   /** Whether the class is on the newer or the older side of the form. */
   as: 'newer' | 'older'
   role: 'past' | 'future'
-  /** An earlier version that has exactly this class. */
+  /** An earlier version whose class is identical to this one. */
   sameAs?: number
 }
 
@@ -75,8 +75,8 @@ interface Plan {
   role: 'past' | 'future'
   sameAs: number | undefined
   /**
-   * Returns the other versions that have exactly this class. It is a function because `pack` may record those versions on the
-   * class after the simulation object was defined.
+   * Returns the other versions whose class is identical to this one. It is a function because `pack` may record those versions
+   * on the class after the simulation object has been defined.
    */
   like(): readonly number[]
   /**
@@ -256,8 +256,8 @@ class Simulation {
   }
 
   /**
-   * Runs `run`, and then checks the entries that it wrote. The check uses the newer version's `valid` method, which also
-   * applies to older callers.
+   * Runs `run`, and then validates the entries that it wrote, using the newer version's `valid` method. Writes by older callers
+   * must pass that validation too.
    */
   async #validated(run: () => Promise<void>): Promise<void> {
     const [view, validate] = [this.#view, this.#below!.validate]

@@ -143,8 +143,8 @@ export class StateConversion {
   }
 
   /**
-   * Copies the side rows of more distant versions. These rows depend on the adjacent version, and they remain valid because
-   * that version sees the same values as before.
+   * Copies the side rows of more distant versions. These rows are based on the adjacent version's values, which the conversion
+   * does not change, so the rows remain valid.
    */
   *carryRows(): Iterable<void> {
     for (const space of this.#carriedSpaces)
@@ -203,15 +203,15 @@ class ConversionInParts implements GradualConversion {
     if (entry !== undefined) this.#changedKeys.add(entry)
   }
   /**
-   * Checks that no data of a future simulation object would be lost. Hosts of earlier releases do not call this method, so each
-   * pass calls it too.
+   * Checks that no data stored by a future simulation object would be lost. Hosts running earlier releases do not call this
+   * method, so each pass calls it too.
    */
   finish(): void {
     if (this.#isAlone) checkNothingStored(this.#context)
   }
   *follow(): Iterable<void> {
     this.finish()
-    // Use a fresh conversion, because a conversion caches the list of versions that have side rows, and that list may have
+    // Create a new StateConversion. Each instance caches the list of versions that have side rows, and that list may have
     // changed.
     const conversion = new StateConversion(this.#steps, this.#context)
     for (const key of this.#changedKeys) {

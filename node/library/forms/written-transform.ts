@@ -27,8 +27,8 @@ function withoutRows(link: LinkState, derived?: () => void): LinkState {
     get: (key) => (String(key).startsWith(RESERVED) ? undefined : state.get(key)),
     entries: (options) => ownEntries(state, options)
   }
-  // Keep the other properties. They include the directory, because a derived transform function copies the directory if there
-  // is one.
+  // Keep all other properties. In particular, a derived transform function needs the directory, if there is one, so that it can
+  // copy the files.
   const fields = { ...Object.getOwnPropertyDescriptors(link), state: { value: own, enumerable: true } }
   return Object.defineProperties({}, fields) as LinkState
 }
@@ -45,7 +45,7 @@ export function linkedTransform(
   /** For a rollback, the version whose code is restored. The values in its side rows are restored too. */
   sameAs?: number
 ): TransformFunction {
-  // `pack` reports an export that is not a function.
+  // If the export is not a function, leave it to `pack` to report the error.
   if (typeof transform !== 'function') return transform
   return async (context) => {
     let isDerived = false
@@ -109,7 +109,7 @@ function carryRows({ old, new: next, from, to }: TransformContext, conversion: C
     }
   }
   if (conversion !== undefined || spaces.length === 0) return
-  // Older versions treat the transform function's changes like changes that were made in `start`.
+  // For older versions, changes made by the transform function are treated like changes made in `start`.
   for (const [key, value] of ownEntries(stored)) {
     const made = next.state.get(key)
     if (made !== undefined && !isDeepStrictEqual(made, value)) nextRows.changedUnseen(key, false, value)

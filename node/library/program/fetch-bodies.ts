@@ -3,7 +3,7 @@ import { type Body, BytesBody } from '../../http1/message.ts'
 
 /**
  * Maps a stream to the body that it was created from. If user code forwards the stream untouched, the original body is sent
- * instead, because a stream has no length or trailers.
+ * instead. This preserves the length and the trailers, which a stream does not carry.
  */
 export const received = new WeakMap<ReadableStream, Body>()
 
@@ -23,7 +23,7 @@ export function contentOf(body: Body | null): Uint8Array<ArrayBuffer> | Readable
 
 export function bodyOf({ body }: Pick<Response, 'body'>): Body | null {
   if (body === null) return null
-  // Like `fetch`, this throws if the body has already been read. It also locks the stream.
+  // `getReader` locks the stream, and throws if the body has already been read, just as `fetch` does.
   const reader = body.getReader()
   return (
     received.get(body) ?? {
@@ -47,7 +47,7 @@ export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<B
   const begin: (Uint8Array | null | Promise<Uint8Array | null>)[] = [first ?? reading]
   if (first !== undefined) {
     const next = Promise.resolve(body.read())
-    // An error is reported by the next read.
+    // Ignore errors here, because the next read reports them.
     const ended = await inThisTurn(next).catch(() => undefined)
     // A body with trailers must stay chunked.
     if (ended === null && body.trailers === undefined) return new BytesBody(first)

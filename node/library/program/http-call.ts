@@ -69,8 +69,8 @@ export function disconnectSignal(response: ServerResponse): AbortSignal {
 }
 
 /**
- * A client appends this suffix to the deadline header if a peer of an earlier release would misroute or alter the call. A
- * separate header would not work, because those peers ignore unknown headers. They do reject a deadline with this suffix.
+ * A client appends this suffix to the deadline header if a peer running an earlier release would misroute or alter the call.
+ * Such peers reject a deadline with this suffix, whereas they would simply ignore a separate header.
  */
 const NEEDS_THIS_RELEASE = /;\s*needs=2$/
 

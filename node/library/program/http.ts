@@ -54,8 +54,8 @@ export abstract class HttpSimulation {
   }
 
   /**
-   * Asks whether the adjacent version accepts direct requests. Code packed by earlier releases supports only calls, and
-   * third-party code may too.
+   * Asks whether the adjacent version accepts direct requests. Code packed by earlier releases accepts only calls, and the same
+   * may be true of third-party code.
    */
   async #findNext(): Promise<boolean> {
     this.#isNextNear = (await this.context.delegate.http({ step: 'accepts' }).catch(() => false)) === true
@@ -96,8 +96,8 @@ export abstract class HttpSimulation {
 }
 
 /**
- * A body that is always read in the async context in which it was created. The reader belongs to another version, but the code
- * that produces the bytes may need the context of the call that created the body.
+ * A body that is always read in the async context in which it was created. The body is read by another version, but the code
+ * that produces its bytes may need the context of the original call.
  */
 class BodyInContext implements Body {
   readonly #ended = Promise.withResolvers<void>()

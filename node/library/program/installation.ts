@@ -35,7 +35,7 @@ export interface PackedFiles {
   sha256: string
   /** The package directories. They are symlinked into the program's working directory, because copying them would be slow. */
   trees: readonly string[]
-  /** Other archives in the bundle. Some files of this archive have their contents stored in those archives. */
+  /** The other archives in the bundle that hold the contents of some of this archive's files. */
   lenders?: readonly string[]
 }
 
@@ -80,20 +80,20 @@ interface InstalledFiles {
   /** The fingerprint of each file, by path. */
   files: Record<string, string>
   /**
-   * The files of a server installation that is in progress. If it is interrupted, the next version (possibly a rollback) must
-   * replace them.
+   * The files that are currently being installed for a server. If the installation is interrupted, the next version (possibly a
+   * rollback) must replace them.
    */
   pending?: Record<string, string>
 }
 
 /**
  * Unpacks the archive into `place`, unless it is already there. The files are synced to disk in the background while the
- * program runs. The `complete` marker is written only after the sync, so after an earlier crash the next start unpacks the
- * files again.
+ * program runs. The `complete` marker is written only after the sync, so a crash before that point makes the next start unpack
+ * the files again.
  */
 async function unpackOnce(bundle: string, packed: PackedFiles, place: string): Promise<string> {
   const { directory, synced } = await beginUnpacking(bundle, packed, place)
-  // An error is reported by the next start, which has to unpack the archive again.
+  // If the sync fails, the next start has to unpack the archive again, and any error is reported then.
   synced.catch(() => undefined)
   return directory
 }
@@ -291,8 +291,8 @@ function isReplaced(path: string, found: string | null, wanted: string, installe
 }
 
 /**
- * Whether the file is an installed relative symlink that a transform function has copied. By default, Node's copy functions
- * turn it into an absolute symlink that points into the old version's state.
+ * Whether the file is a copy that a transform function made of an installed relative symlink. By default, Node's copy functions
+ * turn a relative symlink into an absolute one, which then points into the old version's state.
  */
 const isCopiedLink = (path: string, found: string, installed = ''): boolean =>
   found.startsWith('link /') &&

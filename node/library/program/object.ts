@@ -130,11 +130,11 @@ class ProgramObject implements HostedObject {
     })
   }
 
-  /** Starts the program and waits until it is healthy. A program that starts early does not have its state yet at this point. */
+  /** Starts the program and waits until it is healthy. If the program is started early, its state is not available yet. */
   async launch(): Promise<void> {
     const { command, files, listen, directory, early } = this.#program
-    // On a shared network, the peer normally listens on the service's usual port to accept the service's clients, so pick a
-    // free port.
+    // Without a private network, the service's usual port is normally taken by the peer, which accepts the service's clients
+    // there. Pick a free port in that case.
     const port = listen === 'socket' ? null : await freePort(listen !== 'port' && hasOwnNetwork() ? listen : 0)
     const state = this.#context.directory
     const program = await ProgramProcess.start({
@@ -207,7 +207,7 @@ class ProgramObject implements HostedObject {
     return this.#tunnels.receive(step)
   }
 
-  /** The address at which the host connects clients of this version directly to the program (SPEC Y8). */
+  /** The address that the host uses to connect this version's clients directly to the program (SPEC Y8). */
   get [PROGRAM_ADDRESS](): ServiceAddress | undefined {
     return this.#program.http ? this.#address : undefined
   }
@@ -240,7 +240,7 @@ class ProgramObject implements HostedObject {
     }
   }
 
-  /** Returns advice for a service that seems to listen on its fixed port although PORT specifies a different port. */
+  /** Returns advice for a service that seems to ignore PORT and listen on its usual port instead. */
   #portHint(): string {
     const { listen } = this.#program
     if (typeof listen !== 'number' || !('port' in this.#address) || this.#address.port === listen) return ''

@@ -66,8 +66,8 @@ const KILLERS: Readonly<Record<string, NodeJS.Signals>> = {
 const killerOf = (code: unknown, signal: unknown): NodeJS.Signals | null => KILLERS[String(signal ?? code)] ?? null
 
 /**
- * Terminates this hosted process with the signal that killed its program. From that signal, daemons of all releases know that
- * the code is not at fault (SPEC L20), and they retry the step. The promise never resolves.
+ * Terminates this hosted process with the signal that killed its program. The signal tells the daemon, whatever its release,
+ * that the code is not at fault (SPEC L20), so the daemon retries the step. The promise never resolves.
  */
 export async function endBy(killer: NodeJS.Signals, reason: string): Promise<never> {
   process.stderr.write(`the program ended: ${reason}\n`)
@@ -161,7 +161,7 @@ export class ProgramProcess {
   /**
    * Runs another command with the same files and environment.
    * @throws NotStarted if the command was killed from outside or hit a resource limit
-   * @throws Error with the command's last output if it fails or times out
+   * @throws Error if the command fails or times out. The message includes the command's last output.
    */
   async run(command: readonly string[], timeoutMs: number): Promise<void> {
     const [name, ...args] = command

@@ -6,15 +6,15 @@ import { type ConnectionOwner, ServiceConnection, StaleConnection } from '../../
 
 /** An idle connection is closed after this time, which is shorter than the usual keep-alive timeout of services. */
 const IDLE_MS = 1_000
-/** How long a trial keeps a connection idle. A service that serves one connection at a time is blocked for at most this long. */
+/** How long a trial keeps a connection idle. A service that handles only one connection at a time is blocked for no longer than this. */
 const TRIAL_MS = 20
 /** The minimum interval between two trials. */
 const NEXT_TRIAL_MS = 10_000
 
 /**
- * The connection pool. Some services serve only one connection at a time, so an idle connection would block them. The pool
- * therefore starts with trials, in which it briefly keeps a single connection idle. It keeps shared connections open only after
- * a response has arrived on another connection during a trial.
+ * The connection pool. Some services handle only one connection at a time, so an idle connection would block them. The pool
+ * therefore starts with trials, in which it briefly keeps a single connection idle. A response on another connection during a
+ * trial proves that the service handles connections concurrently. Only then does the pool keep shared connections open.
  */
 export class ReusedConnections {
   readonly #connect: (onRead: OnRead) => Socket

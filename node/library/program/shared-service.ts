@@ -17,7 +17,7 @@ interface Question {
   step: 'shares'
   versions: readonly number[]
 }
-/** A step that one link may be forwarding to another link. `of` lists the versions of the link that forwarded it. */
+/** A step that may have been forwarded from one link to another. If it was, `of` lists the versions of the link that forwarded it. */
 type Handed = Step & { of?: readonly number[] }
 
 type ServiceClass = new (context: any) => { http(step: Step): Promise<Value> }
@@ -31,7 +31,7 @@ const OWN_STEPS: ReadonlySet<string> = new Set(['drain', 'cut', 'accepts'])
  * @param like the other versions that run the same code
  */
 export function sharedService(Class: ServiceClass, like: readonly number[]): ServiceClass {
-  // `pack` reports an invalid class.
+  // If the class is invalid, leave it to `pack` to report the error.
   if (typeof Class !== 'function' || typeof Class.prototype?.http !== 'function') return Class
   const Shared = class extends Class {
     readonly #versions: readonly number[]

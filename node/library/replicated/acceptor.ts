@@ -73,8 +73,8 @@ export class Acceptor<E extends Entry = Entry> {
   #floor: Ballot
 
   /**
-   * Paxos promises are kept only in memory. After a restart, the member assumes that it has promised the highest possible
-   * ballot, `reserved`.
+   * Paxos promises are kept only in memory. After a restart, the member therefore assumes that it has promised `reserved`, the
+   * highest ballot that it could have promised.
    */
   constructor(cells: Cells<E>, clock: Clock) {
     this.#cells = cells
@@ -134,7 +134,7 @@ export class Acceptor<E extends Entry = Entry> {
       if (ballot > (this.#cells.get(cell)?.ballot ?? NO_BALLOT)) this.#cells.put(cell, { ballot, entry, heard: true })
   }
 
-  /** Promises, for all keys, to accept no ballot lower than this one. */
+  /** Promises not to accept any ballot lower than this one, for any key. */
   refuse(ballot: Ballot): void {
     this.#clock.observe(ballot)
     this.#floor = higher(this.#floor, ballot)

@@ -1,15 +1,15 @@
 /**
  * The arrival log, which lists the keys that a member has stored recently, in the order in which they arrived (SPEC E14).
  *
- * The log is kept only in memory. That saves a disk write per vote, and a stored log could have gaps after an earlier release
- * had run. Each start begins a new log with a new random name.
+ * The log is kept only in memory, which saves a disk write per vote. A stored log could also have gaps, because earlier
+ * releases would not update it. Each time the member starts, it begins a new log with a new random name.
  */
 import { randomUUID } from 'node:crypto'
 import { SLACK_MS } from './catch-up.ts'
 
 /** The maximum number of keys in the log. A reader whose position is older than the log has to list all keys again. */
 const MAX_KEYS = 50_000
-/** The log is compacted when it holds this many more superseded arrivals than current arrivals. */
+/** The log is compacted when its superseded arrivals outnumber its current arrivals by this much. */
 const MAX_REPLACED = 1_000
 
 interface Arrival {
@@ -61,9 +61,9 @@ export class Arrivals {
   }
 
   /**
-   * Returns a safe starting position for a reader that is about to list the group's values. A value that has so far reached
-   * only this member may still be agreed on after the listing. The position therefore precedes all arrivals whose proposals
-   * could still be in flight.
+   * Returns a safe starting position for a reader that is about to list the group's values. The listing may miss a value that
+   * has so far reached only this member, and the group may agree on that value later. The position therefore precedes all
+   * arrivals whose proposals could still be in flight.
    */
   settled(): number {
     const settledAt = this.#now() - SLACK_MS

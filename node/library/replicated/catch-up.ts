@@ -33,7 +33,7 @@ export async function* pagesOf<E extends Entry>(
 /** Runs catch-up rounds. It remembers how far it has caught up with each member, so that later rounds fetch only recent rows. */
 export class CatchUp<E extends Entry> {
   readonly #port: CatchUpPort<E>
-  /** For each other member, a ballot. This member has already caught up with all of that member's rows below the ballot. */
+  /** Maps each of the other members to a ballot. This member has already caught up with all of that member's rows below that ballot. */
   readonly #since = new Map<string, Ballot>()
 
   constructor(port: CatchUpPort<E>) {

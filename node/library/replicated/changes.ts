@@ -15,8 +15,8 @@ const ROWS_AT_ONCE = 100
 /** The maximum size of one response. It is returned as the result of a call, which is limited to 8 MiB. */
 const MAX_BYTES = 4 * 1024 * 1024
 /**
- * How long to wait for all members before continuing with only a majority. If the reader has a current position for every
- * running member, it can continue when any one member goes down.
+ * How long to wait for all members before continuing with only a majority. Waiting gives the reader a current position for
+ * every running member, so that it can carry on if any one of them goes down.
  */
 const PATIENCE_MS = 50
 /**
@@ -32,7 +32,7 @@ export interface ChangesPort<E extends Entry> {
   askRows(cells: string[]): Promise<PlacedRows<E> | undefined>[]
   /**
    * Reads the agreed entry.
-   * @param seen the ballot of a row that some member has. The result is read after that proposal has been decided.
+   * @param seen the ballot of a row held by one of the members. The entry is read only after that proposal has been decided.
    */
   read(cell: string, seen: Ballot): Promise<E | null>
   pause(ms: number): Promise<void>
@@ -79,11 +79,12 @@ export async function changedCells<E extends Entry>(
       after: encodePositions(prefix, { ...known, ...positionsOf(heard.filter(isNew)) })
     }
   }
-  // Take this snapshot now, because members that respond later may have changes that this call does not examine.
+  // Take a snapshot of the responses now, because members that respond later may report changes that this call does not
+  // examine.
   const others = heard.filter(isNew)
   const cells = await fetchAgreedEntries(news, known, port)
-  // The response is too large. It cannot be truncated, because a position covers a member's whole response, so ask again for
-  // fewer keys.
+  // If the response is too large, ask again for fewer keys. The response cannot simply be truncated, because each position
+  // covers everything that its member reported.
   if (limit > 1 && cells.length > 1 && serialize(cells).length > MAX_BYTES)
     return changedCells(query, port, Math.floor(limit / 2))
   const more = news.some((one) => one.more)

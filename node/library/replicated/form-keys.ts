@@ -22,8 +22,8 @@ export interface ReplicatedFacts {
 }
 
 /**
- * Returns the key for a form that a version introduces. It is a number higher than any form number, because code packed by
- * earlier releases preserves the values of unknown forms only under such keys.
+ * Returns the key for a form that a version introduces. The key is a number that is higher than any form number. With any other
+ * key, code packed by earlier releases would not preserve the values of a form that it does not know.
  */
 export const newFormKey = (version: number, number: number): string => String(version * 1000 + number)
 

@@ -62,8 +62,8 @@ function missedBy(slot: Slot, older: string, history: Value[], { forms, passed }
 }
 
 /**
- * Returns the values that a key has had in a form, from the value in its slot up to the current value. Returns undefined if the
- * form cannot read the entry.
+ * Returns the successive values of a key in one form, starting with the value in that form's slot and ending with the current
+ * value. Returns undefined if the form cannot read the entry.
  */
 function replayHistory(entry: FormedEntry, form: Form): Value[] | undefined {
   const slot = entry.forms[formKey(form)]

@@ -127,8 +127,8 @@ export interface MemberPort<E extends Entry> {
 }
 
 /**
- * A member rejects ballots that are more than this far below its bound. If a copy of the member's state has the latest bound,
- * any votes that are missing from the copy therefore lie within this window.
+ * A member rejects ballots that are more than this far below its bound. So if a copy of the member's state has the latest
+ * bound, any votes that are missing from the copy must lie within this distance of the bound.
  */
 const HORIZON_MS = RESERVE_MS + 60_000
 
@@ -143,10 +143,10 @@ const DONE = { yes: true, row: null } as const
 const unavailable = (reason: string): CallError => new CallError('Unavailable', reason, { retryAfterMs: 200 })
 
 /**
- * A member's voting state. Before the member votes for a ballot, a majority of the group has stored a bound for the member that
- * is at least as high as that ballot. After a start, the member compares those bounds with its local bound to detect whether
- * its disk was lost or restored from an old copy. In either case, the member does not vote until it has recovered the rows from
- * other members.
+ * A member's voting state. Before the member votes for a ballot, a majority of the group must have stored a bound for this
+ * member that is at least as high as the ballot. After a restart, the member compares those bounds with its local bound to
+ * detect whether its disk was lost or restored from an old copy. In either case, the member does not vote until it has
+ * recovered the rows from other members.
  */
 export class Member<E extends Entry> {
   readonly #cells: MemberCells<E>
@@ -318,7 +318,8 @@ export class Member<E extends Entry> {
       await this.#recover(helpers, needed, since, higher(told, reserved))
     } else if (isNewest) {
       const copies = withState.length
-      // Wait for a second attempt, because a member that is merely slow may be the only one that knows of a higher bound.
+      // Do not decide on the first attempt. A member that has not responded may merely be slow, and may be the only one that
+      // knows of a higher bound.
       if (silent.length > 0 && this.#attempts === 1) throw unavailable(`no response from ${silent.join(', ')}`)
       if (copies < majority)
         throw unavailable(
@@ -376,9 +377,8 @@ export class Member<E extends Entry> {
   }
 
   /**
-   * Founds a new group once all of its members are new (E5). Each member first records the stage `founding`, and joins only
-   * when all members have recorded that stage. If an empty member sees a joined member, the empty member must therefore have
-   * lost its state.
+   * Founds a new group if all of its members are new (E5). Each member first records the stage `founding`, and joins only when
+   * all members have recorded that stage. It follows that an empty member that sees a joined member must have lost its state.
    */
   async #foundGroup(others: readonly Standing[]): Promise<boolean> {
     const isBegun = others.some(({ stage }) => stage === 'joined')
@@ -446,8 +446,8 @@ export class Member<E extends Entry> {
   }
 
   /**
-   * Throws unless this member votes, so that the other members treat a non-voting member as down. After every upgrade, a member
-   * refuses to vote until it has caught up. The error is therefore NotCommitted, which no release counts as a failure of the
+   * Throws unless this member is voting, so that the other members treat a non-voting member as down. This happens after every
+   * upgrade, until the member has caught up. The error is therefore NotCommitted, which no release counts as a failure of the
    * version (SPEC S24).
    */
   #mustVote(): void {

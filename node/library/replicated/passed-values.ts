@@ -14,8 +14,8 @@ import type { Value } from '../../../src/versions/author-api.ts'
 export const MAX_PASSED = 100
 const MAX_PASSED_BYTES = 256 * 1024
 /**
- * If there are at most this many values, their size may exceed `MAX_PASSED_BYTES`. The higher limit `MAX_FEW_BYTES` ensures
- * that the entry still fits into a call.
+ * A list of at most this many values may exceed `MAX_PASSED_BYTES`. It is subject to the higher limit `MAX_FEW_BYTES` instead,
+ * which ensures that the entry still fits into a call.
  */
 const FEW_PASSED = 16
 const MAX_FEW_BYTES = 1024 * 1024

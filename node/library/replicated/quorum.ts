@@ -13,8 +13,8 @@ export interface Poll<T> {
 }
 
 /**
- * Resolves once a majority of the responses is good, or once that has become impossible. It always waits for `answers[0]`,
- * which is the local member's response. Later responses are ignored.
+ * Resolves once a majority of the responses satisfy `isGood`, or once that has become impossible. It always waits for
+ * `answers[0]`, which is the local member's response. Any responses that arrive after it has resolved are ignored.
  */
 export function poll<T>(answers: Promise<T>[], isGood: (answer: T) => boolean): Promise<Poll<T>> {
   const needed = majorityOf(answers.length)

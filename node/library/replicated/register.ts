@@ -69,8 +69,8 @@ export class Register<E extends Entry> {
 
   /**
    * Reads a key (E7). This takes one round trip if a majority already agrees. Otherwise it first runs a full Paxos round.
-   * @param seen the ballot of a row that some member has. When the read returns, that proposal has either been agreed on or
-   * never will be (E14).
+   * @param seen the ballot of a row held by one of the members. By the time the read returns, that proposal either has been
+   * agreed on or never will be (E14).
    */
   async read(cell: string, seen: Ballot = NO_BALLOT): Promise<E | null> {
     const answers = this.#electorate.read(cell)

@@ -24,7 +24,7 @@ const HASH_LENGTH = 43
 export interface RememberedCall {
   id: string
   result: Value
-  /** The time in the stamp that the call wrote to the entry, in milliseconds. */
+  /** The time of the call in milliseconds, taken from the stamp that it wrote to the entry. */
   at: number
 }
 

@@ -52,7 +52,7 @@ export const amongMembers = (className: string): Access =>
 
 const MAX_KEY_BYTES = 512
 const MESSAGES: ReadonlySet<string> = new Set(['prepare', 'accept', 'refuse', 'bound'])
-/** The maximum delay between attempts to join. It is short because the group has one voter fewer until this member joins. */
+/** The maximum delay between attempts to join. It is kept low because the group is one voter short until this member joins. */
 const MAX_JOIN_RETRY_MS = 250
 const LOGGED_FAILURE = 20
 

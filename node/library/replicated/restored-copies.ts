@@ -13,8 +13,8 @@ import { groupsIn, StateCells } from './state-cells.ts'
  * members were restored while the third was down, they would assume that they had the latest state.
  */
 export function distrust(cells: Pick<MemberCells<Entry>, 'reserve'>): void {
-  // Other members have stored a higher bound than `NO_BALLOT` for this member, if they have stored any. A lower local bound
-  // marks the state as outdated (E5).
+  // Any bound that the other members have stored for this member is higher than `NO_BALLOT`. Resetting the local bound
+  // therefore marks the state as outdated (E5).
   cells.reserve(NO_BALLOT)
 }
 
@@ -37,7 +37,7 @@ export function merge<E extends Entry>(own: MemberCells<E>, copies: readonly Mem
       taken += 1
     }
   const bounds = highestBounds(all.map((one) => one.bounds))
-  // Reserve a ballot at least as high as any that a member has promised or accepted according to the backups.
+  // Reserve a ballot that is at least as high as every promised or accepted ballot in the backups.
   const told: Ballot[] = [...all.map(({ reserved }) => reserved), ...Object.values(bounds)]
   own.keep(bounds)
   own.reserve(told.reduce(higher, NO_BALLOT))

@@ -3,7 +3,7 @@
  * only on members that the next roster removes.
  */
 
-/** Calls that started under the old roster have finished after this time. */
+/** All calls that started under the old roster finish within this time. */
 const OLD_CALLS_MS = 10_000
 
 /** Detects roster changes by polling, and tracks the two catch-up rounds that each change requires. */

@@ -48,8 +48,8 @@ export class StateCells<E extends Entry> implements MemberCells<E> {
 
   /**
    * @param group the group, or null if the node has none. Each group has separate rows, because values that were agreed on in
-   * another group would overwrite the values of this group (E5).
-   * @param complete adds data that readers need, if the writer of a stored entry omitted it
+   * another group would otherwise overwrite this group's values (E5).
+   * @param complete adds any data that readers need but that the entry's writer omitted
    */
   constructor(state: KeyValueStore, group: string | null, complete: (entry: E) => E = (entry) => entry) {
     this.#complete = complete

@@ -119,7 +119,8 @@ export class Values<State> {
         const forms = slotsAfter(next, stamp, this.#form, found)
         return { entry: { ...kept, stamp, ...calls, forms }, result: { result } }
       } catch (error) {
-        // The error is thrown below, once no earlier attempt of this change can still take effect.
+        // Do not throw yet. The error is thrown below, once it is certain that no earlier attempt at this change can take
+        // effect.
         return { result: { error } }
       }
     })
