@@ -155,7 +155,7 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
     }
     names.add(name)
     if (size > table.length) {
-      throw new Refusal('Malformed', `bundle: ${name} has a declared size that exceeds the size of the bundle`)
+      throw new Refusal('Malformed', `bundle: ${name} has a declared size that is larger than the whole bundle`)
     }
     for (const one of parents(name)) directories.add(join(directory, one))
     const sha256 = await writeEntry(entry as AsyncIterable<Uint8Array>, join(directory, name))

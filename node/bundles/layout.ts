@@ -42,7 +42,7 @@ function rangesBetween(
   const ranges: [number, number][] = []
   let end = 0
   for (const file of [...files, { offset: length, length: 0 }]) {
-    if (file.offset < end || file.offset > length) throw new RangeError('the files of an archive overlap')
+    if (file.offset < end || file.offset > length) throw new RangeError('the files in an archive overlap')
     ranges.push([end, file.offset - end])
     end = file.offset + file.length
   }

@@ -99,7 +99,7 @@ export async function unpack({ root, table, pieces, withLayout }: Extract<Work, 
 export function inspect(root: string, bundle: string): string | null {
   const directory = join(root, bundle)
   const files = filesRecorded(root, bundle)
-  if (files === null) return `the record of ${directory} is damaged`
+  if (files === null) return `the file list for ${directory} is damaged`
   const found = new Set<string>()
   for (const { path, status } of walk(directory))
     if (!status.isDirectory()) found.add(relative(directory, shownPath(path)))

@@ -88,7 +88,7 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
       return { entry, bundleLength: size }
     }
     if (size > MAX_ENTRY_BYTES)
-      throw new Refusal('Oversize', `entry: it has ${size} bytes, but the limit is ${MAX_ENTRY_BYTES}`)
+      throw new Refusal('Oversize', `entry: it is ${size} bytes long, but the limit is ${MAX_ENTRY_BYTES}`)
     entry = await readAll(part as AsyncIterable<Uint8Array>)
   }
   const cause = await feeding
@@ -129,11 +129,11 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
     const envelope = ofFile(path, () => parseEntry(entry))
     const table = envelope.content.bundle
     if (bundleLength > MAX_BUNDLE_BYTES)
-      throw new Refusal('Oversize', `bundle: it has ${bundleLength} bytes, but the limit is ${MAX_BUNDLE_BYTES}`)
+      throw new Refusal('Oversize', `bundle: it is ${bundleLength} bytes long, but the limit is ${MAX_BUNDLE_BYTES}`)
     if (bundleLength !== table.length) {
       throw new Refusal(
         'WrongBundle',
-        `${path}: the bundle has ${bundleLength} bytes, but the entry specifies ${table.length}`,
+        `${path}: the bundle is ${bundleLength} bytes long, but the entry specifies ${table.length}`,
         { fix: 'pack the upgrade again' }
       )
     }

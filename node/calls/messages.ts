@@ -100,7 +100,7 @@ function readReply(payload: Uint8Array): ReplyFrame {
   const fields = value as number[]
   const id = fields[0]!
   if (fields.length !== 1 || !isWithin(id, 1, Number.MAX_SAFE_INTEGER))
-    throw new Refusal('Malformed', 'malformed result: expected a single field with the id of the call')
+    throw new Refusal('Malformed', 'malformed result: expected a single field containing the call id')
   return { kind: 'reply', id, value: Encoded.from(payload.subarray(end)) }
 }
 

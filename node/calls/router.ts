@@ -306,7 +306,7 @@ export class Router {
     const reason =
       known === undefined
         ? `is not known here; if "upstart history" does not list the roster, publish it with "upstart roster --group ${group} --number ${roster}"`
-        : 'is disputed, because two signed commands list different members for it; use another roster'
+        : 'is disputed because two signed commands list different members for it; use another roster'
     attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: roster ${roster} of group ${group} ${reason}`)
     return undefined
   }
@@ -394,7 +394,7 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
   const options = { cause: refusal, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) }
   const pinned =
     hasMember && isPinned(to)
-      ? `; roster ${to.roster} of group ${to.group} assigns this key only to that member, so start the member, or move its data and use a newer roster`
+      ? `; roster ${to.roster} of group ${to.group} assigns this key only to that member; start the member, or move its data and use a newer roster`
       : ''
   return new CallError('Unavailable', `${message} (tried for ${exactDuration(timeoutMs)})${pinned}`, options)
 }

@@ -62,7 +62,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_log_version',
-    help: 'Version of the newest upgrade that this peer knows',
+    help: 'Version of the newest upgrade known to this peer',
     labels: [],
     read: ({ head }) => [[{}, head.version]]
   },
@@ -86,7 +86,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_object_unavailable_seconds_total',
-    help: 'Total time for which upgrades have made an object on this peer unavailable',
+    help: 'Total time that an object on this peer has been unavailable because of upgrades',
     labels: ['object'],
     read: ofObjects(({ unavailableMs }, object) => [
       [{ object }, unavailableMs.reduce((sum, ms) => sum + ms, 0) / 1000]
@@ -119,7 +119,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_fleet_restarts',
-    help: 'Crashes and other unplanned process exits of a version in the last day, summed over all known peers and rounded down',
+    help: 'Crashes and other unplanned process exits per version in the last day, summed over all known peers and rounded down',
     labels: ['object', 'version'],
     read: ofVersions(({ restarts }) => [[{}, restarts]])
   },
@@ -131,7 +131,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_concerns',
-    help: 'Conditions that need an operator, by kind and grade: bad is a failure, poor is an impending failure, and asks is a pending decision',
+    help: 'Conditions that need an operator, by kind and grade (`bad` for a failure, `poor` for an impending failure, `asks` for a pending decision)',
     labels: ['kind', 'grade'],
     read: ({ concerns = [] }) =>
       [...Map.groupBy(concerns, ({ kind, grade }) => `${kind} ${grade}`).values()].map((some) => {
@@ -153,7 +153,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_calls_answered_total',
-    help: 'Calls that this peer served, by called version, running version and version of the caller',
+    help: 'Calls that this peer served, by called version, running version and caller version',
     labels: ['object', 'version', 'running', 'caller'],
     read: ({ answered }) =>
       answered.map(({ count, caller, ...labels }) => [{ ...labels, caller: caller ?? 'client' }, count])
@@ -197,7 +197,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_bundles_sent_bytes_total',
-    help: 'Bytes of bundles sent to other peers',
+    help: 'Bytes of bundle data sent to other peers',
     labels: [],
     read: ({ bundles }) => [[{}, bundles.sentBytes]]
   },
@@ -221,7 +221,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_setting_problems',
-    help: 'Settings of this peer that do not work (grade bad) or should be corrected (grade poor)',
+    help: 'Settings on this peer that do not work (grade bad) or should be corrected (grade poor)',
     labels: ['grade'],
     read: ({ problems = [] }) =>
       (['bad', 'poor'] as const).map((grade) => [{ grade }, problems.filter((one) => one.grade === grade).length])
@@ -234,13 +234,13 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_root_expiry_timestamp_seconds',
-    help: 'Time at which the trust root of the fleet expires',
+    help: "Time at which the fleet's trust root expires",
     labels: [],
     read: ({ root }) => [[{}, seconds(root.expires)]]
   },
   {
     name: 'upstart_ticket_expiry_timestamp_seconds',
-    help: 'Time at which the ticket of this peer expires, in a private fleet',
+    help: "Time at which this peer's ticket expires (private fleets only)",
     labels: [],
     read: ({ ticket }) => (ticket === null ? [] : [[{}, seconds(ticket.expires)]])
   }

@@ -30,7 +30,7 @@ export function originProblem(
   return {
     status: 403,
     title: 'Usage',
-    detail: 'cross-origin requests are not allowed; open the dashboard of this peer instead'
+    detail: "cross-origin requests are not allowed; open this peer's own dashboard instead"
   }
 }
 

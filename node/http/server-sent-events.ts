@@ -52,7 +52,7 @@ export class Events {
 
   add(request: IncomingMessage, response: ServerResponse): void {
     if (this.#subscribers.size >= MAX_SUBSCRIBERS) {
-      const detail = `${MAX_SUBSCRIBERS} dashboards of this peer are already open; close one of them`
+      const detail = `${MAX_SUBSCRIBERS} dashboards are already open for this peer; close one of them`
       return sendProblem(response, { status: 503, title: 'Unavailable', detail, retryAfterMs: 5_000 })
     }
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' })

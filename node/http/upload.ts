@@ -36,7 +36,7 @@ export function uploadHandler(peer: ObservedPeer, delayMs = 20_000): Upload {
       throw new HttpError({
         status: 413,
         title: 'Oversize',
-        detail: `the file has ${length} bytes, but the limit is ${MAX_BYTES}`
+        detail: `the file is ${length} bytes long, but the limit is ${MAX_BYTES}`
       })
     if (isBusy) {
       const detail = 'another file is being injected; try again when that upload has finished'
@@ -104,7 +104,7 @@ async function injectUpgrade({ injection }: ObservedPeer, file: AsyncIterable<Ui
   }
   const cause = await feeding
   throw new Refusal('Malformed', 'the file is damaged or is not an upgrade file', {
-    fix: 'upload a file that "upstart pack" created',
+    fix: 'upload a file created by "upstart pack"',
     cause
   })
 }
@@ -156,7 +156,7 @@ async function readAll(parts: AsyncIterable<Uint8Array>, most: number): Promise<
     if (length > most)
       throw new Refusal(
         'Oversize',
-        `the file has more than ${most} bytes, which is too large for a statement, root or log entry`,
+        `the file exceeds ${most} bytes, so it is too large to be a statement, root or log entry`,
         {
           fix: 'upload a signed file'
         }

@@ -465,7 +465,7 @@ export class BodyReader {
 
   #onLine(line: string): void {
     if (this.#part === 'gap') {
-      if (line !== '') throw new FramingError('a chunk is longer than its size')
+      if (line !== '') throw new FramingError('a chunk is longer than its declared size')
       this.#part = 'size'
     } else if (this.#part === 'size') {
       const size = (this.#isStrict ? CHUNK_SIZE : LOOSE_SIZE).exec(line)?.[1]

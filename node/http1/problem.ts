@@ -134,6 +134,7 @@ export function untranslatable(method: string, hasBody: boolean, upgrade: string
   }
   // Servers may ignore other protocol upgrades, but a WebSocket client cannot handle an ordinary response.
   if (upgrade === undefined || !tokensIn(upgrade).includes('websocket')) return undefined
-  const detail = 'WebSockets cannot be translated between versions; use the listener of the version that this peer runs'
+  const detail =
+    'WebSockets cannot be translated between versions; use the listener for the version that this peer runs'
   return { status: 501, title: 'Usage', detail }
 }

@@ -29,7 +29,7 @@ export type Responder = (request: HttpRequest, respond: Respond) => Promise<unkn
 const PROBE_MS = 1_000
 const HEAD_END = '\r\n\r\n'
 const EMPTY = Buffer.alloc(0)
-const ANSWERED = new Error('the response was sent before the body of the request had been read')
+const ANSWERED = new Error('the response was sent before the request body had been read')
 
 /** A client that is waiting for a response. */
 class WaitingClient implements Client {

@@ -87,7 +87,7 @@ export function parseAddress(peer: string, address: string): Multiaddr {
   }
   const named = peerIn(parsed)
   if (named === undefined) return parsed.encapsulate(`/p2p/${peerIdFromString(peer).toString()}`)
-  if (named !== peer) throw unreachable(peer, `"${address}" is an address of another peer`)
+  if (named !== peer) throw unreachable(peer, `"${address}" is the address of a different peer`)
   return parsed
 }
 

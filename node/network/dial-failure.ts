@@ -116,7 +116,7 @@ function describeCause(cause: DialCause, where: string, answering: string | null
       // A firewall that rejects packets causes the same error.
       return `${where} is unreachable: a firewall rejects connections, or there is no route to the host`
     case 'unknown-name':
-      return `the host name of ${where} cannot be resolved`
+      return `the host name in ${where} cannot be resolved`
     default:
       return `${where}: ${obstacle(error)}`
   }

@@ -276,7 +276,7 @@ interface Decoding {
   decrypt(message: Bytes): Bytes
 }
 /** Thrown to tell the decoder that the next message has not arrived yet. */
-const NO_LENGTH = new RangeError('the length of a message is not complete')
+const NO_LENGTH = new RangeError('the length prefix of a message is incomplete')
 
 /**
  * Makes the decoder throw a preallocated error. By default, the Noise library creates a new error whenever it runs out of

@@ -276,7 +276,10 @@ export class Network implements Wires {
 
   publish(topic: GossipTopic, bytes: Uint8Array): void {
     if (bytes.byteLength > MAX_BYTES[topic]) {
-      throw new Refusal('Oversize', `the ${topic} has ${bytes.byteLength} bytes, but the limit is ${MAX_BYTES[topic]}`)
+      throw new Refusal(
+        'Oversize',
+        `the ${topic} is ${bytes.byteLength} bytes long, but the limit is ${MAX_BYTES[topic]}`
+      )
     }
     this.#gossip.publish(topic, bytes)
   }

@@ -72,7 +72,7 @@ async function respond(received: unknown, from: string, handlers: TicketHandlers
   const request = requestSchema.safeParse(received).data
   try {
     if (request === undefined)
-      throw new Refusal('Malformed', 'the release of upstart-peer on this peer does not support the ticket request')
+      throw new Refusal('Malformed', 'the release of upstart-peer on this peer does not support ticket requests')
     handlers.admit(from, request.credential)
     return request.op === 'list' ? handlers.list() : await handlers.deliver(request.ticket, request.forward)
   } catch (error) {

@@ -346,7 +346,7 @@ export class ObjectRuntime {
       const [entry] = state.space(space).entries({ limit: 1 })
       const files = filesOf(attemptDirectory, space)
       if (entry === undefined && (!existsSync(files) || readdirSync(files).length === 0)) marks.forget(version)
-      else marks.quarantine(version, 'the object was served without it')
+      else marks.quarantine(version, 'the object served calls while this adapter was not running')
     }
     state.commit()
   }

@@ -60,7 +60,7 @@ export async function startChain(setup: ChainSetup, needsHost: boolean): Promise
   }
   const released = await installationFailure(setup, base)
   if (released !== undefined) {
-    const why = `version ${versions[base]!.version} does not start on an empty state here: ${released.response.text}`
+    const why = `version ${versions[base]!.version} does not start with an empty state here: ${released.response.text}`
     return { ...found, gaps: [`all methods, because ${why}`] }
   }
   if (report(`version ${version}`, await failureOf(setup, [base, target]))) return found

@@ -111,7 +111,7 @@ interface Pass {
 const PASSES: readonly Pass[] = [
   { name: 'the upgrade at every position', weave: upgradeAnywhere, share: 0.3, least: 1, most: 6 },
   {
-    name: 'the same, with one value per alike domain',
+    name: 'the same, with one value per domain of interchangeable values',
     weave: upgradeAnywhere,
     share: 0.27,
     least: 2,
@@ -378,7 +378,9 @@ class Check {
     const droppable = findDroppable(this.#spec, sight, works[1])
     const byInterception = findDroppable(this.#spec, everything, works[2])
     if (works.some((work) => work.isDone))
-      notes.push('the search for missing information and unnecessary refusals in the adapters did not cover all states')
+      notes.push(
+        'not all states were covered when the adapters were checked for missing information and unnecessary refusals'
+      )
     return {
       undecided,
       droppable,

@@ -85,7 +85,7 @@ async function checkHistory(
         const [made, must] = [stateKey(got), stateKey(wanted)]
         if (made !== must) {
           const effects = recorded.map((one) => formatCall(code, one)).join(', ') || 'nothing'
-          const text = `"effects" translates ${formatCall(code, call)} into ${effects}, which leads to ${made}; the shadow leads to ${must}`
+          const text = `"effects" translates ${formatCall(code, call)} into ${effects}, which leads to ${made}, but the shadow leads to ${must}`
           return { rule: 'effects', lines, expected: must, text }
         }
       }

@@ -170,7 +170,7 @@ export function examine(spec: Specification, work = new Work(), sight: Simulated
   if (!isDone || !whole)
     notes.set(
       '',
-      `the consistency of the specification was checked for only ${examined} pairs of states; there are more`
+      `the consistency of the specification was checked for only ${examined} pairs of states, although more exist`
     )
   return { breaches: [...found.values()], notes: [...notes.values()].filter((text) => text !== null) }
 }
@@ -203,7 +203,7 @@ const formatPair = (pair: Pair): string => `old ${keyOf(pair.old)}, new ${keyOf(
 const formatCall = ({ method, args }: Call): string => `${method}(${args.map(keyOf).join(', ')})`
 
 const START_IS_VISIBLE =
-  'callers could tell when the future adapter started, so make both give the same state, or write fromNowOn: true if that is acceptable'
+  'callers could tell when the future adapter started, so make the two produce the same state, or write fromNowOn: true if that is acceptable'
 
 const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair): Fault[] => {
   const mapped = mappedBy(spec, pair.old)
@@ -310,7 +310,7 @@ const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): Fa
   if ((found as Found | null) === 'none')
     add(
       'shadow-is-unreachable',
-      `the shadow of ${given.method} has an effect that the other type cannot produce: no calls lead from ${from[state]} to ${to[state]}; write another effect, refuse the call (disallows), or write witness: 'none' if callers of that type must accept such states`
+      `the shadow of ${given.method} has an effect that the other type cannot produce: no calls lead from ${from[state]} to ${to[state]}; write a different effect, refuse the call (disallows), or write witness: 'none' if callers of that type must accept such states`
     )
   if ((found as Found | null) === 'unknown')
     open.set(

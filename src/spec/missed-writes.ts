@@ -106,7 +106,7 @@ async function compareVersions(
     rule: 'stored',
     text: `${names.join(', ')} at version ${to} stores ${lack}, which is missing if the same call is made at version ${from}. ${callText(setup, read)} then returns ${responseText(one.responses.at(-1))} instead of ${responseText(other.responses.at(-1))}`,
     history: historyRows(setup, old, [one.responses]),
-    fix: 'Describe a changed entry in the form of the class. For a new index, build it in the migration and make the adapter for old callers update it.',
+    fix: 'If an entry has changed, describe the change in the class\'s "form". If this is a new index, build it in the migration and make the adapter for old callers update it.',
     declare: [read.method.name]
   }
 }

@@ -277,7 +277,7 @@ export function shadowed(
  * the other type.
  */
 const SHADOW_THROWS =
-  'the call succeeds at its own version, so either refuse it with "disallows" or write a shadow that does not throw. Add witness: \'none\' if only old data may break a new rule'
+  'the call succeeds at its own version, so either refuse it with "disallows" or write a shadow that does not throw. Add witness: \'none\' if a new rule may be broken only by old data'
 
 function resultOf(model: MethodModel<any>, state: unknown, args: readonly Value[]): Result {
   return model.kind === 'observer' ? model.result(state, ...args) : (model.result?.(state, ...args) ?? null)

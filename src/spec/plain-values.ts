@@ -100,7 +100,7 @@ export function storable(key: string, value: Value): Value {
   if (bytes <= MAX_VALUE_BYTES) return copy
   throw new CallError(
     'PayloadTooLarge',
-    `the value of ${key} has ${bytes} bytes; at most ${MAX_VALUE_BYTES} can be stored under one key`
+    `the value of ${key} is ${bytes} bytes long; at most ${MAX_VALUE_BYTES} can be stored under one key`
   )
 }
 

@@ -38,7 +38,7 @@ export function suggestRemedy(
   const { spec, from, to } = setup
   if (isOfGroup(steps)) return IN_GROUP
   if (spec.durationsMs === undefined && steps.some(isElapse))
-    return 'if the data is meant to expire this soon, set "durations", and describe the effect of time in "elapse" of both types'
+    return 'if the data is meant to expire this soon, set "durations", and give both types an "elapse" that describes the effect of time'
   if ('throws' in wanted && 'failed' in got)
     return `if callers do not rely on the ${spec.errors === 'message' ? 'message' : 'name'} of the error, write errors: '${spec.errors === 'message' ? 'name' : 'any'}'`
   const ofAnswer =
@@ -59,9 +59,9 @@ function remedyOfAnswer(setup: CheckSetup, call: CallStep, wanted: unknown, got:
   const [answer, expected] = [withoutNames(got), withoutNames(wanted)]
   if (methodOf(spec, call).accepts === undefined && !same(answer, expected)) {
     if (anyOrder(answer, expected))
-      return `if ${call.method} does not guarantee an order, set "accepts" in its model to anyOrder`
+      return `if ${call.method} does not guarantee an order, set "accepts" to anyOrder in its model`
     if (near(ROUNDING)(answer, expected))
-      return `if callers of ${call.method} tolerate rounding, set "accepts" in its model to near(0.001)`
+      return `if callers of ${call.method} tolerate rounding, set "accepts" to near(0.001) in its model`
   }
   if (namesIn(wanted).length > namesIn(got).length && MADE_UP.test(keyOf(got)))
     return `if the code generates values in this format at version ${versionOf(setup, call.side)}, describe the format in "madeUp"`

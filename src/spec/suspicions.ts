@@ -177,7 +177,7 @@ export async function judgeMisfit(
     rule: 'type',
     text: `${callText(setup, call)} returns ${responseText(responses.at(-1))}, which does not match its declared type: ${misfit.text}`,
     history: historyRows(setup, short, [responses]),
-    fix: 'If the stored entries differ between the versions, describe the difference in the form of the class, or convert them in the migration.',
+    fix: 'If the stored entries differ between the versions, describe the difference in the "form" of the class, or convert them in the migration.',
     declare: [method.name]
   }
 }
@@ -214,7 +214,7 @@ export async function judgeFailure(
     text: `${what}: ${obstacle === 'badConversion' ? last.text : clipped(last.text)}`,
     history: historyRows(setup, short, [responses]),
     ...(obstacle !== 'badConversion' && {
-      fix: 'If real peers can have such data, handle it. "upstart rehearse" tries the upgrade on a copy of real data.'
+      fix: 'If real peers can hold such data, change the code to handle it. "upstart rehearse" tries the upgrade on a copy of real data.'
     }),
     declare: []
   }

@@ -322,7 +322,7 @@ function checkKind(name: string, input: ClassInput): void {
     (one) => input[one] !== undefined
   )
   if (misplaced !== undefined)
-    refuse(`the peer does not see the requests of a server, so a server cannot have "${misplaced}"`, 'remove it')
+    refuse(`the peer does not see the requests to a server, so a server cannot have "${misplaced}"`, 'remove it')
   if (undo === 'while-mixed' && transform !== undefined)
     refuse(
       'the previous version cannot open migrated data',

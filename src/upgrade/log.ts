@@ -111,7 +111,7 @@ export class UpgradeLog {
     if (entry.version !== (parent?.version ?? 0) + 1) {
       throw new Refusal(
         'StaleParent',
-        `entry ${entry.version} has a parent of version ${parent?.version ?? 0}, but needs one of version ${entry.version - 1}`,
+        `entry ${entry.version} has a parent of version ${parent?.version ?? 0}, but its parent must be version ${entry.version - 1}`,
         { fix: 'pack it again' }
       )
     }
@@ -146,7 +146,7 @@ export class UpgradeLog {
     if (entry.manifest.replaces?.some((hash) => !this.#state.entries.has(hash))) return 'orphan'
     this.check(entry)
     if (siblings.length >= MAX_BRANCHES)
-      throw new Refusal('Fork', `version ${entry.version} has ${siblings.length} competing upgrades already`, {
+      throw new Refusal('Fork', `version ${entry.version} already has ${siblings.length} competing upgrades`, {
         fix: 'pack an upgrade that replaces them'
       })
     if (this.#state.next !== undefined) {

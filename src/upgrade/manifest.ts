@@ -92,7 +92,7 @@ export const bundleSchema = z
         : pieces.length === lengths.length &&
           lengths.every((one) => one <= pieceLength) &&
           lengths.reduce((sum, one) => sum + one, 0) === length,
-    'the pieces do not add up to the length'
+    'the pieces do not add up to the length of the bundle'
   )
 
 export const manifestSchema = z.strictObject({

@@ -10,7 +10,7 @@ import { type BundleTable, MAX_BUNDLE_BYTES, MAX_PIECE_BYTES, MAX_PIECES, MIN_PI
 /** Returns the smallest power of two, at least 256 KiB, that splits `length` bytes into at most 512 pieces. */
 export function pieceLengthFor(length: number): number {
   if (length < 1 || length > MAX_BUNDLE_BYTES) {
-    throw new Refusal('Oversize', `bundle: it has ${length} bytes, and the limit is ${MAX_BUNDLE_BYTES}`, {
+    throw new Refusal('Oversize', `bundle: it is ${length} bytes long, but the limit is ${MAX_BUNDLE_BYTES}`, {
       fix: 'leave some files out of the bundle'
     })
   }
@@ -95,7 +95,7 @@ export class PieceHasher {
     if (this.#taken !== this.#length) {
       throw new Refusal(
         'Malformed',
-        `bundle: it has ${this.#taken} bytes instead of ${this.#length}, because it changed while it was read`,
+        `bundle: it has ${this.#taken} bytes instead of ${this.#length} because it changed while it was being read`,
         { fix: 'try again' }
       )
     }

@@ -17,7 +17,7 @@ const LISTEN = "expected 'socket', 'port' or a port number"
 /** The maximum for `writesWithin`. Peers of every release give a program 5 s to stop, and this time has to fit within that limit. */
 const MAX_LATE_MS = 3_000
 const LATE =
-  "expected a duration of at most 3s, like '1500ms'; a service that writes later than that must flush its data on SIGTERM"
+  "expected a duration of at most 3s, like '1500ms'; a service that delays its writes for longer must flush its data on SIGTERM"
 const lateSchema = z.string(LATE).refine((text) => (parseDuration(text) ?? Infinity) <= MAX_LATE_MS, LATE)
 
 const STATUS = "expected a status from 400 to 599, or '4xx' or '5xx'"

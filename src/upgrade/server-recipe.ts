@@ -73,10 +73,10 @@ const shellLineSchema = z
 
 const serverCommandSchema = z.union(
   [commandSchema, shellLineSchema],
-  `write a program with its arguments, like ['./ready.sh'], or one line for the shell`
+  `specify a program and its arguments, like ['./ready.sh'], or a one-line shell command`
 )
 
-const PORT = `a port is a number from 1 to ${MAX_PORT}`
+const PORT = `a port must be a number from 1 to ${MAX_PORT}`
 
 const portsSchema = z
   .record(

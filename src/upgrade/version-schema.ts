@@ -70,7 +70,7 @@ export class Schema {
     if (next.size > MAX_CLASSES) {
       throw new Refusal(
         'UnknownClass',
-        `version ${entry.version} brings the fleet to ${next.size} classes, and the limit is ${MAX_CLASSES}`,
+        `version ${entry.version} brings the fleet to ${next.size} classes, but the limit is ${MAX_CLASSES}`,
         { fix: 'upgrade an existing class instead of adding one' }
       )
     }

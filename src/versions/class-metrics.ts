@@ -35,11 +35,11 @@ export function metricsFault(metrics: unknown): string | undefined {
   for (const [name, one] of declared) {
     if (!NAME.test(name)) return `"static metrics" has the invalid name ${name}; use lower-case letters, digits and "_"`
     if (typeof one?.help !== 'string' || one.help === '' || one.help.length > MAX_HELP_LENGTH)
-      return `"static metrics": ${name} needs a "help", a sentence of at most ${MAX_HELP_LENGTH} characters that says what it counts`
+      return `"static metrics": ${name} needs a "help" text of at most ${MAX_HELP_LENGTH} characters that says what the metric counts`
     const { labels = [] } = one
     const wrong = Array.isArray(labels) ? labels.find((label) => !NAME.test(label) || RESERVED.has(label)) : labels
     if (wrong !== undefined)
-      return `"static metrics": ${name} has the invalid label ${String(wrong)}; use lower-case letters, digits and "_", and avoid object and version, which the peer adds`
+      return `"static metrics": ${name} has the invalid label ${String(wrong)}; use lower-case letters, digits and "_", and avoid the labels "object" and "version", which the peer adds`
   }
   return undefined
 }
@@ -95,9 +95,9 @@ export function classMetrics(
     const { help, labels: known = [] } = declared[name]!
     const foreign = Object.keys(labels).find((label) => !known.includes(label))
     if (foreign !== undefined)
-      return tell(`${name} is not counted with the label ${foreign}: add it in "static metrics"`)
+      return tell(`${name} is not counted with the label ${foreign}: declare the label in "static metrics"`)
     if (typeof by !== 'number' || !(by >= 0 && by < Number.POSITIVE_INFINITY))
-      return tell(`${name} is not counted: the increment must be a finite number that is not negative`)
+      return tell(`${name} is not counted: the increment must be a finite, non-negative number`)
     const values = known.map((label) => [label, String(labels[label] ?? '').slice(0, MAX_VALUE_LENGTH)])
     count({ name, help, labels: Object.fromEntries(values), by })
   }

@@ -119,7 +119,7 @@ export class Link {
     const methods = instance as unknown as Record<string, unknown>
     for (const method of [...Object.keys(this.interface.methods), ...(this.intercepts.size > 0 ? ['intercept'] : [])]) {
       if (typeof methods[method] !== 'function') {
-        throw new Error(`${this.title} declares ${method} but its code has no such method; implement it`)
+        throw new Error(`${this.title} declares ${method} but its code has no such method; implement the method`)
       }
     }
     this.instance = instance

@@ -66,7 +66,9 @@ function guarded(link: ContextOwner): KeyValueStore {
     const frame = currentContext()
     if (frame === undefined || frame.link !== link || frame.permission === 'look') {
       const why = frame === undefined ? 'no call is running' : 'the running method is not a mutator that holds the lock'
-      throw new Error(`${link.title} may not write ${key} now: ${why}; write inside a mutator that is not concurrent`)
+      throw new Error(
+        `${link.title} may not write ${key} now: ${why}; write only from a mutator that is not concurrent`
+      )
     }
   })
 }

@@ -78,7 +78,7 @@ function openApi(className: string, version: number, { methods }: Interface): Re
     description:
       kind === 'observer'
         ? 'Reads the state. It is safe to retry.'
-        : 'Changes the state. Retry it only with the same upstart-call-id.',
+        : 'Changes the state. Retry only with the same upstart-call-id.',
     parameters,
     requestBody: {
       description: 'Array of the arguments.',

@@ -202,7 +202,7 @@ class PinnedListener implements Listed {
     if (!isOwnHost(place))
       this.#log.warn(
         { [this.flag]: place },
-        'every program that can reach this address can make calls with the permissions of this peer'
+        "every program that can reach this address can make calls with this peer's permissions"
       )
   }
 

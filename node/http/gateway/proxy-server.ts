@@ -101,7 +101,7 @@ export class ProxyServer implements ProxyListener {
     if (!this.#mayLog(protocol)) return
     const { pinned, log } = this.#init
     const listener = `${pinned.class}@${pinned.version}`
-    const cause = `a client speaks ${protocol} to the --proxy listener of ${listener}, which accepts only unencrypted HTTP/1`
+    const cause = `a client speaks ${protocol} to the --proxy listener for ${listener}, which accepts only unencrypted HTTP/1`
     const fix =
       'configure the client to use HTTP/1.1 without TLS, or run the service as a server and use "ports" to forward any protocol (see docs/clusters.md)'
     log.warn({ listener, protocol, client: client.remoteAddress }, `${cause}; ${fix}`)

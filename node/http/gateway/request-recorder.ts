@@ -63,7 +63,7 @@ export class RequestRecorder {
     this.#file = createWriteStream(path, { fd: descriptor })
     this.#file.on('error', (error) => this.#end(`the file cannot be written: ${error.message}`))
     const advice =
-      'it contains request bodies, so keep it as secret as the state and delete it when you no longer need it'
+      "it contains request bodies, so protect it as carefully as the object's state and delete it when you no longer need it"
     log.warn({ file: path }, `client requests are recorded in this file; ${advice}`)
   }
 

@@ -99,7 +99,7 @@ export class ServerRuntime {
     this.#findPrograms(staged)
     if (staged.kept.length > 0)
       this.#outward.log(
-        'some files of this version were not installed, because the server already has its own files at those paths',
+        'some files of this version were not installed because the server already has its own files at those paths',
         {
           files: staged.kept.slice(0, 10).join(', ')
         }
@@ -197,7 +197,7 @@ export class ServerRuntime {
     const { signal, within } = this.#packed.recipe.stop
     const ending = await this.#process?.stop(parseDuration(within)!, signal)
     if (ending?.signal === 'SIGKILL')
-      this.#outward.log(`the server was killed, because it did not stop within ${within} of ${signal}`, {})
+      this.#outward.log(`the server was killed because it did not stop within ${within} of ${signal}`, {})
   }
 
   #environment(directory: string): Record<string, string> {

@@ -349,7 +349,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     )
     assert.equal(
       (await verdict({ ...right, future: always })).text,
-      '"effects" translates insert(1)@1 into insertColor(1, blue)@2, which leads to {"1":"blue"}; the shadow leads to {"1":"red"}'
+      '"effects" translates insert(1)@1 into insertColor(1, blue)@2, which leads to {"1":"blue"}, but the shadow leads to {"1":"red"}'
     )
     const silent = telling(PastIntSet, async () => [])
     assert.match(
