@@ -170,7 +170,7 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
  */
 async function extractInto(source: Chunks, directory: string, table: BundleTable): Promise<Written> {
   const extract = tarExtract()
-  // By default sixteen chunks would be read ahead, each of up to 4 MiB.
+  // Limit the read-ahead, because by default the stream would buffer sixteen chunks of up to 4 MiB each.
   const feeding = pipeline(Readable.from(measured(source, table), { highWaterMark: 1 }), extract)
   const [written, fed] = await Promise.allSettled([writeFiles(extract, directory, table), feeding])
   if (written.status === 'fulfilled' && fed.status === 'fulfilled') return written.value

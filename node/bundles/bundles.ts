@@ -51,7 +51,7 @@ export async function openBundles(directory: string, init: BundlesInit = {}): Pr
 }
 
 const HASH = /^[0-9a-f]{64}$/
-/** While the disk has plenty of free space, this many bytes may be written between checks of the free space. */
+/** The number of bytes that may be written between two checks of the free disk space, as long as plenty of space is free. */
 const UNCHECKED_BYTES = 64 * 2 ** 20
 
 /**
@@ -129,7 +129,7 @@ export class Bundles {
     return bytes
   }
 
-  /** Lists all bundles on disk. The core needs this list at startup. */
+  /** Lists all bundles on disk. The overlay core needs this list at startup. */
   held(): HeldBundle[] {
     const known = new Set([...this.#pieces.bundles(), ...this.#unpacked.keys()])
     return [...known].map((bundle) => ({ bundle, pieces: this.has(bundle), unpacked: this.#unpacked.has(bundle) }))
@@ -310,7 +310,10 @@ export class Bundles {
     for (const draft of drafts) await rm(draft, { recursive: true, force: true })
   }
 
-  /** Waits for a pending removal before the bundle is stored again. If the removal fails, the caller of `remove` receives the error. */
+  /**
+   * Waits for a pending removal before the bundle is stored again. A failed removal is ignored here, because the caller of
+   * `remove` receives the error.
+   */
   async #settled(bundle: string): Promise<void> {
     await Promise.allSettled([this.#removals.get(bundle)])
   }
@@ -328,7 +331,8 @@ export class Bundles {
       throw new Refusal('WrongBundle', `bundle ${bundle} lacks piece ${index}`, { fix: 'fetch the piece' })
     })
     const pieces = held.map((piece) => this.#source(bundle, piece))
-    // Once any piece is read from the unpacked files, the layout is required regardless of the size limit.
+    // If any piece has no file of its own, it is read from the unpacked files, which requires the layout even for a small
+    // bundle.
     const withLayout = table.length > this.#init.keepPiecesBytes || held.some(({ offset }) => offset !== null)
     const work = { kind: 'unpack', root: this.#directory, table, pieces, withLayout } as const
     await this.#settled(bundle)
@@ -464,7 +468,7 @@ function piecesInFiles(table: BundleTable): HeldPiece[] {
 }
 
 interface HeldPiece {
-  /** The name ⟨index⟩-⟨sha-256⟩, even if the piece has no file of its own. */
+  /** The piece's name, ⟨index⟩-⟨sha-256⟩. It is set even if the piece has no file of its own. */
   name: string
   bytes: number
   /** The piece's offset in the archive if it is read from the unpacked files, or null if it has its own file. */

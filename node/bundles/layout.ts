@@ -34,7 +34,7 @@ type Part = { offset: number; length: number } & ({ path: string } | { bytes: Ui
 const known = new Map<string, readonly Part[]>()
 const MAX_KNOWN = 4
 
-/** The ranges of an archive that are not in a file. */
+/** Returns the ranges of an archive that do not belong to any file. */
 function rangesBetween(
   files: Iterable<Omit<WrittenFile, 'sha256'>>,
   length: number
@@ -106,7 +106,7 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
       const into = target.subarray(begin - offset, end - offset)
       if ('bytes' in part) into.set(part.bytes.subarray(begin - part.offset, end - part.offset))
       else {
-        // A program may have replaced the file by a symlink or a FIFO.
+        // A program may have replaced the file with a symlink or a FIFO.
         using file = new HeldFile(join(root, bundle, part.path), constants.O_RDONLY | ITSELF)
         if (readFully(file.descriptor, into, begin - part.offset) < into.length) return null
       }

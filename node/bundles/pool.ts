@@ -64,7 +64,7 @@ class Thread {
   }
 
   #start(workerData: ThreadData): Worker {
-    // `.ts` in a checkout, `.js` in the built package.
+    // The extension is `.ts` in a source checkout and `.js` in the built package.
     const worker = new Worker(new URL(`./worker${extname(import.meta.filename)}`, import.meta.url), {
       name: 'bundles',
       workerData,
@@ -114,15 +114,15 @@ function costOf(work: Work): number {
 }
 
 /**
- * The cost of starting a thread, in the units of `costOf`. A thread also takes 10 MB of memory. Another thread is started only
- * if the backlog exceeds this cost.
+ * The cost of starting a thread, in the units of `costOf`. Each thread also uses 10 MB of memory, so another thread is started
+ * only if the backlog exceeds this cost.
  */
 const WORTH_A_THREAD = 64
 
 const threads: Thread[] = []
 let pools = 0
 
-/** A handle on the shared threads. It sends each job to the thread that can start it soonest. */
+/** A handle to the shared threads. It sends each job to the thread that can start the job soonest. */
 export class Pool {
   readonly #most: number
   readonly #running = new Set<Promise<unknown>>()

@@ -35,7 +35,10 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
   return withMissingGuards({ ...data, parent: hash, replaces })
 }
 
-/** Whether an upgrade is the given completed rollback. A missing guard is ignored, since an earlier release may have signed the upgrade. */
+/**
+ * Whether an upgrade matches the given rollback, as returned by `completedRollback`. A missing guard is ignored, because the
+ * upgrade may have been signed by an earlier release, which did not add guards.
+ */
 export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =>
   canonicalHash(rollback) === canonicalHash(withMissingGuards(upgrade))
 

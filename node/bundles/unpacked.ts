@@ -43,7 +43,7 @@ export function readPiece(from: PieceSource, offset = 0, length?: number): Uint8
   return readUnpacked(from.root, from.bundle, from.offset + offset, length ?? from.length - offset)
 }
 
-/** Yields the pieces in order. A missing or damaged piece is detected later, by the hash of the whole bundle. */
+/** Yields the pieces in order. A missing or damaged piece is detected later, when the hash of the whole bundle is checked. */
 async function* concatenated(pieces: readonly PieceSource[]): AsyncGenerator<Uint8Array> {
   // Reading a whole piece is fine, because it is at most 4 MiB and only one is needed at a time.
   for (const from of pieces) yield readPiece(from) ?? new Uint8Array()
@@ -66,7 +66,7 @@ function readArchive(table: BundleTable, pieces: readonly PieceSource[], offset:
   return Buffer.concat(parts)
 }
 
-/** Verifies a bundle while unpacking it, and replaces an existing directory. */
+/** Verifies a bundle while unpacking it. If the bundle's directory already exists, it is replaced. */
 export async function unpack({ root, table, pieces, withLayout }: Extract<Work, { kind: 'unpack' }>): Promise<void> {
   const bundle = table.sha256
   const directory = join(root, bundle)
@@ -89,7 +89,7 @@ export async function unpack({ root, table, pieces, withLayout }: Extract<Work, 
     moveDurably(draft, directory)
     removeTreeSync(former)
   } catch (error) {
-    // Remove the draft, which may be using the last free space on a full disk.
+    // Remove the draft, because it may be taking up the last of the disk's free space.
     removeTreeSync(draft)
     throw error
   }

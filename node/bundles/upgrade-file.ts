@@ -116,9 +116,9 @@ async function readable(handle: Source, path: string): Promise<Layout> {
 }
 
 /**
- * Opens an upgrade file. Every size is checked before memory of that size is allocated.
+ * Opens an upgrade file. Every declared size is validated before any memory is allocated for it.
  *
- * @param file The file's path or its contents. If it is the contents, error messages refer to it as `upgrade file`.
+ * @param file The file's path or its contents. If the contents are passed, error messages call the file `upgrade file`.
  */
 export async function openUpgradeFile(file: string | Uint8Array): Promise<UpgradeFile> {
   const path = typeof file === 'string' ? file : 'upgrade file'

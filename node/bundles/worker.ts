@@ -28,8 +28,8 @@ const port = parentPort
 if (port === null) throw new Error('this module must be run as a worker thread')
 
 /**
- * Imported lazily, because this module loads the upgrade schemas. That takes several times as long as starting a thread that
- * only stores and sends pieces.
+ * Imported lazily, because the imported module loads the upgrade schemas. Loading them takes several times as long as starting
+ * a thread that only stores and sends pieces.
  */
 const forUnpacked = () => import('./unpacked.ts')
 if ((workerData as ThreadData).isForUnpacked) void forUnpacked()
@@ -146,8 +146,8 @@ const reuse = async (pieces: Extract<Work, { kind: 'reuse' }>['pieces']): Promis
       }
       reused.push(bytes !== null)
     } catch (error) {
-      // A piece that cannot be read or linked is fetched from other peers. If the disk is full, storing the fetched piece
-      // reports the error.
+      // Skip a piece that cannot be read or linked, because it will be fetched from other peers. If the cause is a full disk,
+      // the error is reported when the fetched piece is stored.
       if (!isSystemError(error)) throw error
       reused.push(false)
     }

@@ -34,7 +34,7 @@ interface PendingCall extends Sendable {
   readonly call: Call
   readonly frame: Parts
   readonly cost: number
-  /** The deadline of the call, on the clock of `performance.now()`. It is Infinity once the caller's promise has been settled. */
+  /** The call's deadline, as a `performance.now()` timestamp. It is Infinity once the caller's promise has been settled. */
   endsAt: number
   /** The abort listener, if the call has a signal. */
   readonly cancel: (() => void) | undefined

@@ -19,7 +19,7 @@ export const MAX_FRAME_BYTES = MAX_PAYLOAD_BYTES + 4096
  * callee has to buffer.
  */
 export const WINDOW_BYTES = 16 * 1024 * 1024
-/** The minimum credit that a call uses. This makes the window also limit the number of calls, to 4096. */
+/** The minimum credit that a call uses. Because of this minimum, the window also limits the number of calls in flight to 4096. */
 export const MIN_COST_BYTES = 4096
 const MAX_TEXT = 1000
 

@@ -15,8 +15,8 @@ import type { CallError } from '../../src/errors.ts'
 import { ABANDONED_MS, type CallCounter, hangError, isCancellation } from './call-counter.ts'
 
 /**
- * A service that is silent for this long is considered to hang, even if the client keeps waiting. This is half the soak time of
- * the default schedule.
+ * A service that sends nothing for this long is considered hung, even if the client keeps waiting. The value is half the soak
+ * time of the default schedule.
  */
 export const HANG_MS = 30_000
 /**
@@ -72,7 +72,8 @@ export class RequestWatch {
 
   /** @param error The error, or undefined if the response was complete. */
   end(error: unknown, now: number): void {
-    // A disconnect after the head is not a failure. It is the normal way to end a stream, and many clients read only the head.
+    // A disconnect after the response head is not a failure. Disconnecting is the normal way to end a stream, and many clients
+    // read only the head.
     const outcome = this.#response !== undefined && isCancellation(error) ? undefined : error
     this.#count(outcome, this.#durationMs ?? now - this.#progressAt)
   }

@@ -91,8 +91,8 @@ const MIN_ATTEMPT_MS = 50
 const MAX_COUNTED = 1_000
 
 /**
- * The maximum number of crashes of the object's process during one call. Another call may have caused the first crash. After a
- * second crash, the call is not retried.
+ * The maximum number of times that the object's process may crash during one call. The first crash may have been caused by
+ * another call, so the call is retried once, but not after a second crash.
  */
 const MAX_CRASHES = 2
 
@@ -245,7 +245,7 @@ export class Router {
     if (error.name !== 'OutcomeUnknown') throw finalError(attempts, error)
     attempts.unknown = error
     if (error.crash !== undefined) attempts.crashes += 1
-    // A call that exhausted the memory would exhaust it again on a retry, and would make other calls fail too.
+    // A call that ran the process out of memory would do so again if it were retried, which would make other calls fail too.
     if (!attempts.isRetryable || attempts.crashes >= MAX_CRASHES || error.crash === 'out-of-memory') throw error
     // Retry once on the same peer, because only that peer can recognise the call's id.
     attempts.isSamePeerRetry = !attempts.isSamePeerRetry
@@ -378,8 +378,8 @@ async function pause(attempts: Attempts, backoffMs: number): Promise<void> {
 }
 
 /**
- * Hashes an id that is too long, since the ids of nested calls grow with their depth. The hash is deterministic, so a retry
- * gets the same id.
+ * Hashes an id if it is too long, which can happen because the ids of nested calls grow with the nesting depth. The hash is
+ * deterministic, so a retry gets the same id.
  */
 const shortId = (id: string): string =>
   id.length <= MAX_CALL_ID_LENGTH ? id : createHash('sha256').update(id).digest('hex')

@@ -42,8 +42,8 @@ export class CallerQueue {
   }
 
   /**
-   * Calls `start` as soon as the limit allows. Every started call must be followed by `end`.
-   * @param isHeld Whether the caller has a hold on an object. Such a call starts immediately, because the running calls may be
+   * Calls `start` as soon as the limit allows. `end` must be called once for every call that has started.
+   * @param isHeld Whether the caller holds an object's lock. Such a call starts immediately, because the running calls may be
    * waiting for that object.
    */
   enter(start: () => void, isHeld = false): void {
@@ -102,7 +102,7 @@ class ReceivedCallSignal implements CallSignal {
 
 type Received = Pick<CallFrame, 'id'> & ReceivedCall
 
-/** A call that has arrived and has not been responded to yet. */
+/** A call that has arrived and is still awaiting its response. */
 interface RunningCall {
   readonly id: number
   readonly call: Received

@@ -8,7 +8,7 @@ import type { Parts } from '../encoding/frames.ts'
 import type { Wire } from '../network/wire.ts'
 import { writeFrame } from './messages.ts'
 
-/** A larger batch is written in parts. */
+/** The maximum size of one write. A larger batch is split across several writes. */
 const MAX_JOINED_BYTES = 128 * 1024
 /** A frame of at least this size is written separately, which is cheaper than copying it into a batch. */
 const LARGE_BYTES = 16 * 1024

@@ -44,7 +44,7 @@ export interface ObjectPlan {
   attemptDirectory: string
   /** The links in ascending order of version. Exactly one of them is current. */
   links: LinkPlan[]
-  /** Whether another process is still serving. If so, there is time to warm up the code by running it on empty state. */
+  /** Whether another process is still serving the object. If so, there is time to warm up the code by running it on an empty state. */
   ahead?: boolean
   /** Whether the version has network access before it is committed. If so, the first write to the object's store is recorded (SPEC L22). */
   isExposed?: boolean
@@ -154,7 +154,10 @@ export interface ObjectProcess {
   health(): Promise<void>
   /** Tells the process that the object is committed. From now on the object accepts calls, and may call mutators of other objects. */
   serve(): void
-  /** Rejects with CallError. The error is Unavailable if the version is newer than any in the chain, and Retired if it is older. */
+  /**
+   * Rejects with CallError. The error is Unavailable if the called version is newer than every version in the chain, and
+   * Retired if it is older than all of them.
+   */
   call(call: HostCall): Promise<Encoded>
   /** Imports a future simulation object and adds it to the running object. Its `initial` method runs under the object's lock. */
   simulate(link: LinkPlan): Promise<void>
@@ -194,13 +197,16 @@ export interface ObjectProcess {
   kill(reason?: string): Promise<void>
   /** Resolves with the reason when the process has exited, whatever the cause. */
   readonly ended: Promise<string>
-  /** After the process has exited, whether another program killed it (SPEC L20). Undefined in hosts without processes. */
+  /**
+   * Whether another program killed the process (SPEC L20). It is set once the process has exited, and is undefined in hosts
+   * without processes.
+   */
   readonly interrupted?: boolean
-  /** After the process has exited, whether a full disk was the cause. */
+  /** Whether the process exited because the disk was full. It is set once the process has exited. */
   readonly lackedSpace?: boolean
   /** Returns the PIDs of this process and all of its descendants. Hosts without processes omit this method. */
   pids?(): Promise<number[]>
-  /** For a server, how long it may take to stop, in milliseconds. */
+  /** How long the server may take to stop, in milliseconds. It is set only for servers. */
   readonly stopMs?: number
 }
 
@@ -256,8 +262,8 @@ export interface Host {
   /** Imports a module in a separate process. Rethrows any error from the import. */
   probe(module: string): Promise<void>
   /**
-   * Sets the extra access that new sandboxed processes are granted if their upgrade declares the need. Hosts without a sandbox
-   * omit this method.
+   * Sets the extra permissions that the operator allows. A new sandboxed process gets a permission only if its upgrade declares
+   * that need. Hosts without a sandbox omit this method.
    */
   allow?(allowed: readonly string[]): void
   /**

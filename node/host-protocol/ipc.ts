@@ -101,7 +101,7 @@ export class IpcChannel {
   }
 
   /**
-   * Sends a request that rejects when the call times out or is cancelled. In those cases the other side receives `cancel`.
+   * Sends a request that is rejected if the call times out or is cancelled. In either case, `cancel` is sent to the other side.
    * @param begun called once, either when the other side starts executing the call or when it becomes certain that the call
    * will never be executed
    */

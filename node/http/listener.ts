@@ -60,7 +60,10 @@ export async function listen(
   }
 }
 
-/** Returns true if listening failed because the host lacks the address or cannot resolve the name. Both can be temporary during boot. */
+/**
+ * Returns true if listening failed because the address is not assigned to this host or the name cannot be resolved. Both
+ * conditions can be temporary during boot.
+ */
 export const isAddressMissing = ({ cause }: Refusal): boolean =>
   hasCode(cause, 'EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN')
 

@@ -246,7 +246,10 @@ export const FIGURES: readonly Figure[] = [
   }
 ]
 
-/** A histogram whose buckets are already counted. The prom-client histogram accepts only individual observations. */
+/**
+ * A histogram that takes precomputed bucket counts. It is needed because the prom-client histogram accepts only individual
+ * observations.
+ */
 class CountedHistogram {
   readonly name: string
   readonly help: string

@@ -1,4 +1,4 @@
-/** Defines the view of the peer that its HTTP server uses, and the readiness check (SPEC W7). */
+/** Defines the interface through which the HTTP server observes its peer, and implements the readiness check (SPEC W7). */
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'

@@ -7,7 +7,7 @@ import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
 
 /**
  * Refuses requests that a browser sends on behalf of another site (SPEC W3). A DNS rebinding attack shows up as a foreign name
- * in the `host` header, and an ordinary cross-site request as a foreign `origin` header.
+ * in the `host` header. An ordinary cross-site request shows up as a foreign `origin` header.
  */
 export function originProblem(
   { headers }: Pick<IncomingMessage, 'headers'>,
@@ -46,8 +46,8 @@ function isOwnPage({ host = '', origin, 'sec-fetch-site': site }: IncomingHttpHe
 
 /**
  * Limits a server's connections. At the limit, a new connection evicts a connection that has no running request (SPEC N20). A
- * silent connection is closed after `idleMs`, unless its client is waiting for a response, because calls have their own
- * timeouts.
+ * connection without traffic is closed after `idleMs`. A connection whose client is waiting for a response is exempt, because
+ * calls have their own timeouts.
  */
 export function limitConnections(server: Server, most: number, idleMs = 300_000): void {
   server.setTimeout(idleMs)

@@ -10,10 +10,7 @@ import type { Status } from '../operator/status.ts'
 import type { ObservedPeer } from './readiness.ts'
 
 const MAX_SUBSCRIBERS = 32
-/**
- * The pause between updates is at least the duration of an update multiplied by this factor. This limits CPU use to 2% for any
- * fleet size.
- */
+/** The pause after an update lasts at least this many times as long as the update took. This limits CPU use to 2% for any fleet size. */
 const PAUSE_FACTOR = 50
 const HEARTBEAT_MS = 15_000
 
@@ -95,7 +92,7 @@ export class Events {
         subscriber.missed = false
         if (events !== '') send(subscriber, events)
       } else {
-        // Skip this update. The next status event is complete in itself.
+        // Skip this update. The subscriber will catch up, because every status event contains the full status.
         subscriber.missed = true
         if (begun - subscriber.blockedSince > this.#timeoutMs) subscriber.response.destroy()
       }

@@ -16,8 +16,8 @@ export interface BodyChunk {
 /** A piece waits up to 5 ms for each additional chunk. The total wait is limited to 50 ms, because a source may never pause. */
 const [CHUNK_WAIT_MS, MAX_WAIT_MS] = [5, 50]
 /**
- * A piece is sized so that the reader can consume it in this time. The reader's speed is estimated from the previous piece. A
- * slow reader of large pieces would otherwise be mistaken for a disconnected client.
+ * A piece is sized so that the reader can consume it within this time. The reader's speed is estimated from the previous piece.
+ * Without this limit, a slow reader could take so long over a large piece that it would be mistaken for a disconnected client.
  */
 const READER_MS = 1_000
 

@@ -1,12 +1,12 @@
 /**
  * Limits the memory used by HTTP bodies that are buffered for a slow client or service (SPEC Y9). The more bytes the process
- * has buffered, the smaller each body's allowance becomes. A few bodies therefore get enough memory to run at full speed,
- * thousands of bodies share the budget, and no body has to wait for another.
+ * has buffered, the smaller each body's allowance becomes. When there are few bodies, each gets enough memory to run at full
+ * speed. When there are thousands, each gets a small share of the budget. No body ever has to wait for another.
  */
 
 /**
- * The budget for all bodies together, although each body is always allowed MIN_PIECE_BYTES. The budget is smaller than the
- * total size of the calls that a hosted process accepts at once.
+ * The total budget for all bodies. Each body may still use MIN_PIECE_BYTES once the budget is exhausted. The budget is smaller
+ * than the total size of the calls that a hosted process accepts at once.
  */
 const MAX_BYTES = 24 * 1024 * 1024
 /** The fraction of the remaining budget that one body may use. */

@@ -11,7 +11,7 @@ export class ClientPauses {
   #movedAt: number
   #longestMs = 0
 
-  /** All times are in milliseconds and may come from any one clock. */
+  /** All times are in milliseconds. Any clock will do, as long as all times come from the same clock. */
   constructor(now: number) {
     this.#movedAt = now
   }
@@ -22,7 +22,7 @@ export class ClientPauses {
     this.#movedAt = now
   }
 
-  /** Restarts the timer without counting the elapsed time as a pause of the client. */
+  /** Restarts the timer without counting the elapsed time as a pause by the client. */
   restart(now: number): void {
     this.#movedAt = now
   }

@@ -5,7 +5,7 @@
  */
 import { type Headers, tokensIn, trimSpace } from './message.ts'
 
-/** The maximum size of a message's head, and separately of its trailers. */
+/** The maximum size of a message's head. The same limit applies separately to its trailers. */
 export const MAX_HEAD_BYTES = 64 * 1024
 /** The maximum length of a chunk-size line, in bytes. */
 const MAX_SIZE_LINE = 4096
@@ -61,7 +61,7 @@ interface Fields {
   length: number | undefined
   /** The value of `transfer-encoding` in lower case, or an empty string if the header is absent. */
   coding: string
-  /** The names in `connection`, in lower case. */
+  /** The names that are listed in the `connection` header, in lower case. */
   connection: Set<string>
   upgrade: string | undefined
   /** Whether the client accepts trailers. */
@@ -393,7 +393,7 @@ const failureIn = (lines: string): string | undefined => /^upstart-error:[\t ]*(
 /** An incremental parser that finds the end of a body and strips its chunked framing. The input may be split at any byte. */
 export class BodyReader {
   isOver: boolean
-  /** Whether the body is terminated only by the closing of the connection. */
+  /** Whether the body ends only when the connection closes. */
   readonly endsWithConnection: boolean
   /** What the parser expects next. `gap` is the line ending after a chunk's data. */
   #part: 'data' | 'size' | 'gap' | 'trailers'

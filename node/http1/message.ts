@@ -13,7 +13,7 @@ export interface HttpRequest {
   target: string
   headers: Headers
   body: Body | null
-  /** Aborted when the response is no longer needed. A disconnect of the client is signalled separately, through `client`. */
+  /** Aborted when the response is no longer needed. A client disconnect is signalled separately, through `client`. */
   signal?: AbortSignal | undefined
   /** The client on whose behalf the request is made, or undefined if its connection is unknown. */
   client?: Client | undefined
@@ -71,7 +71,7 @@ export function trimSpace(text: string): string {
 /** The elements of a list in a field value, in lower case (RFC 9110, 5.6.1). */
 export const tokensIn = (value: string): string[] => value.toLowerCase().split(',').map(trimSpace)
 
-/** Hop-by-hop headers. They include the headers that frame the body, which each sender generates anew. */
+/** Hop-by-hop headers. They include the framing headers, which each sender generates itself. */
 const HOP_HEADERS: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade', 'content-length']
 ])

@@ -6,12 +6,12 @@ import { tokensIn } from './message.ts'
 
 export interface Problem {
   status: number
-  /** The name of the error, a `CallErrorName` or `RefusalName`. It is omitted if the status says enough. */
+  /** The name of the error, a `CallErrorName` or `RefusalName`. It is omitted if the status code alone describes the error. */
   title?: string
   /** The cause of the error and how to fix it. */
   detail: string
   retryAfterMs?: number
-  /** For a failed call, whether it was executed. */
+  /** Whether the call was executed. It is set only for failed calls. */
   executed?: Executed
 }
 

@@ -25,7 +25,7 @@ export type Respond = (response: HttpResponse) => Promise<void> | undefined
 /** Handles a request. Resolves when all work for the request is finished. */
 export type Responder = (request: HttpRequest, respond: Respond) => Promise<unknown>
 
-/** The interval between interim responses that probe a client which has half-closed its connection. */
+/** The interval between the interim responses that test whether a client is still there after it has half-closed its connection. */
 const PROBE_MS = 1_000
 const HEAD_END = '\r\n\r\n'
 const EMPTY = Buffer.alloc(0)

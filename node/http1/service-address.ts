@@ -16,13 +16,13 @@ const EITHER_FAMILY = {
   host: 'localhost',
   autoSelectFamily: true,
   // Loopback connections are refused immediately if nothing is listening, so a long timeout costs nothing. With the default
-  // timeout, a busy process would mistake its own stalls for an unresponsive address.
+  // timeout, an attempt could time out merely because this process was busy.
   autoSelectFamilyAttemptTimeout: 10_000,
   // The cast is needed because `autoSelectFamily` expects a list of addresses, which the type does not allow here.
   lookup: ((_name: string, _options: object, found: (error: null, all: typeof FAMILIES) => void) =>
     found(null, FAMILIES)) as unknown as LookupFunction
 }
-/** The address at which each port was last reached. Using it is faster than trying both families. */
+/** The address at which each port was last reached. Using it is faster than trying both IPv4 and IPv6. */
 const known = new Map<number, string>()
 
 /**

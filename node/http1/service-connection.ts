@@ -99,8 +99,8 @@ export class ServiceConnection {
     this.#answered = Promise.withResolvers()
     const { promise } = this.#answered
     if (this.#socket.destroyed) this.#fail(new Error('the connection is closed'))
-    // Use a single write. The service may respond and close after the first write, and a second write would then discard the
-    // response.
+    // Use a single write. The service may respond and close the connection after the first write, and a second write would then
+    // cause the response to be lost.
     else if (body === null) this.#socket.write(text, 'latin1')
     else {
       const bytes = bytesOf(body)

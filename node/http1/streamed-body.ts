@@ -35,7 +35,7 @@ export class StreamedBody implements Body {
   }
   end(trailers: Headers): void {
     this.#isOver = true
-    // The connection may be used for the next message before this body is read.
+    // Resume the socket, because the connection may be needed for the next message before this body has been read.
     this.#socket.resume()
     if (trailers.length > 0) this.trailers = trailers
     this.#wake()

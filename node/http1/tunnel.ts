@@ -54,8 +54,9 @@ interface Origin {
 type Opened = { peer: string; status: number; reason?: string; headers: Headers; length?: number } & BodyChunk
 
 /**
- * Makes one call of a request. `peer` is null until a response has named the peer that runs the request. Any peer may handle
- * the first call, but a later call with a null peer, such as `cancel`, must be sent to the peer that received the first call.
+ * Makes one of the calls that carry a request. `peer` is null until a response has identified the peer that runs the request.
+ * Any peer may handle the first call. If a later call such as `cancel` has a null peer, it must be sent to the peer that
+ * received the first call.
  */
 export type Caller = (step: Step, peer: string | null) => Promise<Value>
 export type Answer = (request: HttpRequest) => Promise<HttpResponse>
@@ -81,7 +82,7 @@ export async function forward(request: HttpRequest, call: Caller, origin: Origin
   // The id must be unguessable, because any caller of the object who knows the id could read the response.
   const id = randomUUID()
   const sent = new BodyChunks(body)
-  // The first piece stays in memory until the response arrives, so a large body starts with an empty piece.
+  // The first piece stays in memory until the response arrives. To save memory, a large body starts with an empty piece.
   const isLong = body?.length !== undefined && body.length > MAX_PIECE_BYTES
   const first = isLong ? { ...EMPTY_BODY, more: true } : await sent.next(Number.POSITIVE_INFINITY)
   const waiting = new WaitingBytes()
@@ -134,8 +135,8 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
       first = null
       if (begin !== null) return begin
       if (isOver) return null
-      // Make exactly one call per read, even if the call returns no data. An adapter may call its delegate only while a call
-      // from the adapter's own reader is running.
+      // Make exactly one call per read, even if the call returns no data. An adapter may call its delegate only while the
+      // adapter is itself handling a call from its reader.
       const piece = (await call({ step: 'read', id }, peer)) as unknown as BodyChunk
       isOver = !piece.more
       rest.trailers = piece.trailers

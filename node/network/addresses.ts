@@ -60,14 +60,14 @@ export class OwnAddresses {
   /** Returns the listen addresses. A wildcard is expanded to the current addresses of the network interfaces. */
   listened(): string[] {
     const addresses = this.#components.transportManager.getAddrs()
-    // libp2p's relay sends its clients only addresses that count as confirmed.
+    // Mark the addresses as confirmed, because libp2p's relay sends only confirmed addresses to its clients.
     for (const address of addresses)
       this.#components.addressManager.confirmObservedAddr(address, { type: 'transport', ttl: Number.POSITIVE_INFINITY })
     return addresses.filter((address) => !isRelayed(address)).map((address) => `${address}/p2p/${this.#peer}`)
   }
 }
 
-/** Multiaddrs of this host's interfaces, without loopback and link-local ones. */
+/** Returns the multiaddrs of this host's interfaces, excluding loopback and link-local addresses. */
 export const hostAddresses = (): string[] =>
   Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
@@ -130,7 +130,7 @@ for (const subnet of [...PRIVATE_IPV4, ...PRIVATE_IPV6]) {
   PRIVATE.addSubnet(network, Number(prefix), isIP(network) === 4 ? 'ipv4' : 'ipv6')
 }
 
-/** Whether only hosts of the same network can dial an address. DNS names count as public. */
+/** Whether an address can be dialled only from within the same network. DNS names count as public. */
 export function isPrivate(address: Multiaddr): boolean {
   const host = address.getComponents().find(({ name }) => name === 'ip4' || name === 'ip6')
   return host?.value !== undefined && PRIVATE.check(host.value, host.name === 'ip4' ? 'ipv4' : 'ipv6')

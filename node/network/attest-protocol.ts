@@ -33,8 +33,8 @@ const bytes = bytesSchema(MAX_ATTESTATION_BYTES)
 /** Unknown fields are ignored, so that later releases can add some. */
 const requestSchema = z.object({
   /**
-   * The last item is the nonce or attestation to respond to. If that item is itself a response to an attestation, the earlier
-   * attestation comes first.
+   * The last item is the nonce or attestation to respond to. If that item is itself a response to an earlier attestation, the
+   * earlier attestation precedes it in the list.
    */
   chain: z.array(bytes).min(1).max(2),
   /** The peer that should attest. Defaults to the peer that receives the request. */
@@ -108,7 +108,10 @@ export class WireRespondent implements Respondent {
   }
 }
 
-/** Two live processes, in the order of the respondents. An item is undefined if that process runs a release that cannot attest. */
+/**
+ * Two live processes, listed in the same order as the respondents. An item is undefined if that process runs a release that
+ * cannot attest.
+ */
 export type ProcessPair = readonly [Attestation | undefined, Attestation | undefined]
 
 /**

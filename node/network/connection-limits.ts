@@ -59,7 +59,8 @@ export class ConnectionLimits {
     if (connection.direction !== 'inbound') return
     const slot: SlotHolder = {
       holder: networkOf(connection.remoteAddr),
-      // Counting streams favours neighbours, which have streams for several protocols in both directions.
+      // Value a connection by its number of streams. This favours neighbours, which have streams for several protocols in both
+      // directions.
       value: () => connection.streams.length,
       evict: () => connection.abort(new Error('too many connections from this network'))
     }

@@ -13,8 +13,8 @@ export type DialCause =
   /** The peer responded but does not support this fleet's protocols. */
   | 'other-fleet'
   /**
-   * The connection was accepted but no handshake followed. The listener may be another program, a forwarded port without a
-   * target, or a peer that is still starting.
+   * The connection was accepted but no handshake followed. The listener may be another program, a forwarded port with nothing
+   * behind it, or a peer that is still starting.
    */
   | 'no-peer'
   /** Packets are being dropped, or the host is down. */

@@ -122,7 +122,7 @@ class Attempt {
 }
 
 /**
- * A dial of one peer across all its addresses. It settles exactly once: when a connection exists, when all addresses have
+ * One dial to a peer, covering all of its addresses. It settles exactly once: when a connection exists, when all addresses have
  * failed, or when it is cancelled.
  */
 class PeerDial {
@@ -133,7 +133,7 @@ class PeerDial {
   readonly #attempts = new Set<Attempt>()
   readonly #failures: DialFailure[] = []
   readonly #outcome = Promise.withResolvers<void>()
-  /** The attempt whose handshake is in progress. Handshakes take turns because each costs CPU time on both ends. */
+  /** The attempt whose handshake is in progress. Handshakes are staggered because each costs CPU time on both ends. */
   #handshaking: Attempt | undefined
   #timer: NodeJS.Timeout | undefined
   #waiting = 0

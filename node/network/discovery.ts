@@ -10,7 +10,7 @@ import { isLoopback } from './addresses.ts'
 
 export interface DiscoveryEvents {
   found(peer: string, addresses: string[]): void
-  /** Whether this peer has no session. */
+  /** Whether this peer has no session with any other peer. */
   alone(): boolean
 }
 

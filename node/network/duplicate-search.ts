@@ -26,7 +26,7 @@ import { createNode, Libp2pTransport } from './transport.ts'
 import { protocolOf, type Wire } from './wire.ts'
 
 const TICK_MS = 5_000
-/** How often duplicate processes check that both are still alive. Several checks fit into one lease. */
+/** How often duplicate processes check that both are still alive. The interval is short enough for several checks per lease period. */
 const SEARCH_MS = 20_000
 /** The maximum interval between searches when no process responds. */
 const MAX_SEARCH_MS = 5 * 60_000
@@ -46,7 +46,7 @@ export interface OwnDuplicatesInit {
   /** Called when this process's role or its set of known duplicates changes. */
   changed(status: DuplicateStatus): void
   failed(error: unknown): void
-  /** Whether this process had stopped in favour of a duplicate before it was restarted. @default false */
+  /** Whether this process had yielded to a duplicate before it was restarted. @default false */
   readonly hasYielded?: boolean
   /** How often the status is checked while duplicates are known, in milliseconds. @default 5000 */
   readonly tickMs?: number
@@ -54,8 +54,8 @@ export interface OwnDuplicatesInit {
 
 /**
  * Responds to attestation requests and searches for other processes with this peer's identity. A search starts only when this
- * process sees a record that it did not sign but that has this peer's key. Searches continue for as long as a duplicate is
- * known.
+ * process sees a record that was signed with this peer's key, but not by this process. Searches continue for as long as a
+ * duplicate is known.
  */
 export class OwnDuplicates {
   readonly #init: OwnDuplicatesInit
@@ -259,8 +259,8 @@ function ignoreRefusal(error: unknown): undefined {
 const MAX_SESSIONS = 4
 const MAX_WAITING = 8
 /**
- * The maximum time for which a new session's messages wait for the comparison. A limit is needed because a dead connection
- * never responds.
+ * The maximum time for which a new session's messages are held while the sessions are compared. A limit is needed because a
+ * dead connection never responds.
  */
 const HOLD_MS = 1_000
 /** How many times a comparison is attempted if a session does not respond, and the delay between attempts. */
@@ -285,7 +285,7 @@ export class PeerDuplicates {
   readonly #init: PeerDuplicatesInit
   /** The wires of a peer's sessions, the oldest first. */
   readonly #sessions = new Map<string, readonly Wire[]>()
-  /** Comparisons of one peer run one at a time. */
+  /** The pending comparisons for each peer. A peer's comparisons run one at a time. */
   readonly #comparing = new Map<string, { waiting: number; last: Promise<boolean> }>()
   readonly #closing = new AbortController()
 
@@ -295,8 +295,8 @@ export class PeerDuplicates {
 
   /**
    * Registers a new session. Returns undefined if the peer has no other open session. Otherwise returns a promise that resolves
-   * within HOLD_MS. Its value says whether to accept the session's messages. The messages are rejected if the session's process
-   * has stopped in favour of a duplicate.
+   * within HOLD_MS and indicates whether to accept the session's messages. The messages are rejected if the session's process
+   * has yielded to a duplicate.
    */
   onSession(wire: Wire): Promise<boolean> | undefined {
     const { peer } = wire

@@ -18,13 +18,13 @@ import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
 import { type Gossip, type GossipEvents, type GossipTopic, protocolOf, type Verdict } from './wire.ts'
 
-/** All peers must use the same limit. When an RPC is too large, gossipsub drops its sender but leaves the connection open. */
+/** All peers must use the same limit, because gossipsub drops a peer that sends an oversized RPC but leaves the connection open. */
 const MAX_RPC_BYTES = 1024 * 1024
 /** A peer's gossip stream is closed when this many bytes are waiting to be sent to it. The peer still catches up through anti-entropy. */
 const MAX_UNSENT_BYTES = 8 * 1024 * 1024
 /**
- * The maximum number of messages queued while no peer is subscribed. A dropped message is still in the upgrade log or the set
- * of statements.
+ * The maximum number of messages queued while no peer is subscribed. A dropped message is not lost, because it is still in the
+ * upgrade log or the set of statements.
  */
 export const MAX_OUTBOX = 256
 
@@ -133,7 +133,8 @@ export function restingGossipsub(options: Partial<GossipsubOpts>): (components: 
   })
   return (components) => {
     const made = create(components) as Beating
-    // Stay active for as long as a message is cached, which covers the time during which it is advertised.
+    // Stay active for as long as a message remains in the cache. That period includes the time during which the message is
+    // advertised.
     const activeMs = made.opts.mcacheLength * BEAT_MS
     let activeUntil = 0
     let wakeTimer: NodeJS.Timeout | undefined
@@ -175,7 +176,7 @@ interface GossipNode {
   services: { pubsub?: GossipSub }
 }
 
-/** The events after which a queued message may have a recipient. */
+/** The events that may make a recipient available for the queued messages. */
 const FLUSHING_EVENTS = ['subscription-change', 'gossipsub:graft', 'gossipsub:heartbeat'] as const
 
 /** Implements `Gossip` with gossipsub. Published messages wait in a bounded outbox until a subscribed peer is reachable. */

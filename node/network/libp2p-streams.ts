@@ -183,7 +183,8 @@ export function muxer(): ReturnType<typeof yamux> {
  *
  * Both ends ping immediately, because yamux grows a stream's window only once it knows the round-trip time. High-latency
  * connections are slow until the window has grown. After the first ping, the dialling end pings regularly, while the accepting
- * end pings only after an interval without incoming data. Fewer pings matter because pings cause most wakeups of idle peers.
+ * end pings only after an interval without incoming data. Keeping pings rare matters because they cause most of an idle peer's
+ * wakeups.
  */
 export function keepAlive(
   muxer: Pick<Muxer, 'ping' | 'onData' | 'status'>,
@@ -210,8 +211,8 @@ export function keepAlive(
 }
 
 /**
- * Buffers below this size are not freed explicitly, but by the garbage collector. Messages below this size are handled by the
- * Noise library, which decrypts them in place.
+ * Buffers below this size are left to the garbage collector instead of being freed explicitly. Messages below this size are
+ * handled by the Noise library, which decrypts them in place.
  */
 const FREED_BYTES = 16 * 1024
 
@@ -269,7 +270,7 @@ function freeSpent(connection: { sendData(bytes: Bytes): unknown }): void {
   }
 }
 
-/** The internals with which the Noise library splits a connection's received data into messages and decrypts them. */
+/** The Noise library's internals for splitting received data into messages and decrypting them. */
 interface Decoding {
   decoder?: { lengthDecoder(received: { byteLength: number; getUint16(at: number): number }): number }
   handshake: { decrypt(message: Bytes): Bytes }
@@ -291,12 +292,12 @@ function preallocateLengthError({ decoder }: Decoding): void {
 }
 
 /**
- * Decrypts large messages without copying them. The Noise library copies every message first, although only its cipher for
- * small messages needs the copy.
+ * Decrypts large messages without copying them. The Noise library copies every message first, although the copy is needed only
+ * by the cipher that it uses for small messages.
  *
- * If a large message ends in a socket buffer, that buffer is freed after the message has been decrypted. The buffer is kept if
- * it may still hold live data. Live data is either a small message, which is decrypted in place, or the end of the handshake,
- * which precedes the first message.
+ * Once a large message has been decrypted, the socket buffer that holds the end of the message is freed, unless that buffer may
+ * still hold live data. Live data is either a small message, which is decrypted in place, or the end of the handshake, which
+ * precedes the first message.
  */
 function decryptWithoutCopy(connection: Decoding): void {
   const decrypt = connection.decrypt.bind(connection)
@@ -348,7 +349,7 @@ interface WindowUpdates {
   recvWindowCapacity: number
   sendWindowUpdate(): void
 }
-/** The state of a yamux stream in which window updates stop carrying other flags. */
+/** The state of an established yamux stream. In this state, window updates no longer carry other flags. */
 const ESTABLISHED = 3
 
 /**

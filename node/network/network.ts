@@ -31,7 +31,11 @@ export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' |
   mdns?: boolean
   /** Limits on the traffic that this peer relays for others (SPEC N24). By default the peer does not act as a relay. */
   relay?: RelayLimits
-  /** How often connections are checked, in milliseconds. A connection is closed if three checks in a row find it unused. @default 15000 */
+  /**
+   * How often to look for unused connections, in milliseconds. A connection is closed if it is unused in three consecutive
+   * sweeps.
+   * @default 15000
+   */
   sweepMs?: number
 }
 
@@ -79,7 +83,7 @@ export interface Wires {
 const SESSION_TIMEOUT_MS = 10_000
 const DEFAULT_SWEEP_MS = 15_000
 const MAX_UNUSED_SWEEPS = 3
-/** The sweep interval after `withdraw`. Three sweeps take less time than a refused caller waits before it retries. */
+/** The sweep interval after `withdraw`. It is short enough for three sweeps to finish before a refused caller retries. */
 const WITHDRAWN_SWEEP_MS = 200
 /** How many times a session's outbound wire is reopened before the connection is closed. */
 const MAX_REOPENED = 3
@@ -251,7 +255,7 @@ export class Network implements Wires {
   disconnect(peer: string, reason: string, blame = false): void {
     const session = this.#sessions.get(peer)
     if (session === undefined) return
-    // A change of neighbours must not interrupt calls.
+    // Calls must not be interrupted just because this peer changes its neighbours.
     if (!blame && this.#transport.inUse(peer, this.#overlay)) return
     session.reason = reason
     session.outbound.end(reason, blame)
@@ -453,7 +457,7 @@ export class Network implements Wires {
     this.#handlers?.addresses(addresses)
   }
 
-  /** Closes the connections to peers that use no protocol, and the connections to members that gossipsub has dropped. */
+  /** Closes the connections to peers that are not using any protocol, and the connections to members that gossipsub has dropped. */
   #closeUnused(): void {
     this.#reportAddresses()
     this.relays?.tick()

@@ -151,7 +151,7 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
     const respond = async (payload: Uint8Array): Promise<Uint8Array> => {
       timer.stop()
       const answer = await handleRequest(payload, handlers, client)
-      // The timer runs while the response is sent, too: a client that does not read must not hold a slot.
+      // Start the timer before sending the response, so that a client that does not read the response cannot keep its slot.
       timer.start()
       return answer
     }
@@ -326,7 +326,7 @@ export class Control extends RequestWire<Reply> {
     for (let page = MAX_SIGNED; page === MAX_SIGNED; ) {
       const answer = expected(await this.#request({ op: 'signed', from: items.length }), 'signed')
       page = answer.items.length
-      // A later release may add kinds of statements. They are treated as belonging to the operator role.
+      // A later release may add new kinds of statements. Unknown kinds are treated as belonging to the operator role.
       items.push(...(answer.items as SignedItem[]))
     }
     return items

@@ -55,7 +55,7 @@ export class Outbound {
   #pieces: OutgoingPiece[] = []
   #queuedBytes = 0
   #window = new SendWindow()
-  /** Pieces whose last bytes were written while the wire was full. */
+  /** Pieces whose last bytes were written while the wire's send buffer was full. */
   #draining: OutgoingPiece[] = []
 
   constructor(overflow: (reason: string) => void) {
@@ -204,8 +204,8 @@ export interface MessageHandlers {
 }
 
 /**
- * The receiving half of a session. It reads the messages of a wire one by one. The closing of the wire does not end the session,
- * because the peer may open another wire on another connection.
+ * The receiving half of a session. It reads the messages from a wire one by one. The session does not end when the wire closes,
+ * because the peer may open a new wire on another connection.
  */
 export class Inbound {
   readonly #wire: Wire

@@ -1,6 +1,6 @@
 /**
- * Splits bundle pieces into parts for sending, and reassembles them (SPEC N6). A piece can take seconds on a slow link, so
- * other messages must be able to pass between its parts. The receiver acknowledges each part.
+ * Splits bundle pieces into parts for sending, and reassembles them (SPEC N6). Sending a piece can take seconds on a slow link,
+ * so other messages must be allowed through between its parts. The receiver acknowledges each part.
  */
 
 import { z } from 'zod'
@@ -21,7 +21,7 @@ const partSchema = z.discriminatedUnion('kind', [
     kind: z.literal('part'),
     /** Identifies the piece. Only the first part has this field. */
     piece: z.tuple([hashSchema, pieceIndex]).optional(),
-    /** The number of bytes of the piece that follow in later parts. */
+    /** How many bytes of the piece are still to come in later parts. */
     left: z.int().min(0).max(MAX_PIECE_BYTES),
     bytes
   }),

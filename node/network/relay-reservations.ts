@@ -46,7 +46,7 @@ interface Relay {
   /** When to request a reservation, in `performance.now()` time. It is Infinity while a request is in flight. */
   askAt: number
   refusals: number
-  /** When the relay last held a reservation for this peer, in `performance.now()` time. */
+  /** The last time at which the relay held a reservation for this peer, as a `performance.now()` timestamp. */
   heldAt: number
 }
 

@@ -49,7 +49,7 @@ interface End {
 
 /** The longest delay that a timer supports. We use it so that reservations do not expire. */
 const FOREVER_MS = 2 ** 31 - 1
-/** The maximum number of relayed connections from one peer. The same limit applies to the relayed connections to one peer. */
+/** The maximum number of relayed connections from any one peer, and also to any one peer. */
 const MAX_CIRCUITS_PER_PEER = 128
 
 /** Wraps libp2p's relay server to serve only admitted peers, enforce `RelayLimits` and count the relayed traffic. */
@@ -186,7 +186,7 @@ const BURST_MS = 250
 /** A rate limit that all relayed connections share. */
 export class ByteRateLimit {
   readonly #bytesPerMs: number
-  /** The time at which the traffic relayed so far will no longer exceed the rate limit, on the clock of `performance.now()`. */
+  /** The time by which the rate limit will have absorbed all traffic relayed so far, as a `performance.now()` timestamp. */
   #clearAt = 0
 
   constructor(bytesPerSecond: number) {
@@ -241,7 +241,10 @@ class Circuit implements SlotHolder {
   }
 }
 
-/** Reads from `from` no faster than `to` can send and the rate limit allows. `passed` is called with the size of each chunk. */
+/**
+ * Paces reads from `from` so that they exceed neither the rate limit nor the speed at which `to` can send. `passed` is called
+ * with the size of each chunk.
+ */
 function pace(from: Stream, to: Stream, rate: ByteRateLimit, passed: (bytes: number) => void): void {
   let queuedBytes = 0
   let pause: NodeJS.Timeout | undefined

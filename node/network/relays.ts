@@ -129,8 +129,8 @@ export interface RelayedNode {
 }
 
 /**
- * The delay between a new relayed connection and the first direct dial. There is no delay if the remote peer opened the
- * connection, because that peer may have become reachable.
+ * The delay between the opening of a relayed connection and the first direct dial. There is no delay if the remote peer opened
+ * the connection, because that peer may have become reachable.
  */
 const [FIRST_INBOUND_MS, FIRST_OUTBOUND_MS] = [0, 60_000]
 const MAX_RETRY_MS = 60 * 60_000
@@ -188,7 +188,7 @@ class DirectDialer {
     const addresses = this.#addresses(peer)
     if (now < last.at || addresses.length === 0) return
     this.#dials.set(peer, { at: now + last.retryMs, retryMs: Math.min(MAX_RETRY_MS, BACKOFF_FACTOR * last.retryMs) })
-    // Failure is the normal case. The relayed connection stays, and the next dial is scheduled.
+    // Direct dials usually fail. The relayed connection then stays open, and the next dial is scheduled.
     this.#node.services.dialer.dial(peer, addresses).catch(() => this.#dials.has(peer))
   }
 
@@ -201,8 +201,8 @@ class DirectDialer {
     const isGossiping = left.some(({ streams }) =>
       streams.some(({ direction, protocol }) => direction === 'outbound' && protocol.startsWith('/meshsub/'))
     )
-    // Running libp2p's identify protocol makes libp2p report the peer to gossipsub again. If identify fails, the connection is
-    // closed, and the close event handles the failure.
+    // Run the identify protocol, which makes libp2p report the peer to gossipsub again. If that fails, the connection is
+    // closed, and the handler for the close event takes over.
     const other = left.find(({ direct }) => direct) ?? left[0]
     if (other !== undefined && !isGossiping) this.#node.services.identify.identify(other).catch(() => other.status)
   }

@@ -11,9 +11,9 @@ export interface RequestProtocol<Reply> {
   maxRequestBytes: number
   maxReplyBytes: number
   replySchema: z.ZodType<Reply>
-  /** The wire is aborted if the oldest request has no response for this long. */
+  /** The wire is aborted if the oldest request goes unanswered for this long. */
   answerMs: number
-  /** What to do if the peer does not respond. */
+  /** The advice to show if the peer does not respond. */
   fix?: string
 }
 
@@ -147,8 +147,8 @@ export interface ShortWireLimits {
 }
 
 /**
- * Returns a handler that serves the wires of such a protocol. A wire that exceeds a limit is aborted. At the limit on wires, the
- * peer with the most wires loses its oldest wire.
+ * Returns a handler for a protocol with short-lived wires. A wire that exceeds a limit is aborted. When the maximum number of
+ * wires is reached, the peer with the most wires loses its oldest wire.
  */
 export function shortWireHandler(
   { maxWires, wireMs, maxRequests, maxRequestBytes }: ShortWireLimits,

@@ -13,7 +13,7 @@ const MAX_WINDOW_BYTES = 4 * 1024 * 1024
 const PARTS = 4
 /** A lower bound on measured durations, which may be shorter than the clock's resolution. */
 const LEAST_MS = 0.05
-/** After this interval, the window is drained and a new measurement begins. */
+/** After this interval, sending pauses until the window has drained, and a new measurement begins. */
 const MEASURED_MS = 10_000
 
 /**
@@ -31,7 +31,7 @@ const emptyMeasurement = (since: number): Measurement => ({ since, bytesPerMs: 0
 interface Part {
   readonly bytes: number
   readonly sentAt: number
-  /** The total bytes acknowledged when this part was sent, and the time of the last acknowledgement. */
+  /** A snapshot taken when this part was sent: the total bytes acknowledged so far, and the time of the last acknowledgement. */
   readonly confirmed: number
   readonly confirmedAt: number
 }

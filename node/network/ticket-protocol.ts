@@ -41,7 +41,10 @@ const listSchema = z.object({
   /** The revocations. Each revokes the tickets of `peer` whose numbers are at most `upTo`. */
   revoked: z.array(z.object({ peer: peerIdSchema, upTo: count }))
 })
-/** Identifies the ticket that is in use after a delivery. If its owner already had a newer ticket, the newer ticket is reported. */
+/**
+ * Identifies the ticket that is in use after a delivery. If the ticket's owner already had a newer ticket, the receipt
+ * identifies the newer ticket instead.
+ */
 const receiptSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 const refusalSchema = z.object({ refused: z.string().max(40), text: z.string().max(MAX_TEXT) })
 

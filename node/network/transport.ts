@@ -120,7 +120,8 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
       // The overlay decides which peers to redial.
       reconnectRetries: 0
     },
-    // The monitor opens a stream for every ping, which would be most of an idle peer's traffic. The muxer pings instead.
+    // Disable libp2p's connection monitor. It opens a stream for every ping, which would account for most of an idle peer's
+    // traffic. The muxer sends the pings instead.
     connectionMonitor: { enabled: false },
     services: {
       dialer: (components: Components) => {
@@ -171,7 +172,7 @@ export class Libp2pTransport implements Transport {
     this.#relays = relays
     relays?.attach(node)
     this.peer = node.peerId.toString()
-    // libp2p emits these once per peer, for the first and the last connection.
+    // libp2p emits these events once per peer: when the first connection opens, and when the last connection closes.
     node.addEventListener('peer:connect', (event) => {
       const peer = event.detail.toString()
       this.#ids.set(peer, event.detail)

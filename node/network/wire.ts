@@ -27,13 +27,13 @@ export interface Wire {
   /** Starts delivering data, including any that has already arrived. It must be called only once. */
   listen(handlers: WireHandlers): void
   /**
-   * Marks the buffer of these bytes, so that the buffer is freed once its last byte has been sent. Call this before sending the
+   * Marks the buffer that holds these bytes, so that it is freed once its last byte has been sent. Call this before sending the
    * last byte.
    */
   spend?(bytes: Uint8Array): void
   /** Frees a received chunk that the receiver has copied and no longer needs. */
   release?(chunk: Uint8Array): void
-  /** Stops delivery. The sender stops after at most WIRE_WINDOW_BYTES. */
+  /** Stops delivery. The sender can send at most WIRE_WINDOW_BYTES more before it has to wait. */
   pause(): void
   resume(): void
   /** Flushes queued data and closes the wire. If that fails, the wire is aborted. The promise never rejects. */

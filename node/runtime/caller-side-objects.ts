@@ -42,8 +42,8 @@ export class CallerSideObjects {
   /** Methods that are declared stateless but have turned out to use state. */
   readonly #refuted = new Set<string>()
   /**
-   * For each target that serves the requested version itself, the time until which the target is called directly. During a
-   * rollout, targets may serve different versions.
+   * Maps each target that serves the requested version itself to the time until which it is called directly. This is tracked
+   * per target, because targets may serve different versions during a rollout.
    */
   readonly #direct = new Map<string, number>()
   #lastRun = 0
@@ -109,7 +109,7 @@ export class CallerSideObjects {
     }
   }
 
-  /** Sends the single delegate call of a run to the callee of the original call. */
+  /** Sends a run's only delegate call to the object that the original call was addressed to. */
   async #delegate({ run: number, method, args, timeoutMs }: DelegateCall): Promise<Value> {
     const run = this.#runs.get(number)
     if (run === undefined) throw new CallError('Cancelled', 'the call that made this nested call has already finished')

@@ -9,7 +9,10 @@ import { removeFile } from '../files/removed-trees.ts'
 import type { StateChanges } from '../sqlite/object-state.ts'
 import { openDatabase } from '../sqlite/sqlite.ts'
 
-/** This is twice the size of the batches that an object reports, so the spool shrinks even while new changes keep arriving. */
+/**
+ * The number of changes to remove at once. It is twice the size of the batches that an object reports, so the spool shrinks
+ * even while new changes keep arriving.
+ */
 const TAKEN_AT_ONCE = 1000
 const TAKEN_BYTES_AT_ONCE = 1024 * 1024
 

@@ -64,7 +64,8 @@ let errors: ThrownErrors | undefined
 const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
   maxFrameBytes,
   maxQueuedBytes,
-  // One event loop turn may execute many calls. This limit keeps the first response from waiting for the last call of the turn.
+  // One event loop turn may execute many calls. With this limit, the first response does not have to wait until all of them
+  // have finished.
   longestTurnMs: 2,
   closed: () => process.exit(0),
   lost: (kind, _, reason) => new CallError('Unavailable', `${kind}: ${reason}`),
@@ -208,8 +209,8 @@ async function ask(kind: string, call: object, args: Value[]): Promise<Value> {
 }
 
 /**
- * Rethrows an error. If the root cause is a full disk or a process that could not be started, the error is renamed after that
- * cause. The name tells the daemon that the hosted code is not at fault.
+ * Rethrows an error. If the root cause is a full disk or a process that could not be started, the error is given the name of
+ * that cause. The name tells the daemon that the hosted code is not at fault.
  */
 function rethrowHostFailure(error: Error): never {
   const { message } = error

@@ -56,7 +56,7 @@ export interface RuntimeOutward {
   counted?(className: string, version: number, counts: Count[]): void
   /** Reports an error in the object's code that no caller receives. By default it is not logged. */
   threw?(what: string, error: unknown): void
-  /** Returns whether a backup is currently copying the state. By default no backup is assumed. */
+  /** Returns whether a backup is currently copying the state. By default, it is assumed that no backup is running. */
   isBackedUp?: () => boolean
   /** Reports that the state can no longer be written, so the process must exit. */
   fatal(error: Error): void
@@ -82,7 +82,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
-  /** The HTTP endpoints for clients of the versions that simulation objects serve, by version. */
+  /** The HTTP endpoint for each version that a simulation object serves. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
   constructor(plan: ObjectPlan, outward: RuntimeOutward, code: Map<LinkPlan, Code | null>, wrap = unwrapped) {
@@ -276,7 +276,10 @@ export class ObjectRuntime {
     return { cut }
   }
 
-  /** Keeps one call open until all raw HTTP requests have finished, so that draining waits for them (SPEC Y9). */
+  /**
+   * Keeps one call open until all raw HTTP requests have finished. Draining waits for open calls, so it also waits for those
+   * requests (SPEC Y9).
+   */
   #awaitRequests(version: number): void {
     // The error can be ignored here, because an abort is reported by the calls of the unfinished requests.
     this.#started.call(hostOnlyCall(version, 'drain')).catch(() => undefined)
@@ -289,7 +292,7 @@ export class ObjectRuntime {
   async #cutRequests(version: number): Promise<Value[] | undefined> {
     // A link that is not being served has no requests.
     const answer = this.#started.call(hostOnlyCall(version, 'cut')).catch(() => [])
-    // After a timeout, the aborted requests are reported by counting their calls instead.
+    // If the object does not respond in time, the aborted requests are reported by counting their calls instead.
     const ids = await within(answer, CUT_ANSWER_MS, () => new Error('no response')).catch(() => undefined)
     return Array.isArray(ids) ? ids : undefined
   }
@@ -379,7 +382,10 @@ const hostOnlyCall = (version: number, step: 'drain' | 'cut'): ChainCall => ({
 /** The maximum size of a return value. It leaves room for the other fields of the frame. */
 const MAX_ANSWER_BYTES = MAX_VALUE_BYTES - 1024
 
-/** Throws if a return value is too large to send. This runs before a mutator commits, so that the mutator fails as a whole. */
+/**
+ * Throws if a return value is too large to send. This check runs before a mutator commits, so that the mutator's writes are
+ * rolled back too.
+ */
 function checkAnswer(answer: Value): void {
   const { byteLength } = encodeValueToScratch(answer)
   if (byteLength > MAX_ANSWER_BYTES)

@@ -35,8 +35,8 @@ export interface Followed {
  */
 export class CopiedAhead {
   /**
-   * The stores of the transform function, if there is one. They are opened early, because opening them takes half the time of a
-   * short transform.
+   * The transform function's stores, if there is a transform function. They are opened early, because opening them accounts for
+   * half the duration of a short transform.
    */
   readonly stores: TransformStores | undefined
   readonly #directory: string
@@ -103,7 +103,7 @@ export class ConvertedAhead {
     this.#marks = this.#readMarks()
   }
 
-  /** Whether the new store is what a conversion of the whole copy would produce now. */
+  /** Whether the new store still matches the result of converting the whole copy. */
   get isValid(): boolean {
     return !this.#isEnded && this.#marks === this.#readMarks()
   }
@@ -146,7 +146,7 @@ export class ConvertedAhead {
   }
 
   /**
-   * Completes the conversion once the copy has all changes, including changes to files.
+   * Completes the conversion once the copy has received all changes, including changes to files.
    * @throws any error that the transform function would throw for the final state
    */
   finish(): void {

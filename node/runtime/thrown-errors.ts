@@ -120,7 +120,7 @@ export function formatStack(error: unknown, modules: readonly string[]): string 
   return shortened(lines.join('\n'), modules)
 }
 
-/** Rewrites paths inside a bundle to be relative to the bundle, which is how the author knows them. */
+/** Makes paths inside a bundle relative to the bundle, so that the author recognizes them. */
 function shortened(text: string, modules: readonly string[]): string {
   const found = modules.flatMap((module) => [BUNDLE.exec(module) ?? []].filter(({ length }) => length > 0))
   const without = (short: string, [directory, path]: [directory: string, path: string]) =>

@@ -120,7 +120,7 @@ export class TransformStores {
 
   /**
    * Marks the past simulation objects as started, because the transform function has created their state. Their `initial`
-   * method only runs on nodes that had no old object.
+   * method runs only on nodes that never ran the old version.
    */
   finish(): void {
     const marks = new QuarantineMarks(this.fresh.space(CHAIN_SPACE))

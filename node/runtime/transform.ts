@@ -45,8 +45,8 @@ export class Transform {
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
   /**
-   * The skipped versions whose past simulation objects inherit the state of their future simulation objects when no transform
-   * function runs.
+   * The skipped versions for which the past simulation object inherits the future simulation object's state. This applies only
+   * if no transform function runs.
    */
   readonly #handedOver: readonly number[]
   readonly #input: string
@@ -163,7 +163,8 @@ export class Transform {
     const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
     if (unkept !== undefined) return unkept
     const { newDirectory } = this.#plan
-    // A full disk counts against the version only if it happens while the transform function is writing, not during copying.
+    // A full disk counts against the version only if the disk fills up while the transform function is writing, not while the
+    // state is being copied.
     const pass = await this.#copyRest(reserveBytes, hasStore).catch(namingFullDisk)
     if (this.#code === null) await this.#continue(pass).catch(namingFullDisk)
     else {
@@ -181,8 +182,8 @@ export class Transform {
   }
 
   /**
-   * Renames the copied files. They are not deleted until the new version is serving. If the new state still refers to these
-   * files, the rename makes the upgrade fail before the commit.
+   * Renames the copied files, which are not deleted until the new version is serving. If the new state still refers to them,
+   * renaming them now exposes the problem and makes the upgrade fail before the commit.
    */
   #setInputAside(): void {
     const files = filesOf(this.#input, '')

@@ -46,8 +46,8 @@ export interface Effort {
   killed: number
   seed: number
   /**
-   * Set if starting a history is expensive, as it is on disk. There are then fewer random histories, and the observers are
-   * called after every step.
+   * Set if starting a history is expensive, as it is on disk. The check then runs fewer random histories, and calls the
+   * observers after every step.
    */
   isSlow?: boolean
   /** Whether to advance time even if the specification declares no durations. */
@@ -70,7 +70,7 @@ export interface PassReport {
   name: string
   /** The maximum number of mutators in a history, or null for random histories. */
   mutators: number | null
-  /** The fraction of the histories of maximum length that were tried. */
+  /** The fraction of the maximum-length histories that were tried. */
   share: number
   histories: number
   calls: number
@@ -142,7 +142,7 @@ export function interceptionsOf({ future, past, ...code }: Omit<CheckedCode, 'tr
   }
 }
 
-/** The approximate fraction of the total time that the exhaustive passes take, for the progress bar. */
+/** The approximate fraction of the total time that the exhaustive passes take. It is used for the progress bar. */
 const EXHAUSTIVE = 0.7
 /** The maximum number of steps in an ordinary random history. */
 const RANDOM_STEPS = 30
@@ -153,7 +153,10 @@ const RANDOM_STEPS = 30
 const GROUPS_SHARE = 0.04
 const GROUP_STEPS = 24
 const IN_GROUPS = 'three members on mixed versions, one sometimes down'
-/** The budget for hints, in model evaluations per call of the code. It is chosen so that the hints cost less than the check itself. */
+/**
+ * The budget for hints, in model evaluations per call to the code under test. It is chosen so that the hints cost less than the
+ * check itself.
+ */
 const HINTS_PER_CALL = 1
 const SLOW_HINTS_PER_CALL = 60
 
@@ -390,8 +393,8 @@ class Check {
 }
 
 /**
- * Returns the fraction of calls to pause or kill. It is higher if the code has concurrent methods, since otherwise the host
- * runs one mutator at a time anyway.
+ * Returns the fraction of calls to pause or kill. It is higher if the code has concurrent methods. Without such methods,
+ * pausing reveals little, because the host runs only one mutator at a time.
  */
 function pausedShare({ old, new: next, future, past }: CheckedCode): number {
   const links = [old, next, future, past === 'subtype' ? null : past]

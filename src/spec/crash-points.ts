@@ -11,8 +11,8 @@ type Construct = (context: any) => HostedObject
 type Method = (...args: Value[]) => unknown
 
 /**
- * The delegate calls of each running method. They are tracked so that a method finishes only after its calls do, even if the
- * code does not await them.
+ * The delegate calls that each running method has made. They are tracked so that a method finishes only after its calls have
+ * finished, even if the code does not await them.
  */
 type Calls = WeakMap<CallContext, Promise<unknown>[]>
 

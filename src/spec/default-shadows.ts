@@ -18,11 +18,14 @@ interface Type {
 interface Relation {
   /** Whether the two states are always equal. */
   readonly isEqual: boolean
-  /** The methods in which the new version fixes a bug. Only one version's behaviour applies at a time, and it changes both states. */
+  /**
+   * The methods in which the new version fixes a bug. At any given time, only one version's behaviour applies, and its effect
+   * is applied to both states.
+   */
   readonly corrected: readonly string[]
 }
 
-/** Returns the shadows of `other`'s mutators on `own`'s state. Explicitly given shadows take precedence over derived ones. */
+/** Returns the shadows that describe how `other`'s mutators affect `own`'s state. Explicit shadows take precedence over derived ones. */
 export function defaultShadows<Shadow>(
   own: Type,
   other: Type,

@@ -28,8 +28,8 @@ type StageOf = (codes: readonly CheckedCode[]) => Stage
 const LENGTH = 2
 
 /**
- * Whether the simulation object of a phase has an `effects` method. The phase 'before' has the future simulation object, and
- * 'after' has the past simulation object.
+ * Whether a phase's simulation object has an `effects` method. The phase 'before' uses the future simulation object, and
+ * 'after' uses the past simulation object.
  */
 export function emits({ future, past }: CheckedCode, phase: Phase): boolean {
   const so = phase === 'before' ? future : past

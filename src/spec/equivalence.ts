@@ -63,8 +63,8 @@ function differ<State>(
 
 /** Whether calls of either type can distinguish two pairs of states. */
 export function differInCalls(spec: Specification, one: NumberedPair, other: NumberedPair, work: Work): boolean {
-  // Only a whole history can show whether two generated values are equal, so assume that callers can tell any two distinct
-  // pairs apart.
+  // Whether two generated values are equal can be decided only from a whole history. So if the specification has generated
+  // values, assume that callers can tell any two distinct pairs apart.
   if (makesUp(spec)) return one.number !== other.number
   const pairs = pairsOf(spec)
   const calls = [...allSmallCalls(spec, 'old'), ...allSmallCalls(spec, 'new')]

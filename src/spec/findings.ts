@@ -1,4 +1,4 @@
-/** The findings that the check reports about an upgrade without using a specification, and their formatting (SPEC Q41). */
+/** Defines and formats the findings that the check reports when it tests an upgrade without a specification (SPEC Q41). */
 import { exactDuration } from '../schedule/duration.ts'
 import { answerKeyOf, argumentText } from './deep-equality.ts'
 import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-histories.ts'

@@ -19,7 +19,10 @@ import {
 
 /** The number of moments in a history at which a peer may upgrade, roll back or restart. */
 const MOMENTS = 3
-/** How often a repetitive history repeats a mutator. It exceeds ten so that it exposes ordering bugs, since "10" sorts before "2". */
+/**
+ * How many times a repetitive history repeats a mutator. The count is above ten in order to expose ordering bugs, since "10"
+ * sorts before "2".
+ */
 const REPEATS = 12
 /** A larger repeat count, which exposes a migration that reads only the first page of entries. */
 const MANY_REPEATS = 130
@@ -42,7 +45,7 @@ export interface HistoryOptions {
 }
 
 export interface GeneratedHistory extends PairedHistory {
-  /** The responses of the first peer, which supplied the arguments of later calls. */
+  /** The responses from the first peer. The arguments of later calls were drawn from them. */
   responses: Response[]
   /** Copies of the history in which the second peer upgrades at different moments. */
   variants: PairedHistory[]
@@ -127,7 +130,7 @@ export class HistoryGenerator {
     return [...this.#pathTo(before), level]
   }
 
-  /** Chooses the level of each of several peers after each moment. The history is generated on the first of these peers. */
+  /** For each of several peers, chooses its level after each moment. The history is generated on the first of these peers. */
   #placements(base: number): number[][] {
     const { target, versions } = this.#setup
     const draws = this.#draws
@@ -194,8 +197,8 @@ export class HistoryGenerator {
     this.#isOver = isFinal(step, response)
     if (response.kind === 'value') this.#arguments.learn(response.value)
     const isConversion = response.kind === 'none' && ['conversion', 'badConversion'].includes(response.obstacle)
-    // Omit a call that got no response. The call had no effect on this peer, so the comparison would have to stop early if
-    // another peer executed it.
+    // Omit a call that got no response. The call had no effect on this peer, so if another peer executed it, their states would
+    // diverge and the comparison would have to stop early.
     if (step.do === 'call' && response.kind === 'none' && !isConversion) return this.#options.leftOut(step, response)
     this.#steps.push(step)
     this.#responses.push(response)

@@ -100,7 +100,10 @@ class GroupNode implements Member {
   #process: CodeProcess | undefined
   #isAway = false
 
-  /** @param group the shared member list. It holds only the earlier members now, and is complete before `begin` is called. */
+  /**
+   * @param group the shared member list. At this point it holds only the members created earlier, but it is complete by the
+   * time `begin` is called.
+   */
   constructor(code: CheckedCode, around: GroupSurroundings, group: readonly GroupNode[]) {
     this.#code = code
     this.#around = around
@@ -185,8 +188,8 @@ class GroupNode implements Member {
 
   async #receive({ version: named, method, args, callId, held }: OutwardCall): Promise<Value> {
     const { from, to } = this.#code
-    // Map votes for versions older than `from` to `from`. The past simulation objects of those versions are not part of this
-    // upgrade, and they would only forward the votes unchanged.
+    // Treat a vote for a version older than `from` as a vote for `from`. The past simulation objects of those versions are not
+    // part of this upgrade, and they would only forward the votes unchanged.
     const version = named < to ? from : to
     if (version > this.#node.highest) await this.#node.simulate()
     return await this.#node.answer({ version, method, args, callId, held })

@@ -18,7 +18,7 @@ import {
 /** Generates histories by inserting events, such as the upgrade or a crash, into a sequence of calls in every possible way. */
 export type Weave = (calls: readonly CallStep[], setup: CheckSetup, alike?: number) => Weaving
 /**
- * A generator of histories. After running each history, the consumer passes back whether the call to be interrupted reached its
+ * A generator of histories. After running each history, the consumer tells the generator whether the targeted call reached its
  * interruption point.
  */
 type Weaving = Generator<Step[], void, boolean>
@@ -32,9 +32,9 @@ export function* upgradeAnywhere(calls: readonly CallStep[], setup: CheckSetup):
 }
 
 /**
- * Returns the positions for the upgrade, starting with the end of the history. Observers run after every step, so an upgrade at
- * the end also covers the history without an upgrade. A violation that does not need an upgrade is therefore reported without
- * one.
+ * Returns the positions for the upgrade, starting with the end of the history. Observers run after every step, so a history
+ * with the upgrade at the end also tests the same calls without an upgrade. If a violation does not depend on the upgrade, its
+ * report therefore contains no upgrade step.
  */
 const placesIn = (calls: readonly Step[]): number[] => [calls.length, ...calls.keys()]
 const upgradedAt = (at: number, steps: readonly Step[]): Step[] => steps.toSpliced(at, 0, UPGRADE)
@@ -133,7 +133,7 @@ function* disturbAnywhere(
 
 const begun = ({ future }: CheckSetup): Step[] => (future ? [SIMULATE] : [])
 
-/** Interrupts a call at each of its points in turn, until the call finishes without reaching the point. */
+/** Interrupts a call at each of its interruption points in turn, and stops when the call finishes without reaching the chosen point. */
 function* atEachPoint(steps: (heldAt: number) => Step[]): Weaving {
   for (let heldAt = 0; heldAt < MAX_POINTS; heldAt++) if (!(yield steps(heldAt))) return
 }
@@ -199,7 +199,7 @@ const TWICE_UP_TO = 1
 
 /** Runs the histories of one pass, either exhaustively or by sampling, and adds their calls to the coverage. */
 class Trial {
-  /** Whether the last call of `all` ran out of budget before it had tried every history. */
+  /** Whether the most recent call to `all` ran out of budget before it had tried every history. */
   wasCut = false
   readonly #setup: CheckSetup
   readonly #alike: number | undefined

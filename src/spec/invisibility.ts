@@ -56,9 +56,12 @@ export interface InvisibilityReport {
   gaps: string[]
 }
 
-/** The maximum number of findings. One would be enough to fail, but authors who declare their changes want to see several at once. */
+/**
+ * The maximum number of findings. A single finding is enough to fail the check, but authors who are declaring their changes
+ * want to see several at once.
+ */
 const MAX_FINDINGS = 6
-/** The maximum number of differences per method to shrink and diagnose, which takes much longer than finding them. */
+/** The maximum number of differences per method to shrink and diagnose. Diagnosing a difference takes much longer than finding it. */
 const MAX_EXAMINED = 3
 /**
  * The fraction of histories that use only ordinary arguments. These histories run first, so that a fault is reported with
@@ -101,8 +104,8 @@ interface Tally {
 const isDifferent = ({ severity }: Finding): boolean => severity === 'different'
 
 /**
- * The search through random histories. It continues after a finding unless the upgrade is proven broken, and it does not report
- * the same method's difference twice.
+ * The search through random histories. It continues after a finding unless the upgrade has been proven broken, and it does not
+ * report a difference in the same method twice.
  */
 class Search {
   readonly findings: Finding[] = []

@@ -151,7 +151,7 @@ interface PreparedCall {
   names: Names
 }
 
-/** The upper limit for the product of two numbers: the number of worlds, and the number of mutators in a history. */
+/** The upper limit on the number of worlds multiplied by the number of mutators in a history. */
 const MAX_UNCERTAINTY = 300
 
 /**
@@ -167,7 +167,7 @@ function mostWorldsOf(spec: Specification, steps: readonly Step[]): number {
 /** How far a node has progressed through the upgrade. */
 interface NodeProgress {
   phase: Phase
-  /** Whether the node serves the new version, because its future simulation object has started or it has upgraded. */
+  /** Whether the node serves the new version, either because its future simulation object has started or because the node has upgraded. */
   isSimulated: boolean
 }
 
@@ -221,7 +221,7 @@ class Run {
   async #traced(step: Step, trace: NonNullable<JudgeOptions['trace']>): Promise<Violation | undefined> {
     const before = this.lines.length
     const violation = await this.#apply(step)
-    // If the step started a future simulation object first, that start has already been traced separately.
+    // If this step first had to start a future simulation object, the start has already been traced separately.
     if (this.lines.length > before && this.lines.at(-1)!.step === step)
       trace(this.lines.at(-1)!, violation?.expected ?? '', this.#worlds[0]!.pair)
     return violation
@@ -486,5 +486,5 @@ class Run {
   }
 }
 
-/** The errors which mean that the node does not serve a call. */
+/** The errors that indicate that the node does not serve a call. */
 const NOT_SERVED: ReadonlySet<string> = new Set(['Disallowed', 'NoSuchMethod', 'Unavailable', 'Retired'])

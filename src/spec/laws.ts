@@ -64,7 +64,7 @@ export interface Breach extends Fault {
 /** Returns a key that is the same for all occurrences of one fault, whatever the state and the arguments. */
 export const faultKey = ({ kind, method }: Fault): string => `${kind} ${method}`
 
-/** The maximum number of state pairs to check. Specifications with small domains have fewer. */
+/** The maximum number of state pairs to check. Specifications with small domains stay below this limit. */
 const MAX_PAIRS = 2_000
 /** The fraction of the budget that is spent on finding the reachable pairs. */
 const REACH_SHARE = 0.25
@@ -133,7 +133,7 @@ export interface Examined {
   notes: string[]
 }
 
-/** Returns the first breach of each kind by each method. Breaches that merely follow from a broken invariant are omitted. */
+/** Returns the first breach of each kind for each method. Breaches that merely follow from a broken invariant are omitted. */
 export const findBreaches = (spec: Specification): Breach[] => examine(spec).breaches
 
 export function examine(spec: Specification, work = new Work(), sight: Simulated = BOTH): Examined {
@@ -184,7 +184,10 @@ interface Examiner {
   open: Map<string, string | null>
 }
 
-/** Memoizes a function by its second argument, a pair or an edge of the graph. Use it only for results that do not depend on refusals. */
+/**
+ * Memoizes a function by its second argument, which is a pair or an edge in the graph. Use it only for results that do not
+ * depend on refusals.
+ */
 function memoize<Of, Key extends object, Found>(work: (of: Of, key: Key) => Found) {
   const known = new WeakMap<Key, Found>()
   return (of: Of, key: Key): Found => getOrInsert(known, key, () => work(of, key))
@@ -236,7 +239,10 @@ const mappingFaults = memoize(({ spec, work }: Examiner, { pair }: NumberedPair)
   return faults
 })
 
-/** Maps the pair's old state. Returns the result as a string if callers could tell it from the pair's new state. */
+/**
+ * Applies the mapping to the pair's old state. If callers could distinguish the result from the pair's new state, returns the
+ * result as a string.
+ */
 function findOtherMapping(spec: Specification, pair: Pair, work: Work): string | undefined {
   const mapped = mappedBy(spec, pair.old)
   // If the mapping fails for this state, the failure is reported when the state itself is examined.
@@ -320,5 +326,5 @@ const shadowFaults = memoize((examiner: Examiner, { given, from, to }: Move): Fa
   return faults
 })
 
-/** Whether a state has an undetermined part. Such a state does not have to be reachable through calls of the type that it belongs to. */
+/** Whether a state has an undetermined part. Such a state does not have to be reachable through its own type's calls. */
 const isUndetermined = (key: string): boolean => key.includes(String(undetermined))

@@ -31,7 +31,7 @@ export interface NodeFiles {
   directory(upgrades: number, space: string): string
   /** Copies a space's files from an earlier upgrade. @param from the upgrade to copy from @default the previous upgrade */
   carry(upgrades: number, space: string, from?: number): void
-  /** Whether a space contains any files. @default it contains none */
+  /** Whether a space contains any files. @default no space contains files */
   has?(upgrades: number, space: string): boolean
 }
 
@@ -191,8 +191,8 @@ export class MemoryNode implements Subject {
   }
 
   /**
-   * Stops the object gracefully, applies this many upgrades, and starts it again. All but the last of those versions are
-   * skipped (SPEC R5).
+   * Stops the object gracefully, applies the given number of upgrades, and starts the object again. The intermediate versions
+   * are skipped (SPEC R5).
    */
   advance(upgrades: number): Promise<void> {
     return this.#replaceStore(upgrades, async () => (upgrades > 0 ? await this.#transformed(upgrades) : this.#store))
@@ -340,8 +340,8 @@ export class MemoryNode implements Subject {
   }
 
   /**
-   * Returns the links: the current object, the past simulation objects back to the first version that has none, and the future
-   * simulation objects that have been started.
+   * Returns the links of the chain. These are the current object, the future simulation objects that have been started, and the
+   * past simulation objects. The past links stop at the first older version that has no simulation object.
    */
   #links(): LinkInit[] {
     const [first, last] = [this.#codes[0]!, this.#codes[this.#upgrades - 1]]

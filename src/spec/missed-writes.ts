@@ -1,6 +1,6 @@
 /**
- * Finds data that the new version stores for writes by new callers, but not for writes by old callers (SPEC Q41). Typical
- * causes are a new index, or a changed entry without a form.
+ * Finds data that the new version stores when new callers write, but not when old callers write (SPEC Q41). Typical causes are
+ * a new index, or a changed entry that has no form.
  *
  * Such a fault does not depend on when the peer upgrades, so comparing two peers cannot reveal it. Instead, the same calls are
  * made once through the old version and once through the new version. Only the shapes of the results are compared, because

@@ -23,9 +23,9 @@ export type Side = 'old' | 'new'
 /** Whether the node has upgraded yet. */
 export type Phase = 'before' | 'after'
 
-/** Returns the version that the current object has in a phase. */
+/** Returns the side (old or new) that the current object serves in a phase. */
 export const currentSide = (phase: Phase): Side => (phase === 'before' ? 'old' : 'new')
-/** Returns the version that a simulation object serves in a phase. */
+/** Returns the side (old or new) that the simulation object serves in a phase. */
 export const simulatedSide = (phase: Phase): Side => (phase === 'before' ? 'new' : 'old')
 
 export interface Pair {
@@ -102,7 +102,7 @@ function detectMutation(
   try {
     again(...copies)
   } catch (other) {
-    // After modifying the copies, the function may still throw for an unrelated reason.
+    // On the mutable copies, the function may still throw for an unrelated reason.
     if (other instanceof Refusal) return other
   }
   if (copies.every((copy, at) => keyOf(copy) === keyOf(given[at]))) return undefined
@@ -196,8 +196,8 @@ export function expectations(spec: Specification, pair: Pair, phase: Phase, call
 }
 
 /**
- * Returns the call as the current object executes it. For a method in `corrects`, that means using the current object's
- * version, whichever version was called.
+ * Returns the call as the current object executes it. A method in `corrects` is executed at the current object's version,
+ * regardless of which version was called.
  */
 export function inForce(spec: Specification, phase: Phase, call: Call): Call {
   const side = currentSide(phase)
@@ -330,8 +330,8 @@ const smallCallsOf = (type: TypeModel<any>, side: Side, kind: 'observer' | 'muta
  */
 export const MAX_COMBINATIONS = 64
 /**
- * The step for sampling combinations. The step is a large prime and a domain has at most eight values, so the step is coprime
- * to the number of combinations.
+ * The stride for sampling combinations. It is a large prime, and a domain has at most eight values, so the stride is always
+ * coprime to the number of combinations.
  */
 const STRIDE = 10_007
 

@@ -56,7 +56,7 @@ const SET_STEP = 0.005
 
 /**
  * A search node. It holds the actual pair of states, and all pairs that the simulation object considers possible. Pairs are
- * given by their numbers.
+ * identified by their index in the graph.
  */
 interface Node {
   pair: number
@@ -94,7 +94,10 @@ class Explorer {
     this.#unseen = others.filter((call) => intercepts?.includes(call.method) !== true)
   }
 
-  /** Explores from initial pairs that the simulation object knows exactly. @returns the pairs in which the node can upgrade */
+  /**
+   * Explores from initial pairs in which the simulation object knows both states exactly.
+   * @returns the pairs in which the node can upgrade
+   */
   explore(from: Iterable<number>): ReadonlySet<number> {
     const seen = new Set<string>()
     const pairs = new Set<number>()
@@ -160,7 +163,8 @@ class Explorer {
 
   /** Returns the given pairs, plus all pairs that are reachable from them through calls that the simulation object does not see. */
   #closed(from: Iterable<number>): ReadonlySet<number> {
-    // Usually the set reachable from one pair already contains the others, so it can be shared instead of copied.
+    // The set that is reachable from one pair usually contains all the other pairs already, so that set can be shared instead
+    // of copied.
     let shared: ReadonlySet<number> = NOTHING
     let own: Set<number> | undefined
     for (const pair of from) {

@@ -89,7 +89,7 @@ const NOTHING: ReadonlySet<string> = new Set()
 
 /**
  * Matches the placeholders in an expected result with those in an actual result.
- * @param repeating the code's names that may match several of the model's names
+ * @param repeating the names of the code's values that may match more than one of the model's placeholders
  * @returns the mapping, extended by any new matches, or null if the results cannot be equal
  */
 export function matchNames(

@@ -61,7 +61,10 @@ export type Obstacle =
 export type Response =
   /** `route` identifies the code that handled the call. */
   | { readonly kind: 'value'; readonly value: Value; readonly route: string }
-  /** `label` is what callers use to distinguish errors. It consists of the error's name and any name at the start of its message. */
+  /**
+   * `label` is what callers use to distinguish errors. It consists of the error's name and, if the message starts with a name,
+   * that name too.
+   */
   | { readonly kind: 'error'; readonly label: string; readonly text: string; readonly route: string }
   | { readonly kind: 'none'; readonly obstacle: Obstacle; readonly text: string; readonly mayHaveEffect?: boolean }
 
@@ -86,7 +89,7 @@ export interface PeerOptions {
 }
 
 export interface ChainSetup {
-  /** The versions, from the oldest that may be served up to the new version and its rollback. */
+  /** The versions in ascending order, from the oldest one that may be served to the new version and its rollback. */
   readonly versions: readonly ChainVersion[]
   /** The level of the new version. */
   readonly target: number

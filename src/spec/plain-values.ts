@@ -10,12 +10,15 @@ import { checkedKey, MAX_OBJECTS, MAX_VALUE_BYTES } from '../versions/state-stor
 
 const MAX_BIGINT_BITS = 8192n
 const TWO_TO_64 = 1n << 64n
-/** The codec uses its own UTF-8 encoder for strings below this length, which writes three invalid bytes for a lone surrogate. */
+/** The codec encodes strings below this length with its own UTF-8 encoder. That encoder writes three invalid bytes for a lone surrogate. */
 const SHORT_STRING = 64
 
 /** The number of arrays, objects, dates and long bigints found so far in the value that is being copied. */
 let objects = 0
-/** Whether the value has already been encoded once. Without this flag, a date that encoding rounds would be rounded again. */
+/**
+ * Whether the value has already been encoded once. Encoding can round a date, and this flag prevents the date from being
+ * rounded a second time.
+ */
 let isEncoded = false
 
 /** Copies a value as if it were sent in a call. @throws Refusal Malformed if it is not a plain value */

@@ -44,7 +44,7 @@ const SHARE_OF_UPGRADES = 0.85
 /** The fraction of upgrades whose transform function is interrupted and run again. */
 const SHARE_OF_RERUNS = 0.15
 /**
- * The fraction of paused calls whose process is killed. Of the remaining paused calls, the fraction `SHARE_OF_TWINS` runs
+ * The fraction of paused calls whose process is killed. `SHARE_OF_TWINS` is the fraction of the other paused calls that run
  * concurrently with an identical call.
  */
 const SHARE_OF_KILLS = 0.25
@@ -63,8 +63,8 @@ const MIN_LENGTH = 10
 /** The probability, per step, that the weights of the methods are chosen anew. */
 const CHANGES = 0.05
 /**
- * The sets from which mutator weights are drawn. The weights are either all equal, or they make some mutators much more
- * frequent and may exclude others.
+ * The sets from which mutator weights are drawn. The first set makes all mutators equally likely. The other sets make some
+ * mutators much more frequent, and may exclude some entirely.
  */
 const WEIGHTS: readonly (readonly number[])[] = [[1], [0, 1, 8], [1, 8]]
 

@@ -23,7 +23,7 @@ export interface Domain<T> {
   readonly isOpen?: true
 }
 
-/** The maximum number of small values. With more, there would be too many histories to try exhaustively. */
+/** The maximum number of small values in a domain. More values would produce too many histories to try exhaustively. */
 const MAX_SMALL = 8
 
 function domainOf<T>(small: readonly T[], any: fc.Arbitrary<T>, alike: boolean): Domain<T> {
@@ -252,8 +252,8 @@ export interface SpecificationInit<O, N, OM extends Methods<O>, NM extends Metho
    */
   readonly corrects?: readonly (keyof OM & keyof NM & string)[]
   /**
-   * Allows callers of the new version to notice when a peer started serving them. Calls made before that moment are then
-   * reflected according to `mapping` instead of the shadows.
+   * Allows callers of the new version to notice when a peer started serving them. Calls made before that moment then affect the
+   * new state through `mapping` rather than through the shadows.
    * @default false
    */
   readonly fromNowOn?: boolean
@@ -386,7 +386,7 @@ function checkCorrected({ old, new: next, corrects = [] }: SpecificationInit<any
   }
 }
 
-/** The maximum number of durations. With more, there would be too many histories. */
+/** The maximum number of durations. More durations would produce too many histories. */
 const MAX_DURATIONS = 8
 
 function durationsOf(

@@ -81,7 +81,7 @@ export interface Hooks {
   point?(): Promise<void> | void
   /** Whether synchronous code should be killed at this point. */
   isKilled?(): boolean
-  /** Whether the code's next call to another class gets a response. @default all calls do */
+  /** Whether the code's next call to another class gets a response. @default every call gets a response */
   isAnswered?(): boolean
   /** If true, the code's clock advances only through `elapse`. @default the code sees the real clock */
   isTimed?: boolean

@@ -11,7 +11,7 @@ import { canonical } from './opaque.ts'
 import type { Specification } from './specification.ts'
 import type { Work } from './work.ts'
 
-/** A pair of states with its index in the graph. There is exactly one such object per pair, however the pair was reached. */
+/** A pair of states with its index in the graph. There is exactly one such object per pair, regardless of how the pair was reached. */
 export interface NumberedPair {
   readonly number: number
   readonly pair: Pair

@@ -136,7 +136,10 @@ export function callsOf(step: Step): Call[] {
   return step.do === 'cut' || step.do === 'unanswered' ? [step.first] : []
 }
 
-/** Returns each argument's domain, and the argument's index among that domain's small values, or -1 if it is not one of them. */
+/**
+ * Returns each argument's domain, together with the argument's index among that domain's small values. The index is -1 if the
+ * argument is not a small value.
+ */
 export function argumentPositions(spec: Specification, call: Call): [Domain<any>, number][] {
   const domains = methodOf(spec, call).args as Domain<any>[]
   return domains.map((domain, at) => [domain, domain.small.indexOf(call.args[at])])

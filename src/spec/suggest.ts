@@ -24,14 +24,14 @@ export interface Refusal {
 }
 
 export interface SuggestBounds {
-  /** The maximum number of mutators in the histories that each candidate must pass. */
+  /** Each candidate must pass the histories that have up to this many mutators. */
   mutators: number
   alike?: number
   /** The approximate number of calls to spend on one candidate. @default 20,000 */
   calls?: number
   /**
-   * The maximum number of candidates to try. Most candidates fail immediately, on a history on which an earlier candidate also
-   * failed.
+   * The maximum number of candidates to try. Most candidates fail immediately, on a history that has already ruled out an
+   * earlier candidate.
    * @default 1,000
    */
   tries?: number

@@ -28,7 +28,7 @@ interface PlayOptions {
 type Play = (setup: CheckSetup, steps: readonly Step[], options: PlayOptions) => Promise<Violation | undefined>
 
 /**
- * The methods whose error names differ from the model's even when they run on the class of their own version. The author
+ * The methods whose error names differ from the model's even when each version's own class serves the call. The author
  * evidently did not intend these names to be compared.
  */
 const unnamed = new WeakMap<Specification, Set<string>>()
@@ -69,8 +69,8 @@ const isOtherException = ({ lines, mustThrow }: Violation): boolean =>
   lines.at(-1)!.got === THROWN && mustThrow === true
 
 /**
- * Whether the class of the caller's version throws the error name that the model expects. Returns undefined if this history
- * cannot tell.
+ * Whether the class at the caller's version throws an error with the name that the model expects. Returns undefined if this
+ * history is inconclusive.
  */
 async function keepsName(setup: CheckSetup, found: Violation, play: Play): Promise<boolean | undefined> {
   const alone = toSingleVersion(setup.spec, found)

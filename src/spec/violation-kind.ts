@@ -1,6 +1,6 @@
 /**
- * Classifies a violation (SPEC Q6). In a *type* violation, the callers of one version got results that are impossible for that
- * version's type, whatever other callers did in between. Any other violation is a *sequence* violation.
+ * Classifies a violation (SPEC Q6). In a *type* violation, the callers of one version got results that their version's type
+ * could never produce, no matter what other callers did in between. Any other violation is a *sequence* violation.
  */
 
 import { getOrInsert } from '../caches.ts'

@@ -52,7 +52,7 @@ export function mayCall(
   return object !== undefined && callers.classes?.some((name) => (lineageOf(name) ?? name) === object) === true
 }
 
-/** Lists the allowed callers of a method, for the error message to a rejected caller. */
+/** Lists the allowed callers of a method. The list appears in the error message that a rejected caller receives. */
 export function describeCallers(access: Access, method: string): string {
   const { peers = [], classes = [], operators } = access[method]!
   const named = [...classes.map((name) => `class ${name}`), ...peers.map((peer) => `peer ${peer}`)]

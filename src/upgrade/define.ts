@@ -48,7 +48,7 @@ export interface TransformCommand {
 /** An object that is a program in any language. The program serves HTTP on the socket that is named in its environment. */
 export interface ObjectCommand extends TransformCommand {
   methods?: Record<string, MethodDeclaration['kind'] | MethodDeclaration>
-  /** Maps each class that the program calls to the version of that class that the program was written for. */
+  /** Maps each class that the program calls to the version that the program was written against. */
   calls?: Record<string, number>
   /** A command that exits with 0 if the object is healthy. @default `GET /health` must return a status below 500 */
   health?: string[]
@@ -99,8 +99,9 @@ export interface ReplacingClass {
    */
   undo?: ModulePath | TransformCommand
   /**
-   * For an upgrade that replaces others, the migrations from the other versions that a node may be running. Each key is a
-   * version or a prefix of an upgrade's hash. Null means that the new object opens that version's state unchanged.
+   * The migrations from the other versions that a node may be running. They apply only if this upgrade replaces other upgrades.
+   * Each key is a version or a prefix of an upgrade's hash. Null means that the new object opens that version's state
+   * unchanged.
    */
   ways?: Record<number | string, ModulePath | TransformCommand | null>
   /** The adapter that serves the new version on nodes that have not upgraded yet. @default derived from the form, if the class has one */
@@ -114,7 +115,8 @@ export interface ReplacingClass {
   /** When each peer upgrades. @default a few peers first, and one member of a group at a time (docs/schedules.md) */
   schedule?: Schedule
   /**
-   * When nodes start the future adapter without waiting for a call. The adapter keeps its own state from then on.
+   * The condition under which nodes start the future adapter without waiting for a call. The adapter keeps its own state from
+   * then on.
    * @default at the first call
    */
   simulate?: Condition
@@ -176,7 +178,7 @@ interface Described<Class> {
   /** The upgrade of each class, keyed by the old class's name. A new class is keyed by its own name. */
   classes: Record<string, Class>
   /**
-   * Modules that contain a private key which may be distributed to every peer, such as the test key in
+   * Modules whose private keys are safe to distribute to every peer, such as the test key in
    * './node_modules/ssh2/lib/protocol/constants.js'. `pack` rejects code that contains any other private key.
    * @default none
    */
@@ -226,7 +228,7 @@ export interface UpgradeDefinition {
   /** The rolled-back version that this version reintroduces. */
   readonly again?: number
   readonly classes: readonly ClassDefinition[]
-  /** The modules that contain a private key which may be distributed to every peer. */
+  /** The modules whose private keys are safe to distribute to every peer. */
   readonly sharedKeys?: readonly string[]
   /** The programs, keyed by the path of the module that `pack` generates for each. */
   readonly programs: Readonly<Record<string, Program>>
@@ -333,8 +335,8 @@ function checkKind(name: string, input: ClassInput): void {
 }
 
 function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, repairs: boolean): Schedule {
-  // Servers get no canaries, because a canary is chosen by hash and could be the leader. The first member to upgrade serves the
-  // same purpose, since it has to become ready before the next one starts.
+  // Servers get no canaries, because a canary is chosen by hash and could be the leader. The first member to upgrade acts as a
+  // canary anyway, since it has to become ready before the next member starts.
   const usual = defaultSchedule(repairs || server !== undefined)
   const { when, constraints } = schedule ?? (isNew ? { when: immediately(), constraints: [] } : usual)
   if (server === undefined) return { when, constraints }

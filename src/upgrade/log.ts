@@ -119,7 +119,7 @@ export class UpgradeLog {
     checkReplacement(entry, { get: (hash) => this.#state.entries.get(hash), schemaAt: (hash) => this.#schemaAt(hash) })
   }
 
-  /** Whether this entry would become the head of the undisputed chain. An operator can inject it only if it would. */
+  /** Whether this entry would become the head of the undisputed chain. Operators can inject only such entries. */
   wouldBecomeHead(entry: Entry): boolean {
     const trial = new UpgradeLog(this.fleet)
     for (const one of this.#state.entries.values()) trial.add(one)

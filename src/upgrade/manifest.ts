@@ -35,7 +35,7 @@ export const methodSchema = z.strictObject({
 
 export const interfaceSchema = z.strictObject({
   methods: z.record(nameSchema, methodSchema).refine((m) => Object.keys(m).length <= MAX_METHODS, 'too many methods'),
-  /** Maps each class that the code calls to the version of that class that the code was written for. */
+  /** Maps each class that the code calls to the version that the code was written against. */
   calls: z.record(nameSchema, versionSchema)
 })
 
@@ -45,8 +45,8 @@ const simulationSchema = z.strictObject({
   interface: interfaceSchema,
   intercepts: z.array(nameSchema).max(MAX_METHODS),
   /**
-   * Whether the adapter translates calls that are made further down the chain into calls of the adapter's version, so that an
-   * adapter above it can intercept them.
+   * Whether the adapter can express calls made further down the chain as calls in its own version, so that an adapter above it
+   * can intercept them.
    */
   effects: z.boolean().optional()
 })
@@ -65,7 +65,10 @@ const classUpgradeSchema = z.strictObject({
   needs: needsSchema.optional(),
   /** The allowed callers of each method. Methods that are not listed are open to all callers. */
   access: accessSchema.optional(),
-  /** When nodes start the future adapter without waiting for a call. If it is absent, they start it at the first call. */
+  /**
+   * The condition under which nodes start the future adapter without waiting for a call. If it is absent, they start the
+   * adapter at the first call.
+   */
   simulate: readConditionSchema.optional(),
   /** The migrations from the other versions that a node may be running. Each version is identified by the hash of its entry. */
   ways: z

@@ -20,7 +20,10 @@ export const needsSchema = z.strictObject({
 
 export type Needs = z.infer<typeof needsSchema>
 
-/** The value with which an operator allows network access. Files are allowed by a path, which covers everything below it. */
+/**
+ * The value that an operator specifies to allow network access. To allow files, the operator specifies a path, which covers
+ * everything below it.
+ */
 export const NETWORK = 'network'
 /** Like `NETWORK`, but excludes the host's loopback interface, where peer gateways and other local services listen. */
 export const OUTSIDE_NETWORK = 'outside-network'

@@ -1,7 +1,7 @@
 /**
  * Builds the piece table of a bundle (SPEC U3, U11). The table holds the SHA-256 of each piece, so that pieces can be verified
- * individually. Piece boundaries are content-defined, so two versions share most pieces of their common content even if its
- * offset changes.
+ * individually. Piece boundaries are content-defined, so content that two versions have in common mostly yields the same
+ * pieces, even if it has moved within the bundle.
  */
 import { createHash } from 'node:crypto'
 import { Refusal } from '../errors.ts'

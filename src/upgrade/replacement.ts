@@ -69,8 +69,8 @@ function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ance
 }
 
 /**
- * Returns the versions that a node may be running before this entry. These are the newest version that was not replaced and all
- * later versions.
+ * Returns the versions that a node may be running before it applies this entry. These are the newest version that has not been
+ * replaced, plus all later versions.
  */
 function possibleVersions(before: Schema, lineage: string, replaces: ReadonlySet<string>): LineageVersion[] {
   const versions = before.versions(lineage)

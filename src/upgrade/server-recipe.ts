@@ -31,7 +31,7 @@ export interface ServerRecipe {
   alive?: ServerCommand
   /**
    * Exits with 0 if the member has caught up with its cluster. A member that is not ready counts as down, but is never
-   * restarted because of it.
+   * restarted for that reason.
    */
   ready: ServerCommand
   /** Exits with 0 if this member is the leader, and with 1 if it is not. The leader upgrades last. */
@@ -41,7 +41,8 @@ export interface ServerRecipe {
   /** An idempotent step that cannot be undone. It runs on every member after `upstart finish`, once all members are ready. */
   finish?: ServerCommand
   /**
-   * The grace period after a start. During it, a failing `alive` is ignored and a failing `ready` is not reported as a fault.
+   * The grace period after the server starts. During this period, a failing `alive` is ignored and a failing `ready` is not
+   * reported as a fault.
    * @default within 5m
    */
   start?: { within?: string }

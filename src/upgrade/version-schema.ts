@@ -112,7 +112,7 @@ export class Schema {
   }
 
   /**
-   * Returns the next version of a lineage, even if it has been replaced. That version's upgrade contains the past simulation
+   * Returns the next version of a lineage, even if that version has been replaced. Its upgrade contains the past simulation
    * object for `version`.
    */
   next(lineage: string, version: number): LineageVersion | undefined {

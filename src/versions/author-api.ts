@@ -38,7 +38,7 @@ export interface MetricDeclaration {
 
 /**
  * The counters of a class. They start at zero when the peer starts. A class can have up to 1,000 series per peer, and any
- * further series are counted under the label value `other`. Peers of earlier releases ignore the counts.
+ * further series are counted under the label value `other`. Peers that run earlier releases ignore the counts.
  */
 export interface ClassMetrics {
   /** Increments a counter. @param name a name declared in `static metrics` @param by the increment @default 1 */
@@ -71,8 +71,8 @@ export interface GroupTarget {
   key?: string
   /**
    * The number of one of the group's rosters. The call goes only to the member that `key` maps to in that roster, and fails
-   * with `Unavailable` if that member is down. A newer roster does not move any data, so move the data first and then change
-   * this number.
+   * with `Unavailable` if that member is down. Switching to a newer roster does not move any data, so move the data first and
+   * then change this number.
    */
   roster?: number
 }
@@ -191,7 +191,7 @@ export interface HostedObject {
  */
 export type StateWrite = { put: [key: string, value: Value] } | { delete: string }
 
-/** A call of a mutator in the adapter's own version. */
+/** A mutator call, expressed in the adapter's own version. */
 export type Effect = [method: string, ...args: Value[]]
 
 export interface HostedSimulation extends HostedObject {
@@ -214,8 +214,8 @@ export interface LinkState {
 }
 
 /**
- * A replaced version that this node skips. It holds the state of that version's future adapter, and the state to fill for that
- * version's past adapter.
+ * A replaced version that this node skips. It holds the state of that version's future adapter, and the state that the
+ * migration should fill in for its past adapter.
  */
 export interface SkippedVersion {
   readonly version: number
@@ -234,7 +234,10 @@ export interface TransformContext {
   /** The state of the future adapter, or null unless it was started on this node and keeps state. */
   readonly future: LinkState | null
   readonly new: LinkState
-  /** The state to fill for the past adapter. It should hold any data from the old state that the new state cannot represent. */
+  /**
+   * The past adapter's state, which the migration fills in. It should hold any data from the old state that the new state
+   * cannot represent.
+   */
   readonly past: LinkState
   /** The versions between `from` and `to`, in ascending order. It is empty unless `to` replaces other versions. */
   readonly skipped: readonly SkippedVersion[]

@@ -20,7 +20,7 @@ export interface DelegateCall {
 }
 
 export interface CallerSideCall {
-  /** The number that identifies this call to the host. The host is responsible for sending the delegate call. */
+  /** The number by which the host identifies this call. The host is responsible for sending the delegate call. */
   run: number
   method: string
   args: Value[]

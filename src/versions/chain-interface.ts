@@ -56,8 +56,8 @@ export interface ChainCall {
   callId: string
   held: boolean
   /**
-   * The version that the caller is simulating with this call. The call is rejected if the chain now serves a version that is
-   * closer to the simulated version than the called version is.
+   * The version that the caller is simulating with this call. The call is rejected if the chain now serves a version that would
+   * be a closer delegate for the simulated version.
    */
   simulates?: number
   /** Whether the call continues an operation that started before the object began draining. Such calls are accepted during the drain. */

@@ -412,7 +412,7 @@ export class Chain {
     { ticket, simulates }: Pick<ChainCall, 'ticket' | 'simulates'> = {}
   ): Promise<Value> | Value {
     const link = called.serving
-    // The serving link may have more methods than the called version, so check against the called version too.
+    // The serving link may have more methods than the called version, so check that the called version declares the method too.
     if (link !== called) called.declared(method)
     const { kind, concurrent } = link.declared(method)
     if (!concurrent && caller.held) {
@@ -428,15 +428,16 @@ export class Chain {
         if (ticket.cancelled) throw notExecuted('Cancelled', 'the caller cancelled the call before it was executed')
         ticket.begin?.()
       }
-      // Check the deadline here, because a busy process reads the call late, and reads the call's cancellation even later.
+      // Check the deadline here, because a busy process may read a call after it has timed out, and reads its cancellation even
+      // later.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
         throw notExecuted('DeadlineExceeded', 'the call timed out before it was executed')
       const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
       checked()
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)
-      // An observer that ran without the lock is checked again, because the chain may have changed meanwhile. Rejecting the
-      // call now is harmless.
+      // If an observer ran without the lock, check it again, because the chain may have changed in the meantime. An observer
+      // changes nothing, so the call can still be rejected safely.
       if (hold !== null || kind !== 'observer' || !(answer instanceof Promise)) return answer
       return answer.then((value) => {
         checked()

@@ -107,8 +107,8 @@ export const fixForInexact = ({ what }: InexactPart): string =>
   FIXES.get(what) ?? 'use plain objects, arrays, strings, numbers, bigints, dates and bytes'
 
 /**
- * Thrown for a value that would be altered when stored or sent. Its error name is the name that the peer uses when it rejects
- * other invalid values in the same operation.
+ * Thrown for a value that would be altered when stored or sent. The error has the same name as the peer's errors for other
+ * invalid values in the same operation.
  */
 export class InexactValue extends TypeError {
   constructor(name: 'Malformed' | 'ApplicationError', subject: string, found: InexactPart) {

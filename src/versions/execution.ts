@@ -9,8 +9,8 @@ import { CallContext, type Operation, runInContext } from './nested-calls.ts'
 import type { ChainStore } from './state-store.ts'
 
 /**
- * An interception blocks the object, so it is limited to 10 s. The time is counted in one-second ticks, so that a suspension of
- * the whole process uses up only one tick.
+ * An interception blocks the object, so it is limited to 10 s. The time is counted in one-second ticks, so that only one tick
+ * is lost if the whole process is suspended.
  */
 const INTERCEPTION_TICKS = 10
 const TICK_MS = 1000
@@ -178,7 +178,7 @@ interface Offer {
   method: string
   args: Value[]
   /**
-   * True for a direct call to a simulation object, which an interceptor may reject. Interceptors cannot reject effects or calls
+   * True for a direct call to a simulation object. An interceptor may reject such a call, but it cannot reject effects or calls
    * to the current object.
    */
   isCall: boolean

@@ -4,9 +4,9 @@
 const MAX_KEY_TEXT = 80
 
 /**
- * Prepends the key to the error's message, so that the key is kept if the message is truncated. The error keeps its name and
+ * Prepends the key to the error's message, so that the key survives if the message is truncated. The error keeps its name and
  * stack trace. An error that already has an `entry` field is returned unchanged, because the bundle's code may have added the
- * key before the host does.
+ * key already.
  */
 export function namingEntry(thrown: unknown, key: string, what: string): Error {
   if (thrown instanceof Error && 'entry' in thrown) return thrown

@@ -66,7 +66,10 @@ export class GroupCommit {
     lock.unseal()
   }
 
-  /** Flushes and commits the open transaction. The lock must be sealed, or else closed with all running calls rolled back. */
+  /**
+   * Flushes and commits the open transaction. Either the lock must be sealed, or it must be closed and all running calls must
+   * have been rolled back.
+   */
   async finish(): Promise<void> {
     const group = this.#open
     if (group === null) return

@@ -126,7 +126,7 @@ export class Link {
   }
 
   /**
-   * Whether this link can translate calls into its own version when they are made closer to the current object. The
+   * Whether this link can take calls that were made closer to the current object and translate them into its own version. The
    * interceptors that are stacked on this link need these translations.
    */
   get emits(): boolean {

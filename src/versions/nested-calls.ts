@@ -32,7 +32,7 @@ export interface Operation {
   cut: boolean
 }
 
-/** The link that owns the running code. A link uses an identity comparison to check whether it is the owner. */
+/** The link that owns the running code. To find out whether it is the owner, a link compares this object with itself by identity. */
 interface CodeOwner {
   readonly title: string
 }

@@ -28,7 +28,7 @@ export interface CallingPeer {
   route(className: string, version: number): Route
   /** Like `route`, but waits if the object is currently changing versions. */
   settledRoute(className: string, version: number, waitMs: number, signal: AbortSignal): Promise<SettledRoute>
-  /** Counts an HTTP request whose route was a refusal. */
+  /** Counts an HTTP request that was refused instead of being routed. */
   countRefusal(className: string, version: number, refusal: CallError): void
 }
 
@@ -48,7 +48,7 @@ export function addCalls(
   route(app, 'POST', `/call/${className}/:method(^\\w+$)`, async ({ raw, headers, params }, reply) => {
     const { method } = params as { method: string }
     const signal = disconnectSignal(reply.raw)
-    // If a chunked body has no declared length, assume the maximum.
+    // A chunked body has no declared length, so assume the maximum.
     const { 'content-length': length = headers['transfer-encoding'] === undefined ? 0 : MAX_BODY_BYTES } = headers
     const body = await readBody(raw, budget.reserve(reply.raw, Math.min(Number(length), MAX_BODY_BYTES)))
     const answer = await performCall({ class: className, version, method }, call, { headers, body, signal }, CBOR)

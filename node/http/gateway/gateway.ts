@@ -24,7 +24,7 @@ export type Addresses = Readonly<Record<Flag, readonly string[]>>
 export interface Gateway {
   /** Returns the listeners that are waiting for their port, each with the reason. */
   closed(): { flag: Flag; text: string; refusal: Refusal }[]
-  /** Returns the listeners that have a client now, or have had one since this method was last called. */
+  /** Returns the listeners that have a connected client, or have had one since this method was last called. */
   visited(): Listed[]
   /** Opens and closes listeners to match the given addresses. */
   update(addresses: Addresses): Promise<void>

@@ -32,8 +32,8 @@ export interface Service {
   /** True if the service never closes an idle keep-alive connection. */
   readonly leavesOpen?: boolean
   /**
-   * Registers a request, so that a drain waits for the request before it stops the process.
-   * @returns the watch that counts the request, or undefined if the request is not counted
+   * Registers a request, so that a drain waits for it to finish before stopping the process.
+   * @returns the `RequestWatch` that counts the request, or undefined if the request is not counted
    */
   begin(request: PassedRequest, now: number): RequestWatch | undefined
   end(request: PassedRequest): void
@@ -50,7 +50,7 @@ export interface PassedRequest {
 /** Describes how a request currently reaches its object. */
 export type Route =
   | { by: 'connection'; service: Service }
-  /** Through calls to the `http` method. `peer` is the only peer that may respond, or null if any peer may. */
+  /** The request is sent as calls to the `http` method. `peer` is the only peer that may respond, or null if any peer may. */
   | { by: 'calls'; peer: string | null }
   /** The object is changing versions or restarting. If that takes longer than `maxMs`, the client gets `refusal`. */
   | { by: 'waiting'; maxMs: number; refusal: CallError }
@@ -112,8 +112,8 @@ interface Exchange {
   /** Null until the response head has arrived. */
   response: ResponseHead | null
   /**
-   * Whether the response is chunked but the client speaks HTTP/1.0. The client then gets the plain data, ended by closing the
-   * connection.
+   * Whether the response is chunked but the client speaks HTTP/1.0. The client then receives the data without chunk framing,
+   * and closing the connection marks the end of the body.
    */
   isUnchunked: boolean
   /** Whether the client connection is closed after the response. */
@@ -138,7 +138,7 @@ const EMPTY = Buffer.alloc(0)
 /** The maximum number of pipelined bytes to read before the current request has been completed. */
 const MAX_UNREAD_BYTES = MAX_HEAD_BYTES
 const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
-/** An idle upstream connection is reused only within this time. The time is shorter than common keep-alive timeouts. */
+/** An upstream connection is reused only if it has been idle for less than this time, which is shorter than common keep-alive timeouts. */
 const REUSE_MS = 1_000
 /** Timeouts for a request head, for further input from a refused client, and for an idle client. */
 const [HEAD_MS, REFUSED_MS, IDLE_MS] = [10_000, 10_000, 300_000]
@@ -161,7 +161,10 @@ export class ProxyConnection implements PassedRequest {
   #hasEnded = false
   #isServiceFull = false
   #isPaused = false
-  /** Measures how long the client has been stalling, either since it started a request head or within a request. */
+  /**
+   * Measures how long the client has been stalling. For a request head, the time runs from its first byte. After that, each
+   * pause is measured separately.
+   */
   #pauses = new ClientPauses(performance.now())
 
   constructor(client: Socket, listener: ProxyListener) {
@@ -285,8 +288,8 @@ export class ProxyConnection implements PassedRequest {
   readonly #onEnd = (): void => {
     this.#hasEnded = true
     if (this.#state.is === 'passing') {
-      // A client that merely half-closes its connection does so right after sending its request. A later close therefore means
-      // that the client has stopped waiting.
+      // A client that merely half-closes its connection does so right after sending its request. If the close comes later, the
+      // client has given up waiting.
       this.#noteAbandoned(this.#state)
       this.#passEnd(this.#state)
     } else if (!this.isBusy) this.#client.end()
@@ -411,8 +414,8 @@ export class ProxyConnection implements PassedRequest {
     this.#pauses = new ClientPauses(now)
     const kept = this.#kept
     const isRepeatable = head.body.isOver && SAFE_METHODS.has(head.method)
-    // A service may close an idle connection at any time. It would then be unknown whether the service had read the new
-    // request.
+    // A service may close an idle connection at any time. If that happened just as we reused the connection, we could not tell
+    // whether the service had read the new request.
     const isReusable = isRepeatable || service.leavesOpen === true
     if (kept !== null && kept.service === service && isReusable && now - kept.usedAt < REUSE_MS) {
       exchange.isRepeatable = isRepeatable
@@ -611,7 +614,7 @@ export class ProxyConnection implements PassedRequest {
     const exchange = this.#exchange
     if (exchange === null || exchange.socket !== socket) return void socket.destroy()
     const { phase, response, isRepeatable } = exchange
-    // Most services drop a request when its client has closed the connection.
+    // Most services drop a request once its client has closed the connection, so that case is not counted against the service.
     const counted = this.#hasEnded ? CLIENT_LEFT : undefined
     if (phase === 'tunnel') {
       this.#client.end()
@@ -654,7 +657,10 @@ export class ProxyConnection implements PassedRequest {
     this.#applyBackpressure()
   }
 
-  /** Aborts a request before its response is complete. @param counted the error to count instead, if the service is not at fault */
+  /**
+   * Aborts a request before its response is complete.
+   * @param counted the error to count in place of `error`, if the service is not at fault
+   */
   #fail(exchange: Exchange, error: CallError | FramingError, counted?: CallError): void {
     const isCall = error instanceof CallError
     this.#end(exchange, counted ?? (isCall ? error : CLIENT_LEFT))

@@ -31,7 +31,10 @@ export interface ProxyServerInit {
 
 /** The minimum time that the service gets to start its response. */
 const MIN_CALL_MS = 300_000
-/** How long a cancellation is retried. It is short, because the object drops abandoned requests anyway and retries delay shutdown. */
+/**
+ * How long to keep retrying a cancellation. The time is short, because the object drops abandoned requests anyway and retries
+ * delay shutdown.
+ */
 const CANCEL_MS = 5_000
 
 export class CalledService implements Service {
@@ -51,7 +54,10 @@ export class CalledService implements Service {
     return near
   }
 
-  /** The peer that hosts the object counts the request, and waits for the request to finish before it stops the object. */
+  /**
+   * There is nothing to register here. The peer that hosts the object counts the request, and waits for it to finish before
+   * stopping the object.
+   */
   begin(): undefined {}
   end(): void {}
 
@@ -80,8 +86,8 @@ export class CalledService implements Service {
   /** Returns the function that makes the calls of one request. */
   #newCaller(signal: AbortSignal): Caller {
     const { pinned, waitMs } = this.#init
-    // The client may disconnect before the response has named its peer. The cancellation then goes to the peer that the router
-    // tried last, because no other peer can be running the request.
+    // The client may disconnect before a response has revealed which peer is running the request. The cancellation then goes to
+    // the peer that the router tried last, because no other peer can be running the request.
     let chosen = this.#home
     const onAttempt = (peer: string): void => {
       chosen = peer
@@ -95,7 +101,7 @@ export class CalledService implements Service {
         args: [step as unknown as Value],
         to: peer === null ? 'any' : { peer },
         onAttempt,
-        // The cancellation must reach the object after the client has disconnected.
+        // A cancellation is sent after the client has disconnected, so the disconnect must not abort it.
         ...(step.step === 'cancel' ? { timeoutMs: CANCEL_MS } : { timeoutMs: Math.max(waitMs, MIN_CALL_MS), signal })
       })
     }

@@ -22,7 +22,10 @@ import type { Tap } from './passthrough.ts'
 
 /** Size limits for the file, for a request body, and for a response that is searched for tokens. */
 const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_RESPONSE_BYTES] = [64 * 1024 * 1024, 1024 * 1024, 64 * 1024]
-/** The maximum backlog of unwritten bytes. While a slow disk causes a larger backlog, requests are not recorded. */
+/**
+ * The maximum backlog of unwritten bytes. If a slow disk lets the backlog exceed this limit, requests are not recorded until it
+ * shrinks.
+ */
 const MAX_WAITING_BYTES = 8 * 1024 * 1024
 /** The memory limit for the bodies of all running requests and responses. Requests that do not fit are not recorded. */
 const MAX_RUNNING_BYTES = 32 * 1024 * 1024
@@ -159,7 +162,7 @@ export class RequestRecorder {
   }
 
   #give(value: string, source: CredentialSource): void {
-    // The newest response wins, and is evicted last.
+    // If several responses contain the same value, keep the newest. It also becomes the last to be evicted.
     setAsNewest(this.#given, value, source, MAX_GIVEN)
   }
 }

@@ -26,9 +26,9 @@ export interface Places {
   spots: Spot[]
   /** The radius of each spot, in pixels. */
   radius: number
-  /** The room for the name below each spot, in pixels; 0 if the spots are too close for names. */
+  /** The width available for the name below each spot, in pixels. It is 0 if the spots are too close together to show names. */
   nameWidth: number
-  /** Whether the fields are large enough for the names of the groups. */
+  /** Whether the fields are large enough to show the group names. */
   hasTitles: boolean
 }
 
@@ -86,7 +86,7 @@ export function layOutMap(members: readonly Member[], width: number, height: num
   }
 }
 
-/** The largest cell size at which `count` cells fit. */
+/** Returns the largest cell size at which `count` cells fit into the given area. */
 function cellOf(count: number, { width, height }: Room): number {
   let widest = 0
   for (let columns = 1; columns <= count; columns++)

@@ -1,4 +1,7 @@
-/** Derives the dashboard's peer rows from the status: what each object on each peer is doing, why it is waiting, and what to do. */
+/**
+ * Derives the dashboard's peer rows from the status. Each row shows what an object on a peer is doing, why it is waiting, and
+ * what the operator can do.
+ */
 import { formatCount } from '../../../src/format.ts'
 import { findCase } from '../../operator/fleet-health.ts'
 import { isGone } from '../../operator/peer-status.ts'
@@ -7,7 +10,7 @@ import type { PeerStatus, Status } from '../../operator/status.ts'
 
 export type Standing = 'trouble' | 'moving' | 'waiting' | 'through' | 'left'
 
-/** One object of one peer. */
+/** The row for one object on one peer. */
 export interface Row {
   key: string
   peer: PeerStatus

@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream'
 import { eachLine } from '../../host-protocol/log-throttle.ts'
 
 const MAX_LINES = 3
-/** A failure reason in a peer's record is limited to 300 characters, and some of those are needed to say what exited. */
+/** A failure reason in a peer's record is limited to 300 characters, and some of those are needed to name the process that exited. */
 const MAX_LENGTH = 220
 
 export class OutputTail {

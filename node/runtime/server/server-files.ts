@@ -29,7 +29,7 @@ export interface StagedFiles {
   removed: string[]
 }
 
-/** An installation plan, together with the status that the affected files had when it was made. */
+/** An installation plan, together with the status of the affected files at the time of planning. */
 interface Staged {
   unpacked: string
   plan: Installation
@@ -118,7 +118,8 @@ export class ServerFiles {
 
   /**
    * Removes the unpacked archives, apart from those whose hashes are in `except`.
-   * @param includesPrograms whether to also remove the files unpacked by an ordinary program, which needs them while it runs
+   * @param includesPrograms whether to also remove the files that an ordinary program has unpacked. That program needs them for
+   * as long as it runs.
    */
   async #removeStaged(except: readonly string[], includesPrograms = false): Promise<void> {
     const parent = `${this.#directory}${PACKAGES}`

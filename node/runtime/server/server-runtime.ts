@@ -26,7 +26,7 @@ import { makeView, ServerFiles, type StagedFiles } from './server-files.ts'
 /** The static `server` field of the module that `pack` generates. */
 export interface PackedServer {
   recipe: ServerProgram & { packed?: PackedFiles }
-  /** The directory that the path of the archive is relative to. */
+  /** The base directory for the archive's relative path. */
   bundle: string
 }
 
