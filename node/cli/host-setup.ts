@@ -159,7 +159,7 @@ export class HostSetup {
     this.steps.say(`  ${release}`)
     if (isUnconfined)
       this.notes.push(
-        `bubblewrap could not be installed on ${host.name}, so that peer runs the code of upgrades without a sandbox; install bubblewrap there, and restart the peer`
+        `bubblewrap could not be installed on ${host.name}, so that peer runs upgrade code without a sandbox; install bubblewrap there, and restart the peer`
       )
     return true
   }

@@ -120,7 +120,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   const sandbox = await probedSandbox
   // A sandbox that is installed but does not work is reported as a settings problem instead.
   if (options.sandbox === 'auto' && sandbox.bwrap === null && !sandbox.isInstalled)
-    log.info({ reason: sandbox.reason }, 'the code of upgrades is not confined')
+    log.info({ reason: sandbox.reason }, 'upgrade code is not confined')
   return {
     options,
     store,

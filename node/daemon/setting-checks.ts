@@ -38,7 +38,7 @@ export function classProblems(core: Peer, source: string, classes: readonly stri
 /** Reports a sandbox that does not work, but only if bubblewrap is installed, since the operator then expects confinement. */
 export function sandboxProblems(source: string, value: string, sandbox: Sandbox): Problem[] {
   if (sandbox.bwrap !== null || !sandbox.isInstalled) return []
-  const cause = `the code of upgrades is not confined, since ${sandbox.reason}`
+  const cause = `upgrade code is not confined, since ${sandbox.reason}`
   return [{ source, value, grade: 'poor', cause, fix: `${sandbox.fix}, and restart the peer` }]
 }
 

@@ -9,7 +9,7 @@ COPY upstart-peer-*.tgz /tmp/
 RUN npm install --global --no-audit --no-fund "$(ls -v /tmp/upstart-peer-*.tgz | tail -n 1)" \
   && npm cache clean --force \
   && install -d /etc/upstart-peer && install -d -o node -g node -m 0700 /var/lib/upstart-peer
-# There is no separate sandbox. The container confines both the peer and the code of upgrades.
+# There is no separate sandbox. The container confines both the peer and upgrade code.
 RUN upstart-peer --config "$(npm root --global)/upstart-peer/scripts/deploy/peer.yaml" --sandbox none \
   --write-config /etc/upstart-peer/peer.yaml
 USER node

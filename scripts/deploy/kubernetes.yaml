@@ -12,7 +12,7 @@ data:
     # Add the first peer's address, using its stable DNS name: /dns4/upstart-peer-0.upstart-peer/tcp/4001/p2p/ID
     bootstrap: []
     group: shop
-    # There is no separate sandbox. The container confines both the peer and the code of upgrades.
+    # There is no separate sandbox. The container confines both the peer and upgrade code.
     sandbox: none
     # For the probes and for Prometheus. Anyone who can reach this port can read the status, so see the NetworkPolicy below.
     http: 0.0.0.0:7070

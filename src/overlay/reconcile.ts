@@ -49,7 +49,7 @@ const BY_NAME = {
       contacts: readsOthers,
       counts: ({ context, objects }) => objects.readsCensus && context.fleet.estimatesByCensus
     },
-    // When a lock expires or a load threshold lapses, the schedules run first, so that they can renew what they still need.
+    // Locks and requests to watch a load threshold expire. The schedules run first, so that they can repeat a request that they still need.
     earliestAt: ({ host }) => host.conditions.dueAt,
     tick: ({ objects }, now) => objects.tick(now)
   },

@@ -3,8 +3,8 @@
  * have not started the upgrade act on this verdict, and the status shows the same verdict.
  *
  * Errors count as worse if the failure rate exceeds the baseline by both the guard's factor and its margin, and by more than
- * chance would explain. Ten failed calls are enough without a baseline if they are the majority. `traffic-comparison.ts` has
- * these tests.
+ * chance would explain. Ten failed calls are enough without a baseline if they are the majority. By default, the factor is 2,
+ * the margin is one percentage point, and each side needs 100 calls. `traffic-comparison.ts` has these tests.
  */
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { type Constraint, MILLION, type Slower, type Worse } from './schedule.ts'

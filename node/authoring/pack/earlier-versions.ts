@@ -116,7 +116,7 @@ export async function checkOlderVersions(init: OlderVersionsInit): Promise<Older
     await checkAdapter(definition, one, adapters[one.version]!, paths)
   if (first < 0) return { stranded: [], notes: [] }
   const stranded = derived.slice(first)
-  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms and cannot run on the hand-written ${definition.past}, so this upgrade fails on peers that still serve those versions. Export ${adaptersText(derived)} from ${definition.past} (docs/classes.md), or retire those versions before this upgrade`
+  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms, so they do not work on top of the hand-written adapter ${definition.past}. This upgrade will fail on peers that still serve those versions. Export ${adaptersText(derived)} from ${definition.past} (docs/classes.md), or retire those versions before this upgrade`
   return { stranded: stranded.map(({ version }) => version), notes: [note] }
 }
 

@@ -94,7 +94,7 @@ export async function rehearseServer(init: ServerRehearsalInit, result: Measured
  * milliseconds.
  */
 async function checkAndInstall(version: ServerVersion, server: RehearsedServer, begin: (step: string) => void) {
-  begin('files and programs of the server')
+  begin('server files and programs')
   const channel = await ServerChannel.open(version, 'server')
   const begun = performance.now()
   const { hooks } = channel.facts

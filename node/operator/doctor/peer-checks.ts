@@ -166,9 +166,9 @@ function checkOwnTicket({ ticket, at, peer }: Status): Finding | null {
 }
 
 function checkConfinement({ sandbox, unconfined }: Status): Finding {
-  if (sandbox !== 'none') return good('confinement', `the code of upgrades is confined by ${sandbox}`)
+  if (sandbox !== 'none') return good('confinement', `upgrade code is confined by ${sandbox}`)
   const { reason, fix } = unconfined ?? { reason: 'not confined', fix: 'install bubblewrap' }
-  const text = `the code of upgrades has all the permissions of the account that the peer runs as: ${reason}`
+  const text = `upgrade code has all the permissions of the account that the peer runs as: ${reason}`
   return poor('confinement', text, `${fix}; then restart the peer`)
 }
 

@@ -90,8 +90,8 @@ export class BundleRetention {
   }
 
   /**
-   * Why this peer must not leave the fleet yet, or undefined if it may. It may have the only copy of the newest bundle, which
-   * every peer needs, or of an older bundle that neighbours are still fetching (SPEC O12).
+   * Why this peer must stay in the fleet, or undefined if it can leave. It must stay if it has the only copy of the newest bundle,
+   * which every peer needs, or of an older bundle that neighbours are still fetching (SPEC O12).
    */
   get soleCopy(): string | undefined {
     const { log, statements, neighbours, time } = this.#context

@@ -1,7 +1,9 @@
 /**
- * Decides when a peer exchanges state with its neighbours (SPEC O4, O5). `anti-entropy.ts` decides what it sends. By default,
- * rounds start one second apart. While nothing changes, they back off to one a minute, or to one every 30 minutes in a large
- * fleet.
+ * Decides when a peer's periodic exchanges with its neighbours take place (SPEC O4, O5). By default, rounds start one second
+ * apart. While nothing changes, they back off to one a minute, or to one every 30 minutes in a large fleet.
+ *
+ * `anti-entropy.ts` decides what is sent. It also starts exchanges outside these rounds: with a new neighbour, where the peer with
+ * the lower id begins, and when a component needs a pull.
  */
 import { listOf } from '../../small-map.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'

@@ -3,20 +3,20 @@
  * grants from a quorum to hold a permit. Requests, grants and releases are fields of signed records, so lost, duplicated,
  * reordered or replayed messages cannot break these invariants:
  *
- * - P1: A holder has ⌊n·k/(k+1)⌋ + 1 direct grants for its current attempt, from members of the roster that it asked under.
+ * - P1: A holder has ⌊n·k/(k+1)⌋ + 1 direct grants for its current attempt, from members of the roster named in its request.
  * - P2: A member gives a grant only while it has fewer than k outstanding grants, including inherited ones, all for the same k.
  * - P3: A grant is durable before it is sent. It ends only when the holder releases it, never by a timeout.
  * - P4: Attempt numbers are durable and only grow. A released attempt is never granted again.
  * - P5: A member that has adopted roster r gives no grant under an older roster.
- * - P6: A member gives grants under r only after a quorum of r − 1 has adopted r (immediately for roster 1). It inherits the
+ * - P6: A member gives grants under r only after a quorum of roster r − 1 has adopted r (immediately for roster 1). It inherits the
  *   outstanding grants of that quorum, which count against its own limit.
- * - P14: If roster r − 1 is disputed, every member that either statement names must adopt r first. Everything that those
+ * - P14: If roster r − 1 is disputed, every member of both conflicting rosters must adopt r first. Everything that those
  *   members request or hold is inherited too.
  * - P12: A member's disk may be an older copy. After each start, it therefore assumes that every other member holds one of its
  *   grants until that member reports its state. Its attempt numbers continue above those of all earlier runs.
  *
  * k + 1 holders would need more than n·k grants, but n members give at most k each (P1, P2). Across two rosters, the quorum of
- * adopters intersects every quorum of r − 1, so every current or future holder under r − 1 is inherited (P5, P6).
+ * adopters intersects every quorum of roster r − 1, so every current or future holder under r − 1 is inherited (P5, P6).
  */
 import { peersInReason } from '../../format.ts'
 import type { Roster } from '../../statements/statement-set.ts'

@@ -181,7 +181,7 @@ export class ObjectHost {
     this.context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
   }
 
-  /** Publishes a server's progress with `upstart finish` in this peer's annex. */
+  /** Reports in this peer's annex how far a server has got in carrying out `upstart finish`. */
   publishFinish(object: string, step: FinishStep): void {
     const { annex } = this.context
     this.context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
