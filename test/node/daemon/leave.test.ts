@@ -37,7 +37,7 @@ describe('upstart leave (real processes, SPEC O12, P11, C10)', function () {
     const exit = once(leaver.process, 'exit') as Promise<[number | null]>
     const root = join(fleet.directory, 'root.json')
     const said = await upstart('leave', '--root', root, '--sign', key, '--peer', leaver.addresses[0]!)
-    assert.match(said, /roster 2 of g0: 2 members[\s\S]*leaves the fleet[\s\S]*its data is kept/)
+    assert.match(said, /roster 2 of g0: 2 members[\s\S]*leaves the fleet[\s\S]*Its data is kept/)
     assert.equal((await exit)[0], 0, leaver.stderr.join('\n'))
     const line = leaver.stderr.map((one) => JSON.parse(one)).find(({ msg }) => /upstart return/.test(msg))
     assert.equal(line?.data, join(fleet.directory, 'p2'))
