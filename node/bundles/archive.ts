@@ -9,7 +9,6 @@ import { createReadStream } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
-import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { type Extract, type Header, extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { isSystemError, onCode } from '../../src/error-codes.ts'
@@ -81,7 +80,7 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
     archive.entry({ ...FIXED_HEADER, name }, Buffer.from(buffer, byteOffset, byteLength))
   }
   archive.finalize()
-  const { buffer, byteOffset, byteLength } = await readToBuffer(archive)
+  const { buffer, byteOffset, byteLength } = Buffer.concat((await Array.fromAsync(archive)) as Uint8Array[])
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
