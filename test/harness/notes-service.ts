@@ -126,6 +126,8 @@ export class NotesWriter {
   /** The longest time without an acknowledged write, in milliseconds. */
   longestWaitMs = 0
   failures = 0
+  /** The pause after each acknowledged write, in milliseconds. */
+  pauseMs = 0
   readonly #port: number | string
   #isOver = false
   readonly #ended: Promise<void>
@@ -153,6 +155,7 @@ export class NotesWriter {
         await send(this.#port, 'POST', `note ${number}`)
         this.acknowledged.push(`note ${number}`)
         this.longestWaitMs = Math.max(this.longestWaitMs, performance.now() - last)
+        if (this.pauseMs > 0) await pause(this.pauseMs)
         last = performance.now()
       } catch {
         this.failures += 1

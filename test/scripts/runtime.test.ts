@@ -39,7 +39,7 @@ describe('the programs when a library that Node needs is missing', () => {
       encoding: 'utf8',
       env: { PATH: directory }
     })
-    assert.match(none.stderr, /there is none on the PATH/)
+    assert.match(none.stderr, /no node .*PATH/)
   })
 
   it('scripts/setup and the programs in a checkout and in the package report it', function () {

@@ -260,7 +260,7 @@ describe('the bundle store', () => {
     const path = await first.unpack(table)
     writeFileSync(`${path}.files`, '{"format":1')
     const second = await open()
-    await assert.rejects(second.path(bundle), { name: 'WrongBundle', message: /record/ })
+    await assert.rejects(second.path(bundle), { name: 'WrongBundle', message: /file list/ })
     assertUnpacked(await second.unpack(table))
   })
 

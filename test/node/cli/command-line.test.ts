@@ -109,7 +109,7 @@ describe('upstart', function () {
     const inject = () => json('inject', at('v2.upgrade'), '--root', at('root.json'), '--peer', ADDRESS)
     assert.equal((await inject()).notes, undefined)
     fleet.status = { ...status, peers: status.peers.map((one, index) => (index === 0 ? one : { ...one, group: null })) }
-    assert.match((await inject()).notes[0], /blocks …\w{8}: .*--group/)
+    assert.match((await inject()).notes[0], /blocks …\w{8}\b.*--group/)
     fleet.status = { ...fleet.status, rosters: [] }
     assert.equal((await inject()).notes, undefined)
     fleet.status = status

@@ -541,7 +541,7 @@ describe('status and explain', () => {
     assert.ok(signedAt >= 0 && signedAt < 1, `${signedAt}`)
     assert.match(notes.join(), /clock .* \d+d behind/)
     const past = await upstart('pause', '1', '--expires', '2029-12-31', '--sign', join(directory, 'key'))
-    assert.deepEqual([past.code, /Usage: --expires .*passed/.test(past.error)], [2, true])
+    assert.deepEqual([past.code, /Usage: --expires .*past/.test(past.error)], [2, true])
   })
 
   it('C12: a command reports its consequences, or notes that it has no effect yet', async () => {

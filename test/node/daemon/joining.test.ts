@@ -86,7 +86,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     assert.equal((await readiness(peer)).status, 200)
     const [problem, ...others] = peer.status().problems ?? []
     assert.deepEqual([problem?.value, problem?.grade, others], [address, 'poor', []])
-    assert.match(problem!.cause, new RegExp(`another peer, ${renewed.id}, answers .* configured id is outdated`))
+    assert.match(problem!.cause, new RegExp(`another peer, ${renewed.id}, responds .* configured id is outdated`))
     assert.equal(problem!.fix, `change it to ${port}/p2p/${renewed.id}`)
   })
 

@@ -67,7 +67,7 @@ describe('recorded requests', () => {
     )
     const file = join(directory, 'requests')
     const gateway = await openGateway({ gateway: [], proxy: ['A@1=127.0.0.1:0'], recordRequests: file }, peer, log)
-    assert.match(said.join(), /secret/)
+    assert.match(said.join(), /protect it .*state/)
     const at = `http://127.0.0.1:${/127\.0\.0\.1:(\d+)/.exec(said.join())![1]}`
     const login = await fetch(`${at}/login`, { method: 'POST', body: '{"password":"x"}' })
     const cookie = login.headers.getSetCookie().map((one) => one.replace(/;.*/, ''))
