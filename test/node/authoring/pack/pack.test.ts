@@ -160,7 +160,7 @@ describe('pack', function () {
       const exits = changes[module!]![1].includes('exit')
       await assert.rejects(second(changes), {
         name: 'Malformed',
-        message: exits ? /exit.*\(3\)/ : new RegExp(module!.replace('.', '\\.'))
+        message: exits ? /terminated .*\(3\)/ : new RegExp(module!.replace('.', '\\.'))
       })
     }
     await assert.rejects(second({ 'upgrade.ts': ['export default defineUpgrade', 'export default Object'] }), {
