@@ -349,7 +349,7 @@ class LightClient implements Client {
 
   /** Fetches the rosters from the history, because the status contains only the newest ones. */
   #refreshRosters(): Promise<void> {
-    // Ignore failures here. A call that needs the roster will report it as unknown.
+    // A failure is reported by the call that needs the roster, which says that the roster is unknown.
     this.#requestedRosters ??= this.#requestRosters()
       .catch(() => undefined)
       .finally(() => {

@@ -109,7 +109,7 @@ describe('style', () => {
   })
 
   it('every source of the product begins with a comment that says what it is for', () => {
-    const bare = under('src', 'node', 'sim').filter(({ text }) => !/^(#!.*\n)?\/[*/]/.test(text))
+    const bare = under('src', 'node', 'sim').filter(({ text }) => !/^(\/[*/]|#!)/.test(text))
     assert.deepEqual(
       bare.map(({ file }) => file),
       []

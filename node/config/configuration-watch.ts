@@ -46,7 +46,7 @@ export class ConfigurationWatch {
   }
 
   async #poll(): Promise<void> {
-    // The file may be missing briefly while an editor replaces it, so the peer does not report a missing file as a failure.
+    // The file may be missing briefly while an editor replaces it. If it stays missing, that is reported by the peer's next start.
     const found = await stat(this.#source.file).catch(() => undefined)
     // A file that has only just changed has no stamp yet, and is read by a later poll.
     const state = found && stampOf(found)

@@ -166,7 +166,9 @@ function checkFleet(snapshot: ReadonlyMap<string, unknown>, fleet: string, data:
   throw new Refusal(
     'WrongFleet',
     `${data} belongs to fleet ${String(known).slice(0, 16)}, but the root file belongs to fleet ${fleet.slice(0, 16)}`,
-    { fix: 'use the root.json of the fleet that the data directory belongs to, or specify another directory with --data' }
+    {
+      fix: 'use the root.json of the fleet that the data directory belongs to, or specify another directory with --data'
+    }
   )
 }
 

@@ -47,7 +47,7 @@ export async function wholeIfOneChunk(body: Body, isAwaited: boolean): Promise<B
   const begin: (Uint8Array | null | Promise<Uint8Array | null>)[] = [first ?? reading]
   if (first !== undefined) {
     const next = Promise.resolve(body.read())
-    // Ignore errors here, because the next read reports them.
+    // An error is reported by the next read.
     const ended = await inThisTurn(next).catch(() => undefined)
     // A body with trailers must stay chunked.
     if (ended === null && body.trailers === undefined) return new BytesBody(first)

@@ -93,7 +93,7 @@ interface InstalledFiles {
  */
 async function unpackOnce(bundle: string, packed: PackedFiles, place: string): Promise<string> {
   const { directory, synced } = await beginUnpacking(bundle, packed, place)
-  // If the sync fails, the next start has to unpack the archive again, and any error is reported then.
+  // If the sync fails, the next start has to unpack the archive again. A lasting error is reported by that start.
   synced.catch(() => undefined)
   return directory
 }

@@ -1,3 +1,5 @@
+/** A compact table of the peers in a view, which is the storage behind `view.ts` and `eviction.ts`. */
+
 const NONE: never[] = []
 /** Peer ids share a prefix, so only their last characters are hashed. */
 const LAST_CHARACTERS = 8
