@@ -1,4 +1,4 @@
-/** A compact table of the peers in a view, which is the storage behind `view.ts` and `eviction.ts`. */
+/** A compact table of peers, which stores the view (`view.ts`) and the passive view (`passive-view.ts`). */
 
 const NONE: never[] = []
 /** Peer ids share a prefix, so only their last characters are hashed. */
