@@ -26,7 +26,8 @@ describe('examples/etcd: three members lose no acknowledged write', function () 
   })
 
   it('when the network splits during the upgrade, and a peer is killed at each step', async () => {
-    const steps = { warm: 200, drain: 5, transform: 0, prove: 0, serve: 0, start: 500 }
+    // Warming can finish within milliseconds. A delayed kill would then hit the drain, which is not repeated after a restart.
+    const steps = { warm: 0, drain: 5, transform: 0, prove: 0, serve: 0, start: 500 }
     await rollOutUnderFaults(site(), await site().pack('v2', 4), 4, steps)
     await assertRelease(site(), /^3\.4\./)
   })
