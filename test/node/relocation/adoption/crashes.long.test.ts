@@ -46,8 +46,15 @@ describe('Z6: after a kill at any step, running the command again completes or u
       await host.check()
     })
 
-  for (const command of ['warm', 'transform', 'prove', 'serve', 'clean'])
+  for (const command of ['warm', 'transform', 'prove', 'serve'])
     it(`the peer, when it begins to ${command}`, async () => await isAdopted(await host.killPeerAt(command)))
+
+  it('the peer, when it begins to clean', async () => {
+    // The command may be probing the service's address just then, and it does not report success if the probe fails.
+    const first = await host.killPeerAt('clean')
+    if (first['error'] !== undefined) assert.match(first['error'].message, /has the data.*127\.0\.0\.1/)
+    await isAdopted(first['error'] === undefined ? first : await host.adopt())
+  })
 
   for (const command of ['drain', 'abandon'])
     it(`the peer, when it begins to ${command} during an undo`, async () => {
@@ -61,7 +68,7 @@ describe('Z6: after a kill at any step, running the command again completes or u
   for (const step of ['stopping', 'installing'] as const)
     it(`the whole host, while the command is ${step}`, async () => {
       await host.losePowerAt(step, host.service.flags)
-      const said = /"upstart adopt" was interrupted: /
+      const said = /upstart adopt\W+ was interrupted: /
       await until('the peer goes on, or says that the command has to', async () => {
         const status = await host.client.status()
         return status.objects['Notes']?.version === 1 || said.test(JSON.stringify(status))
