@@ -107,7 +107,7 @@ const ROWS: Row[] = [
     what: 'a file that the service needs is missing on one host',
     host: 2,
     begin: (_, { etc }) => rmSync(join(etc, 'settings')),
-    advice: /create (\S+) .*restart the peer/,
+    advice: /create ([^\s,]+).*restart the peer/,
     follow: (shop, host, [path]) => shop.restart(host, () => writeFileSync(path!.replace(shop.etc, host.etc), 'open')),
     alerts: ['UpstartFault', 'UpstartVersionUnwell']
   },
