@@ -5,6 +5,7 @@ import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/pr
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
+import { ENTRY_FILES } from '../../../node/authoring/types/own-package.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { envelopeOf } from '../library/forms/packed-versions.ts'
 import { ADDRESS, FakeFleet } from './fake-fleet.ts'
@@ -270,12 +271,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
   })
 
   it('C27: the generated sources compile @long', async () => {
-    const paths = {
-      'upstart-peer': [join(ROOT, 'src/index.ts')],
-      'upstart-peer/spec': [join(ROOT, 'src/spec/index.ts')],
-      'upstart-peer/forms': [join(ROOT, 'node/library/forms/index.ts')],
-      'upstart-peer/http': [join(ROOT, 'node/library/program/http.ts')]
-    }
+    const paths = Object.fromEntries([...ENTRY_FILES].map(([name, file]) => [name, [file]]))
     const { compilerOptions } = JSON.parse(await readFile(join(ROOT, 'tsconfig.json'), 'utf8'))
     const options = {
       ...compilerOptions,
