@@ -80,7 +80,9 @@ export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Pro
     archive.entry({ ...FIXED_HEADER, name }, Buffer.from(buffer, byteOffset, byteLength))
   }
   archive.finalize()
-  const { buffer, byteOffset, byteLength } = Buffer.concat((await Array.fromAsync(archive)) as Uint8Array[])
+  const chunks: Uint8Array[] = []
+  for await (const chunk of archive) chunks.push(chunk as Uint8Array)
+  const { buffer, byteOffset, byteLength } = Buffer.concat(chunks)
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
