@@ -19,8 +19,11 @@ describe('the page of examples/box-office', function () {
   })
   after(() => fleet.close())
 
-  it('its client is the output of "upstart init --client", and no other file spells out a method name', async () => {
+  before(async () => {
     for (const version of [1, 2, 3]) await fleet.pack('box-office', join(EXAMPLE, `v${version}`))
+  })
+
+  it('its client is the output of "upstart init --client", and no other file spells out a method name', async () => {
     const parents = [1, 2, 3].flatMap((version) => ['--parent', join(fleet.directory, `${version}.upgrade`)])
     const { code, error } = await runUpstart(['init', '--client', join(fleet.directory, 'lib'), ...parents])
     assert.equal(code, 0, error)
