@@ -487,7 +487,7 @@ export class Peer {
   #greet(peer: string): void {
     // A group member may have missed records that were pushed before it became a neighbour.
     if (this.membership.isGroupMember(peer))
-      for (const { bytes } of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], bytes)
+      for (const signed of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)
     this.#gossip.antiEntropy.greet(peer)
     this.pieces.announceTo(peer)
   }

@@ -42,6 +42,21 @@ describe('sim: clusters of servers', () => {
     assert.deepEqual([violations, halted?.peers], [[], 3])
   })
 
+  it('O5, X9: in a fleet larger than the view, a cluster finishes without waiting for a full exchange', async () => {
+    const upgrades = [{ at: '2m', server: { finish: true } }]
+    const scenario = await cluster({ peers: 18, upgrades, operator: [{ at: '10m', do: 'finish', version: 2 }] })
+    const simulator = new Simulator({ ...scenario, limits: { view: 12, strangers: 4, degree: 4, degreeMax: 6 } }, {})
+    simulator.advance(12 * MINUTE_MS)
+    const unfinished = simulator.machines.filter(({ durable }) => {
+      const { current, finished } = durable.get('object/Thingv1') as ObjectState
+      return current!.version !== 2 || finished !== current!.entry
+    })
+    assert.deepEqual(
+      unfinished.map(({ id }) => id),
+      []
+    )
+  })
+
   it('M28: invalid server settings are rejected', async () => {
     await assert.rejects(cluster({ start: 'formed' }))
     await assert.rejects(cluster({ upgrades: [{ server: { downgrades: true } }], operator: [] }))

@@ -12,7 +12,7 @@
  */
 import { SmallMap } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
-import type { Message, MessageOf } from '../protocol/messages.ts'
+import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'
@@ -313,10 +313,13 @@ export class AntiEntropy {
     this.#sendDelta(peer, { roots: this.#roots.missingAt(theirs) })
   }
 
-  /** Sends a new record at once to the peers that act on it (O5). */
-  push(peers: Iterable<string>, bytes: Uint8Array | undefined): void {
-    if (bytes === undefined) return
-    const message: Message = { kind: 'delta', entries: [], statements: [], records: [bytes], more: false }
+  /**
+   * Sends a record at once to the peers that act on it (O5). The annex must be included. In a large fleet, a peer that has the
+   * newest record does not look for its annex until the next full exchange.
+   */
+  push(peers: Iterable<string>, signed: SignedRecord | undefined): void {
+    if (signed === undefined) return
+    const message = buildDelta({ records: [signed.bytes], annexes: this.#annexesOf([signed]) })!
     for (const peer of peers) this.#context.outbox.sendMessage(peer, message)
   }
 

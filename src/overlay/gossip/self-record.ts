@@ -10,7 +10,13 @@ import { NOT_UPGRADED } from '../../schedule/verdict.ts'
 import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { boundedObjects, type ObjectRecord, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
+import {
+  boundedObjects,
+  type ObjectRecord,
+  type PeerRecord,
+  type PermitRecord,
+  type SignedRecord
+} from '../protocol/record.ts'
 import { callsGotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
 
@@ -158,8 +164,8 @@ export class SelfRecord {
     return this.#view.signed(this.#context.self)?.bytes
   }
 
-  /** Signs pending changes and stores the record in the view. Returns its bytes, or undefined if nothing has changed. */
-  seal(): Uint8Array | undefined {
+  /** Signs pending changes and stores the record in the view. Returns the record, or undefined if nothing has changed. */
+  seal(): SignedRecord | undefined {
     const content = this.#pending
     if (content === undefined) return undefined
     this.#pending = undefined
@@ -182,10 +188,11 @@ export class SelfRecord {
       ...(obeyed > 0 ? { obeyed } : {}),
       ...(this.#ticket === undefined ? {} : { ticket: this.#ticket })
     }
-    const bytes = this.#context.authority.sealRecord(record)
-    this.#view.put(this.#context.authority.openRecord(bytes), this.#context.time)
+    const { authority } = this.#context
+    const signed = authority.openRecord(authority.sealRecord(record))
+    this.#view.put(signed, this.#context.time)
     if (content.annex !== this.#signedAnnex) this.#sealAnnex(content.annex)
-    return bytes
+    return signed
   }
 
   /** Signs an annex without a record (SPEC D40). The next record is sent with the peer's regular annex, which supersedes this annex. */
@@ -230,7 +237,10 @@ export interface RecordChange {
 
 function changeBetween(last: RecordContent, next: RecordContent): RecordChange | undefined {
   let hasChanged = last.head.hash !== next.head.hash
-  let forGroup = last.left !== next.left || !same(last.permit, next.permit)
+  let forGroup =
+    last.left !== next.left ||
+    !same(last.permit, next.permit) ||
+    !same(last.annex.releasedAttempts, next.annex.releasedAttempts)
   let forAll = !same(last.addresses, next.addresses) || isNews(last.annex, next.annex)
   for (const name in next.objects) {
     const now = next.objects[name]!

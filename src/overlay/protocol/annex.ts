@@ -20,6 +20,7 @@ export const MAX_LOST = 8
 export const MAX_KEPT_BUNDLES = 64
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
+export const MAX_RELEASED_ATTEMPTS = 4
 const MAX_FAULT_FIELDS = 8
 /** The maximum size of all reports in one annex, as JSON. It leaves room for the addresses within `MAX_ANNEX_BYTES`. */
 const MAX_REPORT_BYTES = 4 * 1024
@@ -130,7 +131,9 @@ const fields = {
   countsTraffic: lenient(z.boolean()),
   /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
   rolledBack: lenient(byObjectSchema(versionSchema)),
-  finish: lenient(byObjectSchema(finishStepSchema))
+  finish: lenient(byObjectSchema(finishStepSchema)),
+  /** For each group member that has forgotten it, the last permit attempt that the member released (SPEC P15). */
+  releasedAttempts: lenient(z.record(peerIdSchema, count))
 }
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })

@@ -7,8 +7,10 @@ import { PHRASES } from '../../earlier-releases.ts'
 import type { View } from '../gossip/view.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { Membership } from '../membership/membership.ts'
+import { changedFields } from '../protocol/annex.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
+import { findEndedAttempt, listForgottenReleases } from './forgotten-attempts.ts'
 import { GrantReports } from './grant-reports.ts'
 import {
   decidePermits,
@@ -190,7 +192,7 @@ export class OwnPermit {
       this.#persist(endAttempt(this.state, this.#permitView.self))
     }
     if (this.#isSettled(wish)) return moved && this.state.holding
-    const next = decidePermits(this.state, this.#permitView, wish)
+    const next = decidePermits(this.#exchangeForgottenAttempts(wish), this.#permitView, wish)
     if (next === this.state) {
       this.#settle(wish)
       // If the permit has passed to another object, that object can start now.
@@ -199,6 +201,25 @@ export class OwnPermit {
     this.state = next
     this.#context.outbox.persist('permit', next)
     return true
+  }
+
+  /**
+   * Tells the members which of their attempts they have forgotten, and returns the state with this peer's own forgotten attempts
+   * released (P15). Another member's report never ends a permit that is in use.
+   */
+  #exchangeForgottenAttempts({ begun }: PermitWish): PermitState {
+    const context = this.#context
+    const { self, statements, group } = context
+    const members = statements.currentRoster(group)?.members.filter((peer) => peer !== self) ?? []
+    const releasedAttempts = listForgottenReleases(this.state, this.#view, members)
+    if (releasedAttempts !== context.annex.releasedAttempts)
+      context.annex = changedFields(context.annex, { releasedAttempts })
+    if (begun) return this.state
+    return recallPermits(
+      this.state,
+      { released: findEndedAttempt(this.state, this.#view, members, self), asking: 0 },
+      self
+    )
   }
 
   /** Prefers an object that is down for its upgrade, then the current owner, and then the first object that needs a permit. */

@@ -52,7 +52,11 @@ export const noPermits: PermitState = {
  * from that record: the clock may have been behind at startup, and members never grant an attempt number that was already
  * released (P4). If the record shows a permit as released, the permit is dropped (P1).
  */
-export function recallPermits(state: PermitState, said: PermitRecord, self: string): PermitState {
+export function recallPermits(
+  state: PermitState,
+  said: Pick<PermitRecord, 'released' | 'asking'>,
+  self: string
+): PermitState {
   const attempt = Math.max(said.released, said.asking)
   const isReleased = state.asking > 0 && said.released >= state.asking
   // The same record may arrive many times, from any neighbour.

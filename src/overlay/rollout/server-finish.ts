@@ -74,7 +74,7 @@ export class ServerFinish {
     if (host.lacksRoster) {
       this.#reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
     } else if (peers.length > 0) {
-      const sentence = `runs "finish" once ${peersInReason(...peers)} are ready at version ${version} and have given up the rollback`
+      const sentence = `waits for ${peersInReason(...peers)} to be ready at version ${version} and to give up the rollback before it runs "finish"`
       this.#reason = { kind: 'finish', sentence, peers }
     } else if (isReady) {
       this.#isRunning = true

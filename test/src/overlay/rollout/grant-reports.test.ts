@@ -1,5 +1,6 @@
 /** Tests what a member knows after a start about its own permits and about the grants that it gave (SPEC P12). */
 import assert from 'node:assert/strict'
+import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { Grant, ObjectRecord, PermitRecord } from '../../../../src/overlay/protocol/record.ts'
 import { noPermits, permitRecord } from '../../../../src/overlay/rollout/permits.ts'
@@ -38,6 +39,14 @@ class Member extends LonePeer {
     const bytes = this.world.authorityOf(() => undefined).sealRecord(said)
     const delta = { kind: 'delta' as const, entries: [], statements: [], records: [bytes], more: false }
     return this.step({ type: 'message', from: peer, message: delta })
+  }
+
+  /** Another member sends its annex. */
+  publishes(peer: string, fields: AnnexFields): void {
+    const annex = { peer, incarnation: 1, counter: ++this.#counter, ...fields }
+    const annexes = [this.world.authorityOf(() => undefined).sealAnnex(annex)]
+    const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes, more: false }
+    this.step({ type: 'message', from: peer, message: delta })
   }
 
   recordOf(peer: string) {
@@ -190,5 +199,71 @@ describe('a member that has just started (SPEC P12)', () => {
     assert.deepEqual(holders(), ['peer-c false'], 'it may rest on a grant of the other process')
     member.reports('peer-b')
     assert.deepEqual(holders(), ['peer-c true'])
+  })
+})
+
+describe('attempts that a restored disk has no record of (SPEC P15)', () => {
+  let member: Member
+  beforeEach(() => {
+    member = new Member()
+    for (const peer of OTHERS) {
+      member.meets(peer)
+      member.reports(peer)
+    }
+  })
+  const asks = (): number => {
+    member.inject(ROLLING)
+    member.answer('copy')
+    return member.peer.permit.asking
+  }
+  const grantTo = (attempt: number): Grant => ({ holder: 'peer-a', attempt, roster: 1, unavailable: 1, own: true })
+
+  it('a peer that needs no permit releases a grant to a forgotten attempt', () => {
+    const forgotten = member.peer.permit.attempt + 5_000
+    member.reports('peer-b', { grants: [grantTo(forgotten)] })
+    assert.equal(member.record!.permit!.released, forgotten)
+  })
+
+  it('a peer asks again with a higher number if a member has granted a later attempt', () => {
+    const forgotten = asks() + 5_000
+    member.reports('peer-b', { grants: [grantTo(forgotten)] })
+    assert.equal(member.peer.permit.asking, forgotten + 1)
+  })
+
+  for (const later of [0, 5_000])
+    it(`a peer asks again with a higher number if a member has seen the release of ${later === 0 ? 'the same' : 'a later'} attempt`, () => {
+      const released = asks() + later
+      member.publishes('peer-b', { releasedAttempts: { 'peer-a': released } })
+      assert.equal(member.peer.permit.asking, released + 1)
+      member.reports('peer-b', member.granted)
+      assert.ok(member.peer.permit.holding)
+    })
+
+  it('a member sends a forgotten release at once, and withdraws it when the holder has caught up', () => {
+    const request = { askedUnder: 1, unavailable: 1 }
+    member.reports('peer-b', { ...request, asking: 500, released: 499 })
+    member.reports('peer-b', { released: 500 })
+    assert.equal(member.peer.annexOf('peer-a').releasedAttempts, undefined)
+    const effects = member.reports('peer-b', { ...request, asking: 8, released: 7 })
+    assert.deepEqual(member.peer.permit.grants, [])
+    assert.deepEqual(member.peer.annexOf('peer-a').releasedAttempts, { 'peer-b': 500 })
+    assert.ok(effects.some((one) => one.type === 'send' && one.to === 'peer-b' && 'annexes' in one.message))
+    member.reports('peer-b', { ...request, asking: 501, released: 500 })
+    assert.equal(member.peer.annexOf('peer-a').releasedAttempts, undefined)
+    assert.equal(member.peer.permit.grants[0]?.attempt, 501)
+  })
+
+  it('a report from another member does not end a permit that is in use', () => {
+    const attempt = asks()
+    member.reports('peer-b', member.granted)
+    member.answerAll('warm', 'drain')
+    member.publishes('peer-c', { releasedAttempts: { 'peer-a': attempt + 5_000 } })
+    assert.deepEqual([member.peer.permit.asking, member.peer.permit.holding], [attempt, true])
+  })
+
+  it('a number near the limit of the safe integers is ignored', () => {
+    const attempt = asks()
+    member.publishes('peer-b', { releasedAttempts: { 'peer-a': Number.MAX_SAFE_INTEGER } })
+    assert.equal(member.peer.permit.asking, attempt)
   })
 })
