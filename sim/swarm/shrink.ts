@@ -3,9 +3,10 @@
  * groups, faults and actions, and then tries a list of simplifications. Each attempt is a full run, so the number of attempts
  * is limited.
  */
+import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Action, Scenario } from '../scenario.ts'
 
 export interface Shrunk {
   scenario: Scenario
@@ -69,6 +70,10 @@ function dropGroups(best: () => Scenario, takes: (candidate: Scenario) => boolea
   }
 }
 
+const namesClass = (action: Action): boolean =>
+  action.what === 'upgrade' &&
+  [...conditionsOf(combinedCondition(action.schedule))].some(({ kind }) => kind === 'byClass' || kind === 'afterClass')
+
 /** Each function resets one part of a scenario to its simplest value. */
 const SIMPLER: readonly ((from: Scenario) => Scenario)[] = [
   (from) => ({ ...from, network: { ...calmNetwork, delayMs: from.network.delayMs } }),
@@ -79,7 +84,8 @@ const SIMPLER: readonly ((from: Scenario) => Scenario)[] = [
   (from) => ({ ...from, disk: { syncMs: [0.5, 3], storeMs: [2, 10] } }),
   (from) => ({ ...from, lateShare: 0 }),
   (from) => ({ ...from, limits: {} }),
-  (from) => ({ ...from, lineages: from.lineages.slice(0, 1) }),
+  // Peers reject a schedule that names an unknown class. The run would then fail to converge for a different reason.
+  (from) => (from.actions.some(namesClass) ? from : { ...from, lineages: from.lineages.slice(0, 1) }),
   (from) => ({ ...from, writesPerSecond: 0 }),
   (from) => ({ ...from, calls: { ...from.calls, perSecond: 0 } }),
   (from) => ({

@@ -2,10 +2,11 @@ import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { withActions, withoutGroup } from '../../../sim/random/parts.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
-import type { Scenario } from '../../../sim/scenario.ts'
+import type { Scenario, UpgradeAction } from '../../../sim/scenario.ts'
 import { formatReplay, parseReplay } from '../../../sim/swarm/replay-file.ts'
 import { shrink } from '../../../sim/swarm/shrink.ts'
 import { Generator } from '../../../src/prng.ts'
+import type { Condition } from '../../../src/schedule/schedule.ts'
 
 const written = (scenario: Scenario) => formatReplay({ rule: 'M15', commit: 'none', scenario })
 
@@ -33,6 +34,20 @@ describe('sim/swarm/shrink', () => {
     assert.equal(small.scenario.peers, scenario.groupSize)
     const few = shrink(scenario, breaks, 3)
     assert.equal(few.runs, 3)
+  })
+
+  it('M47: keeps a class that a schedule names, and removes a class that no schedule names', () => {
+    const { scenario } = drawScenario(8)
+    const lineagesWith = (when: Condition) => {
+      const actions = [{ ...(scenario.actions[0] as UpgradeAction), schedule: { when, constraints: [] } }]
+      return shrink({ ...scenario, lineages: ['Thing', 'Other'], actions }, () => true, 400).scenario.lineages
+    }
+    const plain: Condition = { kind: 'immediately' }
+    assert.deepEqual(lineagesWith({ kind: 'byClass', classes: { Otherv1: plain }, otherwise: plain }), [
+      'Thing',
+      'Other'
+    ])
+    assert.deepEqual(lineagesWith(plain), ['Thing'])
   })
 
   it('M47: a shrunk scenario is still valid @long', () => {
