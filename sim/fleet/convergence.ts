@@ -13,7 +13,13 @@ import { type ObjectRecord, PHASES } from '../../src/overlay/protocol/record.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { sayUnsettled } from '../../src/schedule/cohort-wait.ts'
 import { type NamedPeers, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
-import { type Condition, combinedCondition, dependsOnPeers, type Schedule } from '../../src/schedule/schedule.ts'
+import {
+  type Condition,
+  combinedCondition,
+  conditionsOf,
+  dependsOnPeers,
+  type Schedule
+} from '../../src/schedule/schedule.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
 import { summarizeReason } from '../checks/reason-summary.ts'
 import { otherMembers } from '../inventory.ts'
@@ -53,6 +59,13 @@ function isForOthers(condition: Condition, labels: Readonly<Record<string, strin
     default:
       return false
   }
+}
+
+/** Returns the parts of a schedule that can cause a wait of this kind. */
+function conditionsBehind(kind: 'label' | 'any' | 'notWhile', schedule: Schedule): Condition[] {
+  if (kind === 'label') return [combinedCondition(schedule)]
+  if (kind === 'any') return [...conditionsOf(schedule.when)].filter((one) => one.kind === 'any')
+  return schedule.constraints.flatMap((one) => (one.kind === 'notWhile' ? [one.condition] : []))
 }
 
 export interface Halt {
@@ -278,20 +291,20 @@ export class Convergence {
   #awaitsEmptyDomain(machine: Machine, object: string, visited: readonly Machine[] = []): boolean {
     const { why, target } = machine.objects[object]!
     if (why === undefined) return false
-    // A wait of kind `any` or `notWhile` does not reveal which kind of condition it wraps.
-    if (why.kind === 'label' || why.kind === 'any' || why.kind === 'notWhile')
-      return this.#hasEmptyDomain(object, target)
+    if (why.kind === 'label' || why.kind === 'any' || why.kind === 'notWhile') {
+      const schedule = this.#findSchedule(object, target)
+      return schedule !== undefined && conditionsBehind(why.kind, schedule).some((one) => this.#hasEmptyDomain(one))
+    }
     const awaited = AWAITS_COHORT.has(why.kind) ? this.#fleet.machines[indexOfPeer(why.peers[0] ?? '')] : undefined
     if (awaited === undefined || visited.includes(awaited)) return false
     return Object.keys(awaited.objects).some((name) => this.#awaitsEmptyDomain(awaited, name, [...visited, awaited]))
   }
 
-  #hasEmptyDomain(object: string, version: number): boolean {
+  #hasEmptyDomain(when: Condition): boolean {
     const { machines, scenario } = this.#fleet
-    const schedule = this.#findSchedule(object, version)
     const hasPeers = ({ label, values }: NamedPeers) =>
       machines.some((one) => this.#isStaying(one) && matches(labelsOf(scenario, one.index), { [label]: [...values] }))
-    return schedule !== undefined && namedPeers(schedule).some((named) => named.goFirst && !hasPeers(named))
+    return namedPeers({ when, constraints: [] }).some((named) => named.goFirst && !hasPeers(named))
   }
 
   #isHeldByGroup(machine: Machine): boolean {
