@@ -25,7 +25,8 @@ describe('examples/postgres: a server loses no acknowledged write', function () 
   })
 
   it('when its peer is killed at each step of the upgrade', async () => {
-    const steps = { warm: 200, drain: 0, transform: 1000, prove: 0, serve: 0, start: 500 }
+    // Warming can finish within milliseconds, so a delayed kill would hit a later step.
+    const steps = { warm: 0, drain: 0, transform: 1000, prove: 0, serve: 0, start: 500 }
     await rollOutUnderFaults(site(), await site().pack('v2', 4), 4, steps)
     await assertRelease(site(), /^18\./)
   })

@@ -34,7 +34,8 @@ describe('examples/redis: a primary and two replicas lose no acknowledged write'
   it('when the network splits during the corrected upgrade, and the peer of the primary is killed at each step', async () => {
     const replacing = (text: string) =>
       text.replace('classes:', 'replaces: [2], classes:').replace('undo:', 'ways: { 1: null }, undo:')
-    const steps = { warm: 200, 'hand-over': 30, drain: 5, transform: 0, prove: 0, serve: 0, start: 500 }
+    // Warming can finish within milliseconds, so a delayed kill would hit a later step.
+    const steps = { warm: 0, 'hand-over': 30, drain: 5, transform: 0, prove: 0, serve: 0, start: 500 }
     await rollOutUnderFaults(site(), await site().pack('v2', 3, replacing), 3, steps)
     await assertRelease(site(), /^8\./)
   })
