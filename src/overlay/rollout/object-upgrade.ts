@@ -180,6 +180,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       return
     }
     this.#current.stop()
+    const { target, entry } = this.#attempt()
+    this.#onTarget(this.host.log.schemaOf(entry).at(this.state.object, target))
     this.#abandon(resumption.from)
     this.#preparation = { name: 'resuming' }
   }
@@ -340,6 +342,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.server?.onVersion(found, now)
   }
 
+  /** The rules for servers already apply to the upgrade that installs a server, also when that upgrade resumes after a restart. */
+  #onTarget(target: LineageVersion | undefined): void {
+    if (target !== undefined && (findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
+      this.server ??= new ServerMember(this)
+  }
+
   // ---- choosing and scheduling the next version
 
   #considerUpgrade(now: number): number {
@@ -358,8 +366,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Waits for the version's bundles, and then starts the upgrade when the schedule allows it. */
   #approach(target: LineageVersion, now: number): number {
     const { version, entry } = target
-    if ((findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
-      this.server ??= new ServerMember(this)
+    this.#onTarget(target)
     if (!('entry' in this.state.phase) || this.state.phase.entry !== entry.hash) {
       // A retry has cleared any earlier failure of this entry, so only the new attempt counts.
       const failures = this.state.failures.filter((one) => one.entry !== entry.hash)

@@ -1,6 +1,6 @@
 /** The end of a server's upgrade: until when it can be undone, and when `finish` runs. */
 import assert from 'node:assert/strict'
-import { OBJECT } from '../lone-peer.ts'
+import { LonePeer, OBJECT } from '../lone-peer.ts'
 import { B, C, ClusterMember } from './cluster-member.ts'
 
 const AGREED = { version: 2, finish: { [OBJECT]: { version: 2, step: 'agreed' as const } } }
@@ -22,6 +22,21 @@ describe('overlay/rollout: the downgrade of a server', () => {
     member.assertWaits('downgrade')
     member.release({}, [undone, rollback])
     assert.deepEqual(member.pending, ['warm'])
+  })
+
+  it('X8: "never" also holds on a new member that was restarted while it installed that version', () => {
+    const member = new LonePeer()
+    member.past = false
+    const when = { kind: 'immediately' } as const
+    member.failing.add(1)
+    member.inject({ when, constraints: [{ kind: 'server' }] })
+    while (member.commands.length > 0) member.answerNext()
+    const undone = member.inject({ when, constraints: [{ kind: 'server', undo: 'never' }] })
+    member.answer('warm')
+    member.restart()
+    member.answerAll('abandon', 'transform', 'prove', 'serve', 'clean')
+    member.inject({ when, constraints: [{ kind: 'server' }, { kind: 'downgrade', to: 1 }] }, [undone])
+    assert.deepEqual([member.commands, member.peer.objectRecords[OBJECT]!.why?.kind], [[], 'downgrade'])
   })
 
   it('X8: "while-mixed" needs a member that knows the rollback and has not run the version', () => {
