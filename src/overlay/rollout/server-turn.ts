@@ -8,7 +8,7 @@
  */
 import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
-import { type Wait, wait } from '../../schedule/verdict.ts'
+import { earlier, type Wait, wait } from '../../schedule/verdict.ts'
 import type { Done, HostCommand } from '../protocol/events.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
 
@@ -78,7 +78,9 @@ export class ServerTurn {
     this.#deferringSince ??= now
     const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
     const sentence = `${role}, so it upgrades after ${peersInReason(...peers)}`
-    const deferred = wait('leader', {}, sentence, dueMs > 0 ? dueMs : undefined)
+    const patienceMs = this.#deferringSince + PATIENCE_MS - now
+    const inMs = earlier(dueMs > 0 ? dueMs : undefined, patienceMs > 0 ? patienceMs : undefined)
+    const deferred = wait('leader', {}, sentence, inMs)
     return { ...deferred, reason: { ...deferred.reason, peers } }
   }
 

@@ -201,6 +201,14 @@ describe('overlay/rollout: the leader goes last', () => {
     member.exchange()
     assert.deepEqual(member.pending, ['warm'])
   })
+
+  it('X6: it wakes up when that minute ends, even if its "leader" hook hangs', () => {
+    const member = leading()
+    const endsAt = member.now + 60_000
+    member.fellows(because('canary'))
+    member.passes(1_000)
+    assert.deepEqual([member.pending, member.peer.plannedRuns['objects']], [['leader'], endsAt])
+  })
 })
 
 describe('overlay/rollout: the first member', () => {
