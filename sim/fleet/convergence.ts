@@ -3,7 +3,7 @@
  * remaining actions or faults, and every peer either serves the newest version or has a legitimate reason not to:
  * - The version failed on the peer, or the peer waits for other peers on which a version failed.
  * - The schedule does not apply to the peer, or it waits for a domain that has no peers.
- * - The peer belongs to a cluster that needs an operator.
+ * - The peer belongs to a cluster that needs an operator, or its schedule waits for a member of such a cluster.
  *
  * A waiting peer is not accepted as blocked while its wait has an end time, or while news may still be on its way to the peer.
  */
@@ -39,7 +39,7 @@ const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
 /** The text that a peer adds to a reason until its knowledge of other peers has settled. This short wait has no timestamp. */
 const SETTLING = sayUnsettled(false)
 /** The kinds of waits in which a peer waits for other peers to upgrade first. */
-const AWAITS_COHORT: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass'])
+export const AWAITS_COHORT: ReadonlySet<string> = new Set(['canary', 'waves', 'domains', 'afterClass'])
 /** Matches the end time in the reason of a soak, turn, window, lock or deadline. A reason may also quote another peer's end time. */
 const MOMENT = /\d{4}-\d\d-\d\dT[\d:.]+Z/g
 

@@ -9,8 +9,10 @@ import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
 import type { ServerChecks } from '../checks/checkers.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hasStatement, type ObservedMachine, storedObject } from '../machine/observer.ts'
+import { indexOfPeer } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import type { Clusters } from './clusters.ts'
+import { AWAITS_COHORT } from './convergence.ts'
 import type { Fleet } from './fleet.ts'
 
 /** A member that has been the leader for this long has had enough time to find out that it is the leader. */
@@ -187,8 +189,25 @@ export class ServerChecker implements ServerChecks {
 
   /** Returns whether a machine's cluster is legitimately waiting for an operator action that this scenario does not contain. */
   isHalted(machine: ObservedMachine): boolean {
+    return this.#someMember(
+      machine,
+      (one, object) => this.#needsOperator(one, object) || this.#isHeldByHalted(one, object)
+    )
+  }
+
+  #someMember(machine: ObservedMachine, test: (member: Machine, object: string) => boolean): boolean {
     const members = this.#clusterMembers(machine).filter(({ departed }) => !departed)
-    return members.some((one) => Object.keys(one.objects).some((object) => this.#needsOperator(one, object)))
+    return members.some((one) => Object.keys(one.objects).some((object) => test(one, object)))
+  }
+
+  /** Returns whether the schedule makes the object wait for a peer whose cluster needs an operator (S8, S22). */
+  #isHeldByHalted(machine: Machine, object: string): boolean {
+    const { why } = machine.objects[object]!
+    if (why === undefined || !(AWAITS_COHORT.has(why.kind) || why.kind === 'guard')) return false
+    return why.peers.some((peer) => {
+      const awaited = this.#fleet.machines[indexOfPeer(peer)]
+      return awaited !== undefined && this.#someMember(awaited, (one, name) => this.#needsOperator(one, name))
+    })
   }
 
   #needsOperator(machine: Machine, object: string): boolean {

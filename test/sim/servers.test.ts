@@ -4,6 +4,7 @@ import { run, Simulator } from '../../sim/fleet/simulator.ts'
 import { compile } from '../../sim/scenario-file/compile.ts'
 import { loadScenario } from '../../sim/scenario-file/files.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import type { Schedule } from '../../src/schedule/schedule.ts'
 
 const MINUTE_MS = 60_000
 
@@ -40,6 +41,19 @@ describe('sim: clusters of servers', () => {
     const upgrades = [{ server: { undo: 'never' } }, { at: '5m', replaces: 2, server: { downgrades: true } }]
     const { violations, halted } = run(await cluster({ upgrades, operator: [] }))
     assert.deepEqual([violations, halted?.peers], [[], 3])
+  })
+
+  it('M18, S8: clusters that wait for a canary in a halted cluster are halted, not stuck', async () => {
+    const schedule: Schedule = {
+      when: { kind: 'canary', share: { count: 1 }, soakMs: MINUTE_MS },
+      constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }]
+    }
+    const scenario = await cluster({ peers: 6, upgrades: [{ server: { fault: 'unready' } }], operator: [] })
+    const actions = scenario.actions.map((one) =>
+      one.what === 'upgrade' && one.server?.fault ? { ...one, schedule } : one
+    )
+    const { violations, halted } = run({ ...scenario, actions })
+    assert.deepEqual([violations.map(({ text }) => text), halted?.peers], [[], 5])
   })
 
   it('O5, X9: in a fleet larger than the view, a cluster finishes without waiting for a full exchange', async () => {
