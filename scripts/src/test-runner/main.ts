@@ -71,9 +71,11 @@ function lineOf({ file, passed, failed, skipped, wallMs }: FileResult): string {
 /** Runs a whole suite and prints one line per file, or runs the selected tests in one process and prints their titles. */
 async function runTests(chosen: string[], suite: Suite): Promise<{ results: FileResult[]; loadingCpuMs: number }> {
   const isWhole = chosen.length === 0
+  // The long suite runs for hours, so its failures are shown at once, and again at the end.
+  const onFile = (result: FileResult) => console.log(lineOf(result) + (suite === 'long' ? result.failures : ''))
   const pool = new Pool(
     isWhole
-      ? { lanes: availableParallelism() + WAITING_LANES, onFile: (result) => console.log(lineOf(result)) }
+      ? { lanes: availableParallelism() + WAITING_LANES, onFile }
       : { lanes: 1, onFile: () => undefined, print: (text) => process.stdout.write(text) }
   )
   for (const [signal, number] of [
