@@ -10,8 +10,9 @@ import { relative, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { batchesOf } from './batches.ts'
 import { recordDurations, type Suite } from './durations.ts'
-import { Pool, WAITING_LANES } from './pool.ts'
+import { Pool, type PoolInit, WAITING_LANES } from './pool.ts'
 import type { FileResult } from './reporter.ts'
+import { idleTimes, Spare } from './spare.ts'
 
 interface Sources {
   types: Errors[]
@@ -68,6 +69,15 @@ function lineOf({ file, passed, failed, skipped, wallMs }: FileResult): string {
   return `${failed > 0 ? 'FAIL' : 'ok  '}${seconds(wallMs)}  ${file}: ${counts.join(', ')}`
 }
 
+/**
+ * A long test often runs a whole fleet, and its load varies widely. The long suite therefore has fewer lanes, and starts another
+ * batch only on idle CPUs. Otherwise the fleets would starve each other and miss their deadlines.
+ */
+const concurrencyOf = (suite: Suite): Pick<PoolInit, 'lanes' | 'spare'> =>
+  suite === 'long'
+    ? { lanes: WAITING_LANES + Math.ceil(availableParallelism() / 2), spare: new Spare(idleTimes) }
+    : { lanes: WAITING_LANES + availableParallelism() }
+
 /** Runs a whole suite and prints one line per file, or runs the selected tests in one process and prints their titles. */
 async function runTests(chosen: string[], suite: Suite): Promise<{ results: FileResult[]; loadingCpuMs: number }> {
   const isWhole = chosen.length === 0
@@ -75,7 +85,7 @@ async function runTests(chosen: string[], suite: Suite): Promise<{ results: File
   const onFile = (result: FileResult) => console.log(lineOf(result) + (suite === 'long' ? result.failures : ''))
   const pool = new Pool(
     isWhole
-      ? { lanes: availableParallelism() + WAITING_LANES, onFile }
+      ? { ...concurrencyOf(suite), onFile }
       : { lanes: 1, onFile: () => undefined, print: (text) => process.stdout.write(text) }
   )
   for (const [signal, number] of [

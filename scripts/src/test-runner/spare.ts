@@ -4,7 +4,7 @@ import { availableParallelism, cpus, getPriority } from 'node:os'
 interface Times {
   /** The total time of all CPUs, in milliseconds. */
   all: number
-  /** The time that was idle or used by low-priority processes. */
+  /** The time that is available to another batch. */
   spare: number
 }
 
@@ -26,15 +26,18 @@ export class Spare {
   }
 }
 
-function cpuTimes(): Times {
+/** Counts only idle time as spare. */
+export const idleTimes = (): Times => cpuTimes(false)
+
+/** @param countsNice whether the time of low-priority processes is spare. It is not if the whole run has a low priority. */
+function cpuTimes(countsNice = getPriority() <= 0): Times {
   const found = cpus()
   // If this process is restricted to some of the CPUs, the machine's totals say nothing about the CPUs that it can use.
   if (found.length !== availableParallelism()) return { all: 0, spare: 0 }
   const sum = { all: 0, spare: 0 }
   for (const { times } of found) {
     sum.all += times.user + times.nice + times.sys + times.idle + times.irq
-    // If the whole run has a low priority, its own time is not spare.
-    sum.spare += times.idle + (getPriority() > 0 ? 0 : times.nice)
+    sum.spare += times.idle + (countsNice ? times.nice : 0)
   }
   return sum
 }
