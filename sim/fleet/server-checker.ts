@@ -200,13 +200,19 @@ export class ServerChecker implements ServerChecks {
     return members.some((one) => Object.keys(one.objects).some((object) => test(one, object)))
   }
 
-  /** Returns whether the schedule makes the object wait for a peer whose cluster needs an operator (S8, S22). */
+  /**
+   * Returns whether the schedule makes the object wait for a peer whose cluster needs an operator (S8, S22). That peer must
+   * really be behind or not ready. Otherwise the object is waiting on an outdated record, which is a fault.
+   */
   #isHeldByHalted(machine: Machine, object: string): boolean {
-    const { why } = machine.objects[object]!
+    const { why, target } = machine.objects[object]!
     if (why === undefined || !(AWAITS_COHORT.has(why.kind) || why.kind === 'guard')) return false
+    const isBlocking = (one: Machine, name: string): boolean =>
+      (storedObject(one, name)?.current?.version ?? 0) < target || !this.#clusters.isReady(one, name)
     return why.peers.some((peer) => {
       const awaited = this.#fleet.machines[indexOfPeer(peer)]
-      return awaited !== undefined && this.#someMember(awaited, (one, name) => this.#needsOperator(one, name))
+      if (awaited === undefined || !Object.keys(awaited.objects).some((name) => isBlocking(awaited, name))) return false
+      return this.#someMember(awaited, (one, name) => this.#needsOperator(one, name))
     })
   }
 

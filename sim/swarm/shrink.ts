@@ -6,7 +6,7 @@
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
-import type { Action, Scenario } from '../scenario.ts'
+import { type Action, type Scenario, schedulesOf } from '../scenario.ts'
 
 export interface Shrunk {
   scenario: Scenario
@@ -72,7 +72,9 @@ function dropGroups(best: () => Scenario, takes: (candidate: Scenario) => boolea
 
 const namesClass = (action: Action): boolean =>
   action.what === 'upgrade' &&
-  [...conditionsOf(combinedCondition(action.schedule))].some(({ kind }) => kind === 'byClass' || kind === 'afterClass')
+  [...schedulesOf(action).map(combinedCondition), ...(action.simulate === undefined ? [] : [action.simulate])]
+    .flatMap((condition) => [...conditionsOf(condition)])
+    .some(({ kind }) => kind === 'byClass' || kind === 'afterClass')
 
 /** Each function resets one part of a scenario to its simplest value. */
 const SIMPLER: readonly ((from: Scenario) => Scenario)[] = [
