@@ -469,6 +469,9 @@ export class Peer {
         const isReport = message.what === 'accept'
         if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.now, isReport)) return
         if (added !== undefined) this.#greet(added)
+        // The sender has received this peer's record in an `ask` or an `accept`, and those messages cannot carry an annex.
+        const isGreetedMember = added !== undefined && this.membership.isGroupMember(from)
+        if (this.neighbours.has(from) && !isGreetedMember) this.#gossip.antiEntropy.pushOwnAnnex(from)
         // In a small fleet, other peers wait for the record that came with the message.
         if (this.view.changes !== changes && this.#context.fleet.awaitsEveryChange)
           this.#gossip.antiEntropy.wake(this.now)

@@ -323,6 +323,12 @@ export class AntiEntropy {
     for (const peer of peers) this.#context.outbox.sendMessage(peer, message)
   }
 
+  /** Sends this peer's annex, if it has one, to a neighbour that already has the record. */
+  pushOwnAnnex(peer: string): void {
+    const annex = this.#view.annexes.get(this.#context.self)
+    if (annex !== undefined) this.#sendDelta(peer, { annexes: [annex.bytes] })
+  }
+
   #sendDelta(to: string, missing: Missing): void {
     const delta = buildDelta(missing)
     if (delta !== undefined) this.#context.outbox.sendMessage(to, delta)

@@ -132,7 +132,7 @@ const fields = {
   /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
   rolledBack: lenient(byObjectSchema(versionSchema)),
   finish: lenient(byObjectSchema(finishStepSchema)),
-  /** For each group member that has forgotten it, the last permit attempt that the member released (SPEC P15). */
+  /** The last released permit attempt of each group member whose own record shows a lower number (SPEC P15). */
   releasedAttempts: lenient(z.record(peerIdSchema, count))
 }
 

@@ -26,7 +26,7 @@ export function listForgottenReleases(
   return Object.fromEntries(forgotten.slice(0, MAX_RELEASED_ATTEMPTS).map((peer) => [peer, released[peer]!]))
 }
 
-/** Returns the highest attempt of `self` that is over according to the members, or 0 if they report none. */
+/** Returns the highest attempt of `self` that the members show as released or abandoned, or 0 if there is none. */
 export function findEndedAttempt(state: PermitState, view: View, members: readonly string[], self: string): number {
   let ended = 0
   for (const peer of members) {

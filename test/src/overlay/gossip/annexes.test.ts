@@ -157,6 +157,38 @@ describe('annexes between peers (SPEC O29)', () => {
     assert.ok(annexes > 0.9 * records, `${annexes} annexes beside ${records} records`)
   })
 
+  it('in a fleet larger than the view, the neighbours of a restarted peer receive its annex without a full exchange', () => {
+    const names = Array.from({ length: 14 }, (_, index) => `member${String(index).padStart(2, '0')}`)
+    const limits = { view: 8, strangers: 3, degree: 3, degreeMax: 5 }
+    for (const name of names) fleet.add(name, '1.2.0', { limits, annex: { relays: RELAYS } })
+    for (const one of names) for (const other of names) if (one < other) fleet.way(one, other)
+    chain(...names)
+    fleet.run(20 * MINUTE_MS)
+    for (const name of names) {
+      fleet.restart(name)
+      fleet.run(MINUTE_MS)
+      const neighbours = fleet.peer(name).neighbours.all()
+      assert.notEqual(neighbours.length, 0)
+      assert.deepEqual(
+        neighbours.filter((one) => fleet.annex(one, name) === undefined),
+        [],
+        name
+      )
+    }
+  })
+
+  it('a neighbour that asks again receives the annex again, because it may have restarted', () => {
+    for (const name of ['one', 'two']) fleet.add(name, '1.2.0', { annex: { relays: RELAYS } })
+    chain('one', 'two')
+    fleet.run(MINUTE_MS)
+    fleet.sent.length = 0
+    fleet.step('one', { type: 'message', from: 'two', message: { kind: 'neighbour', what: 'ask', urgent: false } })
+    assert.deepEqual(
+      fleet.sent.flatMap(({ message }) => (message.kind === 'delta' ? message.annexes : [])),
+      [fleet.signedAnnex('one', 'one')!.bytes]
+    )
+  })
+
   it('an annex is dropped with the record of its peer', () => {
     for (const name of ['peerOne', 'peerTwo']) fleet.add(name)
     chain('peerOne', 'peerTwo')

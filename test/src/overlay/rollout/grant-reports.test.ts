@@ -245,7 +245,7 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
     member.reports('peer-b', { released: 500 })
     assert.equal(member.peer.annexOf('peer-a').releasedAttempts, undefined)
     const effects = member.reports('peer-b', { ...request, asking: 8, released: 7 })
-    assert.deepEqual(member.peer.permit.grants, [])
+    assert.equal(member.peer.permit.grants.length, 0)
     assert.deepEqual(member.peer.annexOf('peer-a').releasedAttempts, { 'peer-b': 500 })
     assert.ok(effects.some((one) => one.type === 'send' && one.to === 'peer-b' && 'annexes' in one.message))
     member.reports('peer-b', { ...request, asking: 501, released: 500 })
