@@ -39,7 +39,7 @@ const LOW_PRIORITY = 5
  * fifth of their CPU time.
  */
 const COMPUTING_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--single-threaded-gc']
-/** The number of lanes that prefer batches that mostly wait. The other lanes, one per CPU, prefer CPU-bound batches. */
+/** The number of lanes that prefer batches that mostly wait. The other lanes prefer CPU-bound batches. */
 export const WAITING_LANES = 2
 /** This interval is long enough for a new batch to load its tests, so that its CPU usage is visible at the next poll. */
 const POLL_MS = 4_000
