@@ -46,15 +46,14 @@ describe('Z6: after a kill at any step, running the command again completes or u
       await host.check()
     })
 
-  for (const command of ['warm', 'transform', 'prove', 'serve'])
-    it(`the peer, when it begins to ${command}`, async () => await isAdopted(await host.killPeerAt(command)))
-
-  it('the peer, when it begins to clean', async () => {
-    // The command may be probing the service's address just then, and it does not report success if the probe fails.
-    const first = await host.killPeerAt('clean')
-    if (first['error'] !== undefined) assert.match(first['error'].message, /has the data.*127\.0\.0\.1/)
-    await isAdopted(first['error'] === undefined ? first : await host.adopt())
-  })
+  for (const command of ['warm', 'transform', 'prove', 'serve', 'clean'])
+    it(`the peer, when it begins to ${command}`, async () => {
+      // The last steps are so short that the kill may come while the command probes the service's address. The command does not
+      // report success if that probe fails.
+      const first = await host.killPeerAt(command)
+      if (first['error'] !== undefined) assert.match(first['error'].message, /has the data.*127\.0\.0\.1/)
+      await isAdopted(first['error'] === undefined ? first : await host.adopt())
+    })
 
   for (const command of ['drain', 'abandon'])
     it(`the peer, when it begins to ${command} during an undo`, async () => {
