@@ -55,6 +55,12 @@ describe('Z6: after a kill at any step, running the command again completes or u
       await isAdopted(first['error'] === undefined ? first : await host.adopt())
     })
 
+  it('a second run of a completed adoption says that it has not tried the addresses', async () => {
+    const first = await host.adopt(...host.service.flags)
+    assert.match(await host.adoptAsText(), /addresses were not tried/)
+    await isAdopted(first)
+  })
+
   for (const command of ['drain', 'abandon'])
     it(`the peer, when it begins to ${command} during an undo`, async () => {
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')

@@ -123,6 +123,12 @@ export class Host {
     return this.start(...args).ended
   }
 
+  /** Like `adopt`, but returns the text that an operator sees. */
+  adoptAsText(): Promise<string> {
+    const command = [join(this.#release, 'node/bin/upstart.js'), 'adopt', 'Notes', '--data', this.data]
+    return text(spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] }).stdout)
+  }
+
   /** Like `adopt`, but for another peer of the fleet. */
   adoptAt(peer: string, ...args: string[]): Promise<Record<string, any>> {
     return this.#startAt(join(this.fleet.directory, peer), args).ended
