@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
+import { drawServerScenario } from '../../../sim/random/servers.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 
 describe('sim/fleet/simulator, many seeds', () => {
@@ -10,6 +11,13 @@ describe('sim/fleet/simulator, many seeds', () => {
     for (const seed of [20_261_656, 20_261_665, 20_261_859, 20_261_879])
       assert.deepEqual(run(drawScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
   })
+
+  it('M18, M76, M79: seeds with servers that once revealed a defect pass', () => {
+    // 799299484: a pushed record lacked its annex. 1227000: a waiting leader set no timer for the end of its wait.
+    // 1227129: a restart during an installation lost the version's rollback rule. 1230109: a canary was in a halted cluster.
+    for (const seed of [799_299_484, 1_227_000, 1_227_129, 1_230_109])
+      assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+  }).timeout(300_000)
 
   it('M11: safe at every event, and everything converges once faults stop', () => {
     // 128, 171: a lost announcement was never repeated. 184: pieces later than their time-out were thrown away.
@@ -25,8 +33,9 @@ describe('sim/fleet/simulator, many seeds', () => {
     // 798801117: the operator had packed an upgrade on an entry that its only holder then lost, while a rival was accepted.
     // 6065, 7057: a peer that had just accepted an upgrade was restored from a copy, which then had its bundle unpacked but no
     // piece of it. So the operator did not inject it again.
+    // 799299477: a restored peer asked for permits with attempt numbers that it had already released.
     const seeds = [51, 71, 128, 171, 184, 239, 255, 807, 834, 6065, 7057, 20_111, 70_228, 930_106, 930_163]
-    seeds.push(798_508_061, 798_799_779, 798_801_117)
+    seeds.push(798_508_061, 798_799_779, 798_801_117, 799_299_477)
     seeds.push(...Array.from({ length: 112 }, (_, index) => index + 1))
     for (const seed of seeds) {
       const { violations } = run(drawScenario(seed).scenario)
