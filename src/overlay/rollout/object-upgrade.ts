@@ -29,6 +29,7 @@ import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import type { ObjectTraffic } from './own-traffic.ts'
 import type { PermitWish } from './permits.ts'
+import type { Preparation, StateCopy } from './preparation.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { ServerMember } from './server-member.ts'
 import type { ReadinessEvent } from './server-readiness.ts'
@@ -48,29 +49,6 @@ const READ_CENSUS: ReadonlySet<string> = new Set(['guard', 'custom', 'any', 'not
 
 /** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
 const SHORT_WARMING_MS = 2_000
-
-/** A copy of an object's state for its next version, which is made while the object serves. */
-interface StateCopy {
-  readonly attempt: number
-  /** The hash of the entry that the copy is for. */
-  readonly entry: string
-  /** The simulation objects in the object's process when the copy was started. Each of them owns a part of the state. */
-  readonly hosted: string
-}
-
-/** How far an upgrade has got within its current phase. Unlike the phase, this is kept only in memory. */
-type Preparation =
-  | { readonly name: 'none' }
-  /** In `waiting`. `due` means that the host must be told to resume the copy, and `copied` that the copy has caught up. */
-  | { readonly name: 'due' | 'copying' | 'copied'; readonly copy: StateCopy }
-  /** In `warming`. An object that has no state yet has no copy. */
-  | { readonly name: 'warming'; readonly copy: StateCopy | undefined; readonly since: number }
-  /** In `warming`. The hooks of a server must agree before the old version stops (SPEC X7). */
-  | { readonly name: 'handing over'; readonly copy: StateCopy | undefined }
-  /** In `warming`. The process has started, and is waiting for the data of an adopted service (SPEC Z3). */
-  | { readonly name: 'awaiting data' }
-  /** In `transforming`. The peer restarted during the upgrade, so the transform function has to run again. */
-  | { readonly name: 'resuming' }
 
 const UNPREPARED: Preparation = { name: 'none' }
 
