@@ -488,7 +488,7 @@ function keptAnswer(run: Run): Answer {
   const { isReady, reason = '' } = run.view.server ?? {}
   const server = isReady === undefined ? undefined : { ready: isReady, reason: isReady ? '' : reason }
   const untried =
-    'the old addresses were not tried, because an earlier run completed the adoption; to check the service, run "upstart status"'
+    'the old addresses were not tried, because the peer already had the data; to check the service, run "upstart status"'
   const lines = [untried, `${run.name} has the data of the service`, ...readinessLines(run, server)]
   return buildAnswer(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
 }

@@ -320,7 +320,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.server?.onVersion(found, now)
   }
 
-  /** The rules for servers already apply to the upgrade that installs a server, also when that upgrade resumes after a restart. */
+  /** The rules for servers apply to the upgrade that installs a server, even if that upgrade is resumed after a restart. */
   #onTarget(target: LineageVersion | undefined): void {
     if (target !== undefined && (findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
       this.server ??= new ServerMember(this)

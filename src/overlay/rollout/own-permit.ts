@@ -210,7 +210,10 @@ export class OwnPermit {
   #exchangeForgottenAttempts({ begun }: PermitWish): PermitState {
     const context = this.#context
     const { self, statements, group } = context
-    const members = statements.currentRoster(group)?.members.filter((peer) => peer !== self) ?? []
+    const roster = statements.currentRoster(group)
+    // An excluded member must not be able to cancel this peer's requests.
+    const members =
+      roster?.members.filter((peer) => peer !== self && !statements.excluded(roster.group, peer, roster.number)) ?? []
     const releasedAttempts = listForgottenReleases(this.state, this.#view, members)
     if (releasedAttempts !== context.annex.releasedAttempts)
       context.annex = changedFields(context.annex, { releasedAttempts })

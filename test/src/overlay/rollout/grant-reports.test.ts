@@ -261,6 +261,14 @@ describe('attempts that a restored disk has no record of (SPEC P15)', () => {
     assert.deepEqual([member.peer.permit.asking, member.peer.permit.holding], [attempt, true])
   })
 
+  it('an excluded member cannot cancel a request', () => {
+    member.state({ what: 'exclude', group: 'g', peer: 'peer-c', roster: 1 })
+    const attempt = asks()
+    assert.notEqual(attempt, 0)
+    member.publishes('peer-c', { releasedAttempts: { 'peer-a': attempt + 5_000 } })
+    assert.equal(member.peer.permit.asking, attempt)
+  })
+
   it('a number near the limit of the safe integers is ignored', () => {
     const attempt = asks()
     member.publishes('peer-b', { releasedAttempts: { 'peer-a': Number.MAX_SAFE_INTEGER } })
