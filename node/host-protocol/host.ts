@@ -146,6 +146,16 @@ export interface Started {
   stale: number[]
 }
 
+export interface Stopped {
+  /** The number of calls that were aborted. */
+  cut: number
+  /**
+   * Set if a server, or a process that it left behind, had to be killed, so that it may not have saved its data. The value is a
+   * sentence for the operator that says what was killed and why.
+   */
+  killed?: string
+}
+
 /** One object's process. Calls are accepted only between `serve` and `stop`. */
 export interface ObjectProcess {
   /** Opens the state and starts all links. The object accepts no calls yet, and may only call observers on other objects. */
@@ -192,7 +202,7 @@ export interface ObjectProcess {
    * checkpointed and closed, and the process exits.
    * @param stopped runs just before the process exits, when `changes` can return the final changes
    */
-  stop(boundMs: number, stopped?: () => Promise<void>): Promise<{ cut: number }>
+  stop(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped>
   /** Kills the process and resolves when it has exited. `reason` is reported to callers and operators. */
   kill(reason?: string): Promise<void>
   /** Resolves with the reason when the process has exited, whatever the cause. */

@@ -25,7 +25,7 @@ const PROBE_MS = 10_000
 const HAND_OVER_MS = 60_000
 const FINISH_MS = 24 * 3_600_000
 /** Extra time for the hosted process to respond, on top of the timeout of the command that it runs, in milliseconds. */
-export const MARGIN_MS = 10_000
+const MARGIN_MS = 10_000
 
 const factsSchema = z.strictObject({ hooks: z.array(z.enum(HOOKS)), startMs: z.int().min(0), stopMs: z.int().min(0) })
 const stagedSchema = z.strictObject({
@@ -33,6 +33,7 @@ const stagedSchema = z.strictObject({
   kept: z.array(z.string()),
   removed: z.array(z.string())
 })
+const killedSchema = z.string().max(1000).nullable()
 const resultSchema = z.strictObject({ code: z.int().nullable(), hasRun: z.boolean(), text: z.string().max(1000) })
 
 export class ServerChannel {
@@ -75,6 +76,17 @@ export class ServerChannel {
 
   async install(): Promise<void> {
     await this.hosted.conversation.request('install')
+  }
+
+  /**
+   * Stops the server within the timeout from its recipe.
+   * @returns what had to be killed and why, or undefined if nothing was killed
+   * @throws Error if the hosted process has exited or does not respond
+   */
+  async stop(): Promise<string | undefined> {
+    const late = () => new Error('its hosted process is not responding')
+    const killed = await within(this.hosted.conversation.request('stop'), this.facts.stopMs + MARGIN_MS, late)
+    return killedSchema.parse(killed) ?? undefined
   }
 
   async run(name: HookName): Promise<HookResult> {

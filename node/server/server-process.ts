@@ -6,13 +6,12 @@
  */
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
-import { within } from '../host-protocol/deadlines.ts'
-import { NotStarted, type ObjectProcess, type Started } from '../host-protocol/host.ts'
+import { NotStarted, type ObjectProcess, type Started, type Stopped } from '../host-protocol/host.ts'
 import type { HookResult } from '../runtime/server/hook.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { HeldPorts } from './held-ports.ts'
 import { type Readiness, watchReadiness } from './readiness-watch.ts'
-import { MARGIN_MS, openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
+import { openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
 
 export interface ServerProcessInit extends ServerVersion {
   server: ServerConstraint
@@ -157,19 +156,21 @@ export class ServerProcess implements ObjectProcess {
   }
 
   /** Stops the server within the timeout from its recipe. The timeout for draining calls does not apply to servers. */
-  async stop(_boundMs: number, stopped?: () => Promise<void>): Promise<{ cut: number }> {
-    const { hosted } = this.#channel
+  async stop(_boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
+    const { ports, log } = this.#init
+    const hadExited = this.#over.signal.aborted
     this.#leave()
-    await this.#init.ports.settle()
-    try {
-      const late = () => new Error('its hosted process is not responding')
-      await within(hosted.conversation.request('stop'), this.stopMs + MARGIN_MS, late)
-      await stopped?.()
-    } catch (error) {
-      this.#init.log('killing the server, because it could not be stopped', { reason: (error as Error).message })
-    }
-    await hosted.halt('the peer stopped it')
-    return { cut: 0 }
+    await ports.settle()
+    const killed = await this.#channel
+      .stop()
+      .catch((error: Error) =>
+        hadExited ? undefined : `the server was killed because it could not be stopped: ${error.message}`
+      )
+    if (killed !== undefined) log(killed, {})
+    // The last copy of the data must not begin while a process can still write to the data.
+    await this.#channel.hosted.halt('the peer stopped it')
+    await stopped?.().catch((error: Error) => log('the last changes could not be copied', { reason: error.message }))
+    return killed === undefined ? { cut: 0 } : { cut: 0, killed }
   }
 
   async kill(reason = 'the peer terminated it'): Promise<void> {

@@ -44,7 +44,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       // Wait for a launch in progress, so that the server gets its stop signal. A failed launch is reported by the `launch`
       // request.
       await Promise.allSettled([launched])
-      await server.stop()
+      return await server.stop()
     }
   }
 })

@@ -191,13 +191,16 @@ export class ServerRuntime {
     })
   }
 
-  /** Sends the stop signal to the server, and kills the server if it does not exit within the recipe's timeout. */
-  async stop(): Promise<void> {
+  /**
+   * Sends the stop signal to the server, and kills the server if it does not exit within the recipe's timeout.
+   * @returns what was killed and why, or null if nothing was killed
+   */
+  async stop(): Promise<string | null> {
     this.#isStopping = true
     const { signal, within } = this.#packed.recipe.stop
     const ending = await this.#process?.stop(parseDuration(within)!, signal)
-    if (ending?.signal === 'SIGKILL')
-      this.#outward.log(`the server was killed because it did not stop within ${within} of ${signal}`, {})
+    if (ending?.signal !== 'SIGKILL') return null
+    return `the server was killed because it did not stop within ${within} of ${signal}`
   }
 
   #environment(directory: string): Record<string, string> {
