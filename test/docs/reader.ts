@@ -4,10 +4,10 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { until } from '../harness/fleet.ts'
+import { freePort } from '../harness/free-port.ts'
 import { removeDirectory } from '../harness/removal.ts'
 import { type Block, blocksOf, commandsOf, type Ended, isAsShown, shell } from './pages.ts'
 
@@ -15,11 +15,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 
 /** Maps each port that a page uses to a port that is free on this machine. */
 async function freePorts(named: readonly string[]): Promise<Map<string, string>> {
-  const servers = named.map(() => createServer().listen(0, '127.0.0.1'))
-  await Promise.all(servers.map((server) => once(server, 'listening')))
-  const ports = new Map(named.map((port, at) => [port, `${(servers[at]!.address() as { port: number }).port}`]))
-  for (const server of servers) server.close()
-  return ports
+  return new Map(await Promise.all(named.map(async (port) => [port, `${await freePort()}`] as const)))
 }
 
 /** Applies a `diff` block. Lines of `…` separate its hunks, and each hunk must occur exactly once in the file. */

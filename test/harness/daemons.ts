@@ -2,7 +2,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
-import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
@@ -186,16 +185,4 @@ export class Daemons {
   }
 }
 
-/** Returns a port below the ephemeral range, so that the port stays free while its peer is down. */
-export async function freePort(): Promise<number> {
-  for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 10_000)
-    const server = createServer()
-    const isFree = Promise.withResolvers<boolean>()
-    server.once('error', () => isFree.resolve(false))
-    server.listen(port, '127.0.0.1', () => isFree.resolve(true))
-    const found = await isFree.promise
-    server.close()
-    if (found) return port
-  }
-}
+export { freePort } from './free-port.ts'

@@ -6,12 +6,13 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { connect, createServer } from 'node:net'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import type { Client } from '../../../node/index.ts'
 import { allAt, type Daemon, type LiveFleet, until } from '../../harness/fleet.ts'
+import { freePort } from '../../harness/free-port.ts'
 import { ToyOperator } from './toy-operator.ts'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
@@ -39,13 +40,7 @@ process.on('SIGINT', () => {
 })
 `
 
-export async function freePort() {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as { port: number }
-  await new Promise((resolve) => server.close(resolve))
-  return port
-}
+export { freePort }
 
 export class JournalHost {
   readonly fleet: LiveFleet

@@ -12,6 +12,7 @@ import { memberOf } from '../../../../node/calls/router.ts'
 import { decode, encode } from '../../../../node/encoding/cbor.ts'
 import { openGateway } from '../../../../node/http/gateway/gateway.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import { callingPeer } from './calling-peer.ts'
 
 const PROGRAM = join(import.meta.dirname, '../../../fixtures/program')
@@ -197,14 +198,6 @@ describe('the gateway', function () {
 
   const nobody = callingPeer(async () => null)
   const silent = pino({ level: 'silent' })
-  const freePort = async (): Promise<number> => {
-    const server = createServer().listen(0, '127.0.0.1')
-    await once(server, 'listening')
-    const { port: free } = server.address() as AddressInfo
-    server.close()
-    await once(server, 'close')
-    return free
-  }
 
   /** Rejects if the port is in use. */
   const assertFree = async (at: number): Promise<void> => {

@@ -13,20 +13,12 @@ import {
   symlinkSync,
   writeFileSync
 } from 'node:fs'
-import { createServer } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../../../harness/fleet.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import { ShelfService } from '../../../harness/shelf-service.ts'
 import { inProcess } from '../../cli/in-process.ts'
 import { startUnit } from './systemd.ts'
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as { port: number }
-  server.close()
-  return port
-}
 
 describe('upstart leave --export, of a service', function () {
   this.timeout(240_000)
