@@ -54,6 +54,7 @@ function evaluateConstraint(
       return evaluateGuard(constraint, progress, facts)
     // These depend on the state of the server, so the overlay enforces them (`rollout/server-member.ts`).
     case 'server':
+    case 'recipe':
     case 'downgrade':
       return { go: true, progress }
     case 'unknown':

@@ -184,6 +184,8 @@ function constraintText(constraint: Constraint): string {
       return `not while: ${conditionText(constraint.condition, [])}`
     case 'server':
       return `each member must become ready again${constraint.leader === true ? ', and the leader goes last' : ''}`
+    case 'recipe':
+      return `peers of release 0.2.0 wait, because the recipe uses ${constraint.uses.join(', ')}`
     case 'downgrade':
       return 'only where the server allows the downgrade'
     case 'unknown':

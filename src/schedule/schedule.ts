@@ -69,11 +69,19 @@ export type Constraint =
   | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse; slower?: Slower }
   | ServerConstraint
   /**
+   * Lists the fields of a server's recipe that release 0.2.0 would silently ignore (SPEC X1). That release does not know this
+   * kind, so it waits. It is separate from `server`, so that such a peer still recognizes the class as a server.
+   */
+  | { kind: 'recipe'; uses: RecipeField[] }
+  /**
    * Marks the rollback of a server, which restores the code of version `to`. Each member checks that its current version allows
    * the downgrade (SPEC X8).
    */
   | { kind: 'downgrade'; to: number }
   | Unknown
+
+export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
+export type RecipeField = (typeof RECIPE_FIELDS)[number]
 
 /** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
 export interface ServerConstraint {
@@ -312,6 +320,10 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
       beforeStop: z.literal(true).optional(),
       finish: z.literal(true).optional(),
       undo: z.enum(['never', 'while-mixed']).optional()
+    }),
+    z.strictObject({
+      kind: z.literal('recipe'),
+      uses: z.array(z.enum(RECIPE_FIELDS)).min(1).max(RECIPE_FIELDS.length)
     }),
     z.strictObject({ kind: z.literal('downgrade'), to: versionSchema })
   ],

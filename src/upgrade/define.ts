@@ -16,6 +16,7 @@ import { type Needs, needsSchema } from './permissions.ts'
 import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
 import { transformProgramSchema } from './program-fields.ts'
 import { moduleOfRelease } from './same-release.ts'
+import { isOfRecipe } from './server.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 
 /**
@@ -313,7 +314,7 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
-  const marker = schedule?.constraints.find(({ kind }) => kind === 'server' || kind === 'downgrade')
+  const marker = schedule?.constraints.find((one) => isOfRecipe(one) || one.kind === 'downgrade')
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   if (server === undefined) {
     if (isUndoRule(undo))
@@ -330,8 +331,9 @@ function checkKind(name: string, input: ClassInput): void {
       'the previous version cannot open migrated data',
       `specify the reverse migration as "undo", or write 'never'`
     )
-  if (schedule?.constraints.length === MAX_CONSTRAINTS)
-    refuse(`a server can have at most ${MAX_CONSTRAINTS - 1} constraints`, 'remove one')
+  const room = MAX_CONSTRAINTS - describeServer(server, undefined).length
+  if (schedule !== undefined && schedule.constraints.length > room)
+    refuse(`a server can have at most ${room} constraints`, 'remove one')
 }
 
 function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, repairs: boolean): Schedule {
@@ -340,7 +342,7 @@ function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, rep
   const usual = defaultSchedule(repairs || server !== undefined)
   const { when, constraints } = schedule ?? (isNew ? { when: immediately(), constraints: [] } : usual)
   if (server === undefined) return { when, constraints }
-  return { when, constraints: [...constraints, describeServer(server, isUndoRule(undo) ? undo : undefined)] }
+  return { when, constraints: [...constraints, ...describeServer(server, isUndoRule(undo) ? undo : undefined)] }
 }
 
 /** Replaces each program with the path of the module that `pack` will generate for it, and adds the program to `programs`. */

@@ -7,7 +7,7 @@ import { filePathSchema } from './permissions.ts'
 
 const MAX_ARGUMENTS = 64
 const MAX_NAMED = 64
-const MAX_VARIABLES = 256
+export const MAX_VARIABLES = 256
 
 export const filesSchema = z
   .array(
@@ -38,12 +38,11 @@ const patternsSchema = z
   )
   .max(MAX_NAMED)
 
+export const variableNameSchema = z.string().regex(/^[A-Za-z_]\w*$/, 'expected the name of an environment variable')
+
 const environmentSchema = z.strictObject({
   file: filePathSchema,
-  names: z
-    .array(z.string().regex(/^[A-Za-z_]\w*$/, 'expected the name of an environment variable'))
-    .max(MAX_VARIABLES)
-    .default([])
+  names: z.array(variableNameSchema).max(MAX_VARIABLES).default([])
 })
 
 export const transformProgramSchema = z.strictObject({

@@ -1,8 +1,14 @@
-/** The recipe in which an author describes how to run a server (SPEC X1), and the schedule constraint that `pack` derives from it. */
+/** The recipe in which an author describes how to run a server (SPEC X1), and the schedule constraints that `pack` derives from it. */
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
-import { MAX_PORT, MAX_PORTS, type ServerConstraint } from '../schedule/schedule.ts'
-import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
+import { type Constraint, MAX_PORT, MAX_PORTS, RECIPE_FIELDS, type ServerConstraint } from '../schedule/schedule.ts'
+import {
+  commandSchema,
+  filesSchema,
+  MAX_VARIABLES,
+  transformProgramSchema,
+  variableNameSchema
+} from './program-fields.ts'
 
 /** A program with its arguments, or a single `/bin/sh` command line, which can use pipes and variables. */
 export type ServerCommand = string[] | string
@@ -19,6 +25,12 @@ export interface ServerRecipe {
   command: ServerCommand
   /** An environment file on each host, in the format of systemd's `EnvironmentFile`, and the variables that it must set. */
   environment?: { file: string; names?: string[] }
+  /**
+   * Environment variables for the command and all hooks that are the same on every host. They are included in the bundle, so
+   * they must not be secrets. As in systemd, the environment file overrides them.
+   * @default none
+   */
+  variables?: Record<string, string>
   /**
    * Tests the new version before the upgrade is committed. It has no network access and cannot write to the data. If it fails,
    * the old version keeps running.
@@ -38,8 +50,25 @@ export interface ServerRecipe {
   leader?: ServerCommand
   /** Runs just before the previous version stops, for example to hand over leadership. Exit code 75 means "not yet". */
   beforeStop?: ServerCommand
+  /**
+   * Reverses `beforeStop` if the previous version keeps running after all, for example because the upgrade was aborted. It must
+   * be idempotent, and must also work if `beforeStop` was interrupted. It is retried until it exits with 0.
+   */
+  afterAbort?: ServerCommand
   /** An idempotent step that cannot be undone. It runs on every member after `upstart finish`, once all members are ready. */
   finish?: ServerCommand
+  /**
+   * The time limit of each hook, like `{ ready: '20s' }`. A hook that exceeds its limit is killed and counts as failed.
+   * @default 10s for alive, ready and leader; 1m for beforeStop and afterAbort; `start.within` for check; 1d for finish
+   */
+  timeouts?: Partial<Record<HookName, string>>
+  /**
+   * How long an upgraded member has to stay ready before the next member may stop. `first` applies to the first member of a
+   * group that runs the version. `others` applies to the remaining members and to rollbacks. A single duration sets both, and
+   * '0s' turns the wait off. It does not apply to a first installation or to a group of one.
+   * @default first 1m, others 10s
+   */
+  minReady?: string | { first?: string; others?: string }
   /**
    * The grace period after the server starts. During this period, a failing `alive` is ignored and a failing `ready` is not
    * reported as a fault.
@@ -54,10 +83,23 @@ export interface ServerRecipe {
    * @default none
    */
   ports?: Record<number, number>
+  /**
+   * Forwards a held connection even if its client has closed its sending side. Set it only if clients send a request, shut down
+   * their side and then wait for the response. The peer cannot tell such a client from a client that has given up.
+   * @default false, so the peer resets such a connection
+   */
+  halfClose?: boolean
 }
 
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 export type StopSignal = (typeof STOP_SIGNALS)[number]
+
+/** The commands in a recipe that probe or control the server. */
+export const HOOKS = ['check', 'alive', 'ready', 'leader', 'beforeStop', 'afterAbort', 'finish'] as const
+export type HookName = (typeof HOOKS)[number]
+
+/** `pack` writes these defaults into the bundle, so versions that earlier releases packed have no minimum ready time. */
+export const DEFAULT_MIN_READY = { first: '1m', others: '10s' } as const
 
 const DAY_MS = 24 * 3_600_000
 const TIME = `write ${DURATION_FORM}, between 1s and 1d`
@@ -66,6 +108,39 @@ const timeSchema = z.string(TIME).refine((text) => {
   const ms = parseDuration(text) ?? 0
   return ms >= 1000 && ms <= DAY_MS
 }, TIME)
+
+const MIN_READY = `write ${DURATION_FORM}, between 0s and 1d`
+
+const readyTimeSchema = z.string(MIN_READY).refine((text) => (parseDuration(text) ?? Infinity) <= DAY_MS, MIN_READY)
+
+const minReadySchema = z.preprocess(
+  (given) => (typeof given === 'string' ? { first: given, others: given } : given),
+  z.strictObject(
+    {
+      first: readyTimeSchema.default(DEFAULT_MIN_READY.first),
+      others: readyTimeSchema.default(DEFAULT_MIN_READY.others)
+    },
+    `write a duration like '30s', or { first: '5m', others: '30s' }`
+  )
+)
+
+const variablesSchema = z
+  .record(
+    z.string(),
+    z
+      .string('the value of a variable must be a string')
+      .max(4000)
+      .regex(/^[^\0]*$/, 'the value of a variable cannot contain a NUL character')
+  )
+  .superRefine((variables, context) => {
+    const names = Object.keys(variables)
+    const refuse = (message: string, ...path: string[]): void => context.addIssue({ code: 'custom', message, path })
+    if (names.length > MAX_VARIABLES) refuse(`at most ${MAX_VARIABLES} variables`)
+    for (const name of names) {
+      if (!variableNameSchema.safeParse(name).success) refuse('expected the name of an environment variable', name)
+      if (name.startsWith('UPSTART_')) refuse('the peer sets the UPSTART_ variables; use another name', name)
+    }
+  })
 
 const shellLineSchema = z
   .string()
@@ -99,29 +174,43 @@ export const serverProgramSchema = transformProgramSchema
     ready: serverCommandSchema,
     leader: serverCommandSchema.optional(),
     beforeStop: serverCommandSchema.optional(),
+    afterAbort: serverCommandSchema.optional(),
     finish: serverCommandSchema.optional(),
+    variables: variablesSchema.optional(),
+    timeouts: z.partialRecord(z.enum(HOOKS), timeSchema).optional(),
+    minReady: minReadySchema.prefault({}),
     start: z.strictObject({ within: timeSchema.default('5m') }).prefault({}),
     stop: z
       .strictObject({ signal: z.enum(STOP_SIGNALS).default('SIGTERM'), within: timeSchema.default('1m') })
       .prefault({}),
-    ports: portsSchema.default({})
+    ports: portsSchema.default({}),
+    halfClose: z.boolean().optional()
   })
   .refine(
     ({ directory, files }) =>
       files.every((file) => directory !== undefined && file.startsWith(`${directory.replace(/\/$/, '')}/`)),
     'all files of a server must be inside its "directory"; use "files" only for files that would otherwise be left out as secrets'
   )
+  .superRefine((recipe, context) => {
+    const refuse = (message: string, ...path: string[]): void => context.addIssue({ code: 'custom', message, path })
+    if (recipe.afterAbort !== undefined && recipe.beforeStop === undefined)
+      refuse('this hook reverses "beforeStop", which the recipe does not have; remove it', 'afterAbort')
+    if (recipe.halfClose === true && Object.keys(recipe.ports).length === 0)
+      refuse('this setting applies to "ports", which the recipe does not have; remove it', 'halfClose')
+    for (const name of HOOKS)
+      if (recipe.timeouts?.[name] !== undefined && recipe[name] === undefined)
+        refuse(`the recipe has no "${name}" hook; add the hook, or remove its time limit`, 'timeouts', name)
+  })
 
-export type ServerProgram = z.infer<typeof serverProgramSchema>
+type ParsedRecipe = z.infer<typeof serverProgramSchema>
 
-/** The commands in a recipe that probe or control the server. */
-export const HOOKS = ['check', 'alive', 'ready', 'leader', 'beforeStop', 'finish'] as const
-export type HookName = (typeof HOOKS)[number]
+/** A recipe with its defaults, as a bundle holds it. The bundles of release 0.2.0 lack `minReady`. */
+export type ServerProgram = Omit<ParsedRecipe, 'minReady'> & Partial<Pick<ParsedRecipe, 'minReady'>>
 
 /** Extracts the parts of a recipe that the overlay core needs. The commands themselves stay in the bundle. */
-export function describeServer(recipe: ServerProgram, undo: ServerConstraint['undo']): ServerConstraint {
+export function describeServer(recipe: ServerProgram, undo: ServerConstraint['undo']): Constraint[] {
   const ports = Object.entries(recipe.ports).map(([outer, inner]): [number, number] => [Number(outer), inner])
-  return {
+  const server: ServerConstraint = {
     kind: 'server',
     ...(ports.length === 0 ? {} : { ports }),
     ...(recipe.leader === undefined ? {} : { leader: true }),
@@ -129,4 +218,6 @@ export function describeServer(recipe: ServerProgram, undo: ServerConstraint['un
     ...(recipe.finish === undefined ? {} : { finish: true }),
     ...(undo === undefined ? {} : { undo })
   }
+  const uses = RECIPE_FIELDS.filter((field) => Object.keys(recipe[field] ?? {}).length > 0)
+  return uses.length === 0 ? [server] : [server, { kind: 'recipe', uses }]
 }

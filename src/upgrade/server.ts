@@ -4,12 +4,15 @@
  * defines what the author writes.
  */
 import { sha256 } from '../canonical-json.ts'
-import type { Schedule, ServerConstraint } from '../schedule/schedule.ts'
+import type { Constraint, Schedule, ServerConstraint } from '../schedule/schedule.ts'
 
 /** Returns the server constraint of a class upgrade, or undefined if the class is not a server. */
 export function findServer(upgrade: { schedule: Schedule } | undefined): ServerConstraint | undefined {
   return upgrade?.schedule.constraints.find((one) => one.kind === 'server')
 }
+
+/** Whether `pack` derives a constraint from a server's recipe. These constraints go wherever the recipe goes, such as into a rollback. */
+export const isOfRecipe = ({ kind }: Constraint): boolean => kind === 'server' || kind === 'recipe'
 
 /** If the upgrade is the rollback of a server, returns the version whose code it restores. Otherwise it returns undefined. */
 export function findDowngrade({ schedule }: { schedule: Schedule }): number | undefined {

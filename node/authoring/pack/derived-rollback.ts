@@ -8,7 +8,7 @@ import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/de
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
@@ -81,7 +81,7 @@ function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts
     ways: [{ from: replaced.entry.hash, transform: null }],
     future: null,
     past: null,
-    schedule: { when, constraints: server === undefined ? constraints : [...constraints, server] },
+    schedule: { when, constraints: [...constraints, ...old.schedule.constraints.filter(isOfRecipe)] },
     // The reverse migration reads the data of the undone version, so it may need the programs and settings of that version.
     needs: bothNeeds(old.needs, undo && { files: upgrade.needs?.files ?? [] })
   }

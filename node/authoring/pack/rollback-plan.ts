@@ -7,7 +7,7 @@ import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { THIS_UPGRADE } from '../../bundles/rollback.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
@@ -89,7 +89,7 @@ export function finishRollback(
     })
   const classes = rollback.classes.map((one) => {
     const came = content.classes.find(({ to }) => to === one.from)
-    const own = { ...one.schedule, constraints: one.schedule.constraints.filter(({ kind }) => kind !== 'server') }
+    const own = { ...one.schedule, constraints: one.schedule.constraints.filter((each) => !isOfRecipe(each)) }
     const { when, constraints } = rollbackSchedule(own, came?.schedule)
     return { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
   })
@@ -98,7 +98,7 @@ export function finishRollback(
 }
 
 /**
- * Returns the `server` and `downgrade` constraints for one class of a rollback. The `finish` hook is dropped, because it has
+ * Returns the `server`, `recipe` and `downgrade` constraints for one class of a rollback. The `finish` hook is dropped, because it has
  * already run for the restored version, and the next version must not wait for it again.
  * @param undone the upgrade that is rolled back
  * @param parents the entries before that upgrade
@@ -113,7 +113,7 @@ function markRollback(
   const marks: Schedule['constraints'][number][] = []
   if (server !== undefined) {
     const { finish: _, ...kept } = server
-    marks.push(kept)
+    marks.push(kept, ...rollback.schedule.constraints.filter(({ kind }) => kind === 'recipe'))
   }
   if (came === undefined || (server === undefined && findServer(came) === undefined)) return marks
   const standing = classesInForce(parents.filter(({ hash }) => undone.replaces?.includes(hash) !== true))

@@ -1,6 +1,12 @@
 /** Generates the sources that `upstart init` writes for the first or the next version of a server (SPEC X14). */
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { HOOKS, type ServerCommand, type ServerProgram, type ServerRecipe } from '../../../src/upgrade/server-recipe.ts'
+import {
+  DEFAULT_MIN_READY,
+  HOOKS,
+  type ServerCommand,
+  type ServerProgram,
+  type ServerRecipe
+} from '../../../src/upgrade/server-recipe.ts'
 import {
   formatFields,
   literal,
@@ -50,7 +56,7 @@ export function writeFirstServer({
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
         // These files are installed in the state directory. The server runs in that directory, and must keep its data in it.
         directory: './${FILES}',
-${recipe}        // Review this hook. As soon as the hook succeeds, the next member is stopped for its upgrade.
+${recipe}        // Review this hook. Once the hook has kept succeeding for "minReady", the next member is stopped for its upgrade.
         ready: ['./ready.sh'],
         // To let the peer hold connections during a restart, move the server to port ${inner} and uncomment "ports".
         // The server then sees every client as 127.0.0.1, so first remove all rules that trust localhost.
@@ -85,9 +91,13 @@ export function writeNextServers(
 
 /** Returns the next version of one server. The migration, `undo` and `finish` apply to a single upgrade, so they are not carried over. */
 function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string {
-  const { directory, command, environment, files, exclude, start, stop, ports, finish } = recipe
+  const { directory, command, environment, variables, files, exclude, start, stop, ports, halfClose, finish } = recipe
   const hooks = Object.fromEntries(HOOKS.filter((name) => name !== 'finish').map((name) => [name, recipe[name]]))
-  const fields = { directory, command, environment, files: unlessEmpty(files), exclude, ...hooks, start, stop }
+  const { finish: _, ...timeouts } = recipe.timeouts ?? {}
+  const { first, others } = recipe.minReady ?? DEFAULT_MIN_READY
+  const isDefault = first === DEFAULT_MIN_READY.first && others === DEFAULT_MIN_READY.others
+  const times = { timeouts: unlessEmpty(timeouts), minReady: isDefault ? undefined : recipe.minReady, start, stop }
+  const fields = { directory, command, environment, variables, files: unlessEmpty(files), exclude, ...hooks, ...times }
   const unfinished =
     finish === undefined
       ? ''
@@ -98,7 +108,7 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
       server: {
-${formatFields({ ...fields, ports: unlessEmpty(ports) }, OF_RECIPE)}${unfinished}      },
+${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },
 ${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${formatFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}      // The data stays in place. If its format changes, add a migration and a reverse migration:
       // transform: { command: ['./migrate.sh'] },
       // undo: { command: ['./migrate-back.sh'] },
