@@ -27,6 +27,8 @@ import { findEntryHash } from './statement.ts'
 export interface WaitOptions extends ConnectionOptions {
   for: number
   interval: number
+  /** The value of `--settle`. @default SETTLED_MS */
+  settle?: number
 }
 
 type Outcome = keyof typeof EXIT_CODES
@@ -257,18 +259,23 @@ function countedBehind({ tally }: Status, objects: ReadonlySet<string>, wanted: 
 
 /**
  * Delays outcomes that an operator command in transit could still change. `done` and `aborted` are final immediately. Any other
- * outcome is final once it has stayed the same for `SETTLED_MS`.
+ * outcome is final once it has stayed the same for the settling time.
  */
 export class Settling {
+  readonly #settledMs: number
   #outcome: Outcome | undefined
   #since = 0
+
+  constructor(settledMs = SETTLED_MS) {
+    this.#settledMs = settledMs
+  }
 
   /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
   isFinal({ outcome, hasRestarted = false }: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
     if (outcome !== this.#outcome) this.#since = at
     this.#outcome = outcome
     if (outcome === undefined) return false
-    return (outcome === 'done' && !hasRestarted) || outcome === 'aborted' || at - this.#since >= SETTLED_MS
+    return (outcome === 'done' && !hasRestarted) || outcome === 'aborted' || at - this.#since >= this.#settledMs
   }
 }
 
@@ -285,7 +292,7 @@ export async function pollOutcome<Read extends Pick<Reading, 'outcome' | 'text' 
 ): Promise<Read & { outcome: Outcome }> {
   const timeLeft = countdown(options.for)
   return await withConnection(connect, options, async (connection) => {
-    const settling = new Settling()
+    const settling = new Settling(options.settle)
     for (let status = await connection.status(), unreachable = ''; ; ) {
       const reading = await read(status)
       if (unreachable === '' && settling.isFinal(reading, Date.parse(status.at)))
