@@ -1,27 +1,12 @@
 /** How many peers of large fleets a bad version reaches: the bounds of docs/internals/simulation.md. */
 import assert from 'node:assert/strict'
-import { defaultSchedule, waves } from '../../src/schedule/dsl.ts'
+import { waves } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { countTries } from './bad-version.ts'
+import { describeDefaultBounds } from './default-bounds.ts'
 
-for (const peers of [1_000, 10_000])
-  describe(`a version that fails everywhere, with the default schedule, in a fleet of ${peers}`, function () {
-    this.timeout(3_600_000)
-    const fleet = { peers, schedule: defaultSchedule() }
-
-    it('one peer tries it', () => {
-      assert.equal(countTries(fleet), 1)
-    })
-
-    it('at most 0.3% of the peers try it if the canaries are offline', () => {
-      assert.ok(countTries({ ...fleet, areFirstOff: true }) <= 0.003 * peers)
-    })
-
-    it('at most 0.1% of the peers, or a single peer, try it if the bundle takes longer than the deadline to spread', () => {
-      assert.ok(countTries({ ...fleet, isSlow: true }) <= peers / 1_000)
-    })
-  })
+describeDefaultBounds(1_000)
 
 describe('a version that fails on one peer in a hundred, with waves, in a fleet of 1,000', function () {
   this.timeout(3_600_000)

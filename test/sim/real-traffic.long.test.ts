@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { canary, guard } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
+import { testFalseHalts } from './false-halts.ts'
 import { fleetWithTraffic, INJECTED_MS, MINUTE_MS, rollOut, type Traffic } from './real-traffic.ts'
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1)
@@ -52,22 +53,7 @@ describe('the default schedule with real traffic', function () {
       assert.ok((halts.errors ?? 0) <= 10_000, JSON.stringify(halts))
     })
 
-  for (const [noise, most] of [
-    [0, 1],
-    [0.5, 3],
-    [1, 10]
-  ] as const)
-    it(`S23: with 5% errors on both versions and a noise of ${noise}, at most ${most} of 100 roll-outs see a halt`, () => {
-      const runs = seeds(100).map((seed) =>
-        rollOut({ peers: 2, seed, errors: [0.05, 0.05], noise, watchMs: 10 * MINUTE_MS })
-      )
-      const halted = runs.filter(({ halts }) => Object.keys(halts).length > 0)
-      assert.ok(halted.length <= most, JSON.stringify(halted))
-      assert.ok(
-        runs.every(({ upgraded }) => upgraded === 2),
-        'a false halt lifts by itself'
-      )
-    })
+  testFalseHalts(20, [0, 1, 4])
 
   it('S52: steady traffic causes hardly more records than no traffic', () => {
     const recordsInAnHour = (perSecond: number): number => {

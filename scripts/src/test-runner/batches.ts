@@ -20,41 +20,70 @@ const TIMED = [
   'test/node/library/program/',
   'test/node/server/',
   'test/examples/servers/',
+  'test/examples/java/',
+  'test/node/cli/deploy.long.test.ts',
   'test/node/client.test.ts',
   'test/node/cli/init-service.test.ts',
   'test/scripts/',
   'test/docs/'
 ]
 
+/** These tests would count as timed by their path or their imports, but they have no deadlines and keep a CPU busy. */
+const COMPUTING = [
+  'test/node/files/whole-copies.long.test.ts',
+  'test/node/fleet/host-archive.long.test.ts',
+  'test/scripts/src/mutation/'
+]
+
 /**
- * The long suite consists of all tests in files with this suffix, and all tests that have this tag in their own title or in an
- * enclosing `describe`.
+ * The long suite consists of all tests in files with the first suffix, and all tests that have the tag in their own title or in
+ * an enclosing `describe`.
  */
-const [LONG_FILE, LONG_TAG] = ['.long.test.ts', '@long']
+const [LONG_FILE, LONG_TAG, SEARCH_FILE] = ['.long.test.ts', '@long', '.search.test.ts']
 
 /**
  * Quick files that test the same area share a process, because startup and JIT warm-up cost more than most files do. The tests
  * of the core are so short that more files fit into one process.
  */
 const [FILES_PER_PROCESS, CORE_FILES_PER_PROCESS] = [16, 40]
+/** In the other suites, only files that take less than this time share a process. */
+const [SHORT_SECONDS, SHORT_FILES_PER_PROCESS] = [20, 5]
 
 /** The default timeout of tests that only compute. They run at a low priority, so their duration depends on the other tests. */
-const COMPUTING_TIMEOUT_MS: Record<Suite, number> = { quick: 200_000, long: 1_200_000 }
+const COMPUTING_TIMEOUT_MS: Record<Suite, number> = { quick: 200_000, long: 1_200_000, search: 1_200_000 }
 
 interface TestFile {
   path: string
   computes: boolean
   seconds: number
+  /** The options of mocha that select the suite's tests in this file. */
+  selection: string[]
+}
+
+/** @returns undefined if the file has no tests of the suite */
+function selectTests(suite: Suite, path: string, text: string): string[] | undefined {
+  if (path.endsWith(SEARCH_FILE)) return suite === 'search' ? [] : undefined
+  if (path.endsWith(LONG_FILE)) return suite === 'long' ? [] : undefined
+  switch (suite) {
+    case 'quick':
+      return ['--fgrep', LONG_TAG, '--invert']
+    case 'long':
+      return text.includes(LONG_TAG) ? ['--fgrep', LONG_TAG] : undefined
+    case 'search':
+      // The search repeats the property tests with its own seed (`test/property-seed.ts`).
+      return text.includes("from 'fast-check'") ? [] : undefined
+  }
 }
 
 function filesOf(suite: Suite, durations: Record<string, number>): TestFile[] {
   return globSync('test/**/*.test.ts').flatMap((found) => {
     const path = found.replaceAll(sep, '/')
     const text = readFileSync(path, 'utf8')
-    const isLong = path.endsWith(LONG_FILE)
-    if (suite === 'quick' ? isLong : !isLong && !text.includes(LONG_TAG)) return []
-    const computes = !TIMED.some((prefix) => path.startsWith(prefix)) && !text.includes('/harness/')
-    return [{ path, computes, seconds: durations[path] ?? (suite === 'long' ? estimatedSeconds(text) : 1) }]
+    const selection = selectTests(suite, path, text)
+    if (selection === undefined) return []
+    const isUnder = (prefixes: readonly string[]): boolean => prefixes.some((prefix) => path.startsWith(prefix))
+    const computes = isUnder(COMPUTING) || (!isUnder(TIMED) && !text.includes('/harness/'))
+    return [{ path, computes, selection, seconds: durations[path] ?? (suite === 'quick' ? 1 : estimatedSeconds(text)) }]
   })
 }
 
@@ -67,24 +96,36 @@ function estimatedSeconds(text: string): number {
 const secondsOf = (files: readonly TestFile[]): number => files.reduce((sum, one) => sum + one.seconds, 0)
 
 /** Divides files of one kind into batches of about equal duration. @param files the files, longest first */
-function divide(files: readonly TestFile[]): TestFile[][] {
-  const size = files[0]!.path.startsWith('test/src/') ? CORE_FILES_PER_PROCESS : FILES_PER_PROCESS
+function divide(files: readonly TestFile[], suite: Suite): TestFile[][] {
+  const quickSize = files[0]!.path.startsWith('test/src/') ? CORE_FILES_PER_PROCESS : FILES_PER_PROCESS
+  const size = suite === 'quick' ? quickSize : SHORT_FILES_PER_PROCESS
   const groups = Array.from({ length: Math.ceil(files.length / size) }, (): TestFile[] => [])
   for (const file of files) groups.reduce((a, b) => (secondsOf(b) < secondsOf(a) ? b : a)).push(file)
   return groups
 }
 
-/** @returns the batches, longest first, because a long batch that started last would run alone at the end */
-export function batchesOf(suite: Suite, durations = durationsOf(suite)): Batch[] {
-  const files = filesOf(suite, durations).sort((a, b) => b.seconds - a.seconds || a.path.localeCompare(b.path))
-  const kindOf = ({ path, computes }: TestFile) => `${/^test\/(node|sim|src)\//.exec(path)?.[1]} ${computes}`
-  const groups = suite === 'long' ? files.map((one) => [one]) : [...Map.groupBy(files, kindOf).values()].flatMap(divide)
-  return groups
+/**
+ * @param only limits the batches to these files
+ * @returns the batches, longest first, because a long batch that started last would run alone at the end
+ */
+export function batchesOf(suite: Suite, durations = durationsOf(suite), only?: readonly string[]): Batch[] {
+  const files = filesOf(suite, durations)
+    .filter(({ path }) => only?.includes(path) ?? true)
+    .sort((a, b) => b.seconds - a.seconds || a.path.localeCompare(b.path))
+  const kindOf = ({ path, computes, selection, seconds }: TestFile): string =>
+    suite !== 'quick' && seconds >= SHORT_SECONDS
+      ? path
+      : `${/^test\/(node|sim|src)\//.exec(path)?.[1]} ${computes} ${selection}`
+  return [...Map.groupBy(files, kindOf).values()]
+    .flatMap((kind) => divide(kind, suite))
     .sort((a, b) => secondsOf(b) - secondsOf(a))
     .map((group) => {
-      const { path, computes } = group[0]!
-      const tagged = path.endsWith(LONG_FILE) ? [] : ['--fgrep', LONG_TAG, ...(suite === 'quick' ? ['--invert'] : [])]
+      const { computes, selection } = group[0]!
       const timeout = computes ? ['--timeout', String(COMPUTING_TIMEOUT_MS[suite])] : []
-      return { files: group.map((one) => one.path), options: [...tagged, ...timeout], computes }
+      return { files: group.map((one) => one.path), options: [...selection, ...timeout], computes }
     })
 }
+
+/** Returns the options of mocha that keep the search out of selected folders. A search file that is named itself still runs. */
+export const searchExclusion = (chosen: readonly string[]): string[] =>
+  chosen.some((one) => one.endsWith(SEARCH_FILE)) ? [] : ['--ignore', `**/*${SEARCH_FILE}`]

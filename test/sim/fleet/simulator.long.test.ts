@@ -1,11 +1,11 @@
-/** Runs more random fleets than `simulator.test.ts` does, including the seeds that once revealed a defect. */
+/** Runs the random fleets that once revealed a defect, and fleets that take too long for `simulator.test.ts`. */
 import assert from 'node:assert/strict'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { drawServerScenario } from '../../../sim/random/servers.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 
-describe('sim/fleet/simulator, many seeds', () => {
+describe('sim/fleet/simulator, in long runs', () => {
   it('M76: seeds that once revealed missed notifications pass', function () {
     this.timeout(300_000)
     for (const seed of [20_261_656, 20_261_665, 20_261_859, 20_261_879])
@@ -19,7 +19,7 @@ describe('sim/fleet/simulator, many seeds', () => {
       assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
   }).timeout(300_000)
 
-  it('M11: safe at every event, and everything converges once faults stop', () => {
+  it('M11: seeds that once revealed a defect are safe at every event, and converge once faults stop', () => {
     // 128, 171: a lost announcement was never repeated. 184: pieces later than their time-out were thrown away.
     // 239, 255: a small view dropped a member of the own group. 51: two dials at once.
     // 807: a member that had crashed never heard what a fellow, which left meanwhile, had given back.
@@ -36,7 +36,6 @@ describe('sim/fleet/simulator, many seeds', () => {
     // 799299477: a restored peer asked for permits with attempt numbers that it had already released.
     const seeds = [51, 71, 128, 171, 184, 239, 255, 807, 834, 6065, 7057, 20_111, 70_228, 930_106, 930_163]
     seeds.push(798_508_061, 798_799_779, 798_801_117, 799_299_477)
-    seeds.push(...Array.from({ length: 112 }, (_, index) => index + 1))
     for (const seed of seeds) {
       const { violations } = run(drawScenario(seed).scenario)
       assert.deepEqual(violations, [], `node sim/cli/main.ts --faults --seed ${seed}`)

@@ -1,12 +1,13 @@
 /** SPEC C34: `upstart dev`, tested through its command line. */
+
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
-import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
+import { freePort } from '../../../harness/free-port.ts'
 import { until } from '../../host/fixture.ts'
 
 const UPSTART = resolve(import.meta.dirname, '../../../../node/bin/upstart.js')
@@ -74,10 +75,7 @@ export default class Till {
 
   it('C34: serves calls over HTTP, keeps the state across reloads, ignores broken code, and cleans up on Ctrl-C', async () => {
     const temporary = join(directory, 'tmp')
-    const free = createServer().listen(0, '127.0.0.1')
-    await once(free, 'listening')
-    const { port } = free.address() as AddressInfo
-    free.close()
+    const port = await freePort()
     child = spawn(process.execPath, [UPSTART, 'dev', 'shop', '--json', '--inspector', String(port)], {
       cwd: directory,
       env: { ...process.env, TMPDIR: temporary },

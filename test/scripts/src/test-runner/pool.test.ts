@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join, relative } from 'node:path'
-import { batchesOf } from '../../../../scripts/src/test-runner/batches.ts'
 import { type Batch, Pool, type PoolInit } from '../../../../scripts/src/test-runner/pool.ts'
 import { type FileResult, SLACK } from '../../../../scripts/src/test-runner/reporter.ts'
 import { Spare } from '../../../../scripts/src/test-runner/spare.ts'
@@ -125,27 +124,5 @@ describe('the test runner', () => {
       it('lets the other go', () => writeFileSync('${go}', ''))`
     const found = await run([batch({ first }), batch({ last })], { lanes: 1, spare: { share: () => 1 } })
     assert.deepEqual(counts(found), { first: [1, 0], last: [1, 0] })
-  })
-
-  it('every test is in exactly one suite', () => {
-    const [quick, long] = [batchesOf('quick'), batchesOf('long')]
-    for (const file of globSync('test/**/*.test.ts')) {
-      const selections = [quick, long].map((batches) =>
-        batches
-          .filter(({ files }) => files.includes(file))
-          .map(({ options }) =>
-            options.includes('--invert') ? 'untagged' : options.includes('--fgrep') ? 'tagged' : 'all'
-          )
-      )
-      const tagged = readFileSync(file, 'utf8').includes('@long') ? ['tagged'] : []
-      assert.deepEqual(selections, file.endsWith('.long.test.ts') ? [[], ['all']] : [['untagged'], tagged], file)
-    }
-  })
-
-  it('the longest files start first', () => {
-    const files = batchesOf('long', {}).map((one) => one.files[0]!)
-    const [shortest, other] = [files.at(-1)!, files.at(-2)!]
-    const ordered = batchesOf('long', { [shortest]: 9_000, [other]: 8_000 }).map((one) => one.files[0])
-    assert.deepEqual(ordered, [shortest, other, ...files.slice(0, -2)])
   })
 })

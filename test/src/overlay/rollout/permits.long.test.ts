@@ -1,6 +1,5 @@
-/** The permit protocol as in `permits.test.ts`, in more histories and more states, and with planted defects. */
+/** Shows that the histories and states of `permits.test.ts` suffice to find planted defects in the permit protocol. */
 import assert from 'node:assert/strict'
-import * as permits from '../../../../src/overlay/rollout/permits.ts'
 import { defective } from './defective-permits.ts'
 import { explore, walk } from './permit-model/explore.ts'
 import { SETTINGS, WALKS } from './permit-model/settings.ts'
@@ -31,18 +30,8 @@ const DEFECTS: [what: string, text: string, by: string][] = [
 /** As many as `permits.test.ts` walks. */
 const SEEDS = Array.from({ length: 100 }, (_, index) => index + 1)
 
-describe('permits, in more histories and states (SPEC P)', function () {
+describe('permits, with planted defects (SPEC P)', function () {
   this.timeout(600_000)
-
-  for (const setting of WALKS)
-    it(`P1 to P12: never more than k hold, in 1,000 histories: ${setting.title}`, () => {
-      for (let seed = 1; seed <= 1000; seed++)
-        assert.deepEqual(walk(setting, permits, seed, 200).violation, undefined, `seed ${seed}`)
-    })
-
-  for (const setting of SETTINGS)
-    it(`P1 to P12: never more than k hold, in up to 100,000 states: ${setting.title}`, () =>
-      assert.deepEqual(explore(setting, permits, 100_000).violation, undefined))
 
   for (const [what, text, by] of DEFECTS) {
     it(`the search finds a planted defect: ${what}`, async () => {
