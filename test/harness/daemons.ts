@@ -5,6 +5,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import { freePort } from './free-port.ts'
 
 const PROGRAM = fileURLToPath(new URL('../../node/bin/upstart-peer.js', import.meta.url))
 /** A peer needs one CPU second to start, so starting more peers at once would only delay all of them. */
@@ -185,4 +186,4 @@ export class Daemons {
   }
 }
 
-export { freePort } from './free-port.ts'
+export { freePort }
