@@ -31,7 +31,10 @@ const TIMED = [
 /** These tests would count as timed by their path or their imports, but they have no deadlines and keep a CPU busy. */
 const COMPUTING = [
   'test/node/files/whole-copies.long.test.ts',
+  'test/node/files/whole-copies.search.test.ts',
   'test/node/fleet/host-archive.long.test.ts',
+  'test/scripts/package.long.test.ts',
+  'test/scripts/package-file.long.test.ts',
   'test/scripts/src/mutation/'
 ]
 
