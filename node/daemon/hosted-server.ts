@@ -58,7 +58,7 @@ export class HostedServer {
       ports: this.ports,
       isRollingOut,
       onReadiness: (readiness) => {
-        if (readiness.ready) log('the server is ready', { version })
+        if (readiness.ready && readiness.readyMs === undefined) log('the server is ready', { version })
         post({ type: 'readiness', object, version, ...readiness })
       }
     })

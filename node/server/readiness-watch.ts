@@ -1,5 +1,6 @@
 /** Runs the `ready` hook of a server for as long as the server runs, and reports changes (SPEC X4). A failure never restarts the server. */
 import { setTimeout as delay } from 'node:timers/promises'
+import type { MinReady } from '../../src/overlay/protocol/events.ts'
 import type { HookResult } from '../runtime/server/hook.ts'
 
 export interface Readiness {
@@ -7,6 +8,9 @@ export interface Readiness {
   /** Whether the server has been unready for longer than expected, or the hook cannot run. */
   overdue: boolean
   reason: string
+  minReady?: MinReady
+  /** Set if the server was ready before, and has now stayed ready for one of the durations in `minReady`. */
+  readyMs?: number
 }
 
 export interface ReadinessWatchInit {
@@ -15,6 +19,7 @@ export interface ReadinessWatchInit {
   isRollingOut(): boolean
   /** How long the server may take to become ready after it starts, in milliseconds. */
   startMs: number
+  minReady?: MinReady | null
   signal: AbortSignal
 }
 
@@ -37,10 +42,14 @@ export async function watchReadiness({
   report,
   isRollingOut,
   startMs,
+  minReady = null,
   signal
 }: ReadinessWatchInit): Promise<void> {
   let last: Readiness = { ready: false, overdue: false, reason: '' }
   let [unreadySince, allowedMs, reportedAt] = [performance.now(), startMs, performance.now()]
+  /** When the server became ready, and the durations of `minReady` that have not been reported since, shortest first. */
+  let [readySince, pendingMs] = [0, [] as number[]]
+  const durationsMs = minReady === null ? [] : [minReady.firstMs, minReady.othersMs].sort((a, b) => a - b)
   const pause = (ms: number): Promise<void> => delay(ms, undefined, { ref: false })
   while (!signal.aborted) {
     const { code, hasRun, text } = await probe().catch((error: Error) => ({
@@ -51,16 +60,23 @@ export async function watchReadiness({
     if (signal.aborted) return
     const [now, ready] = [performance.now(), code === 0]
     if (last.ready) [unreadySince, allowedMs] = [now, LAPSE_MS]
+    else [readySince, pendingMs] = [now, durationsMs.filter((ms) => ms > 0)]
     const overdue = !ready && (!hasRun || now - unreadySince >= allowedMs)
     const reason = ready ? '' : text
     if (ready !== last.ready || overdue !== last.overdue || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
-      last = { ready, overdue, reason }
+      last = { ready, overdue, reason, ...(minReady === null ? {} : { minReady }) }
       reportedAt = now
       report(last)
+    }
+    // Only a probe proves that the server has stayed ready. A timer would miss a server that hangs.
+    const readyMs = now - readySince
+    if (ready && pendingMs.some((ms) => ms <= readyMs)) {
+      pendingMs = pendingMs.filter((ms) => ms > readyMs)
+      report({ ...last, readyMs })
     }
     if (!ready) await pause(Math.min(LONGEST_PAUSE_MS, Math.max(SHORTEST_PAUSE_MS, PAUSE_SHARE * (now - unreadySince))))
     else
       do await pause(LONGEST_PAUSE_MS)
-      while (!isRollingOut() && performance.now() - now < QUIET_MS)
+      while (!isRollingOut() && performance.now() < Math.min(now + QUIET_MS, readySince + (pendingMs[0] ?? Infinity)))
   }
 }

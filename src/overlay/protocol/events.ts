@@ -148,6 +148,12 @@ export type HostCommand =
   | { command: 'clean'; object: string; keep: number }
 export type HostCommandName = HostCommand['command']
 
+/** How long a server has to stay ready after its upgrade: as the first member of its group, and otherwise (SPEC X4). */
+export interface MinReady {
+  readonly firstMs: number
+  readonly othersMs: number
+}
+
 export type Event =
   /** The first event after a start. It lists the bundles that are on disk. */
   | { type: 'boot'; bundles: { bundle: string; pieces: Uint8Array; unpacked: boolean }[] }
@@ -233,9 +239,20 @@ export type Event =
   | { type: 'died'; object: string; attempt: number; interrupted?: boolean; again?: boolean; reason: string }
   /**
    * The result of a server's `ready` hook has changed. `overdue` means that the hook has been failing for longer than expected,
-   * which is a fault.
+   * which is a fault. If the version has a minimum ready time, the event is also sent when a probe succeeds after each of its
+   * two durations.
    */
-  | { type: 'readiness'; object: string; version: number; ready: boolean; overdue: boolean; reason: string }
+  | {
+      type: 'readiness'
+      object: string
+      version: number
+      ready: boolean
+      overdue: boolean
+      reason: string
+      minReady?: MinReady
+      /** How long the hook has been succeeding without interruption. It is absent when the server has just become ready. */
+      readyMs?: number
+    }
   /**
    * The copy in `attempt` no longer follows the object, because the process of the copy or of the object exited, or because the
    * copy could not keep up.
