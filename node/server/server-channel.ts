@@ -27,7 +27,12 @@ const FINISH_MS = 24 * 3_600_000
 /** Extra time for the hosted process to respond, on top of the timeout of the command that it runs, in milliseconds. */
 const MARGIN_MS = 10_000
 
-const factsSchema = z.strictObject({ hooks: z.array(z.enum(HOOKS)), startMs: z.int().min(0), stopMs: z.int().min(0) })
+const factsSchema = z.strictObject({
+  hooks: z.array(z.enum(HOOKS)),
+  startMs: z.int().min(0),
+  stopMs: z.int().min(0),
+  minReady: z.strictObject({ firstMs: z.int().min(0), othersMs: z.int().min(0) }).nullable()
+})
 const stagedSchema = z.strictObject({
   unpacked: z.string().nullable(),
   kept: z.array(z.string()),

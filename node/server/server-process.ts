@@ -147,8 +147,8 @@ export class ServerProcess implements ObjectProcess {
       if (readiness.ready) ports.release()
       onReadiness(readiness)
     }
-    const { startMs } = this.#channel.facts
-    void watchReadiness({ probe, report, isRollingOut, startMs, signal: this.#over.signal })
+    const { startMs, minReady } = this.#channel.facts
+    void watchReadiness({ probe, report, isRollingOut, startMs, minReady, signal: this.#over.signal })
   }
 
   finish(): Promise<HookResult> {

@@ -10,6 +10,7 @@ import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import type { MinReady } from '../../../src/overlay/protocol/events.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { HOOKS, type HookName, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -44,6 +45,8 @@ export interface ServerFacts {
   hooks: HookName[]
   startMs: number
   stopMs: number
+  /** Null if the version was packed by a release that has no minimum ready time. */
+  minReady: MinReady | null
 }
 
 export interface ServerOutward {
@@ -87,7 +90,11 @@ export class ServerRuntime {
     return {
       hooks: HOOKS.filter((name) => recipe[name] !== undefined),
       startMs: parseDuration(recipe.start.within)!,
-      stopMs: parseDuration(recipe.stop.within)!
+      stopMs: parseDuration(recipe.stop.within)!,
+      minReady:
+        recipe.minReady === undefined
+          ? null
+          : { firstMs: parseDuration(recipe.minReady.first)!, othersMs: parseDuration(recipe.minReady.others)! }
     }
   }
 
