@@ -45,7 +45,10 @@ const PATTERNS = {
   noRecord: new RegExp(`^(?:${PHRASES.noRecord}|has not been heard of)`),
   // A bundle that release 779d497 packed prints this text as its last line when its program is killed, and then exits with code
   // 1.
-  programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/
+  programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/,
+  // If a program exits with code 0, a bundle that a release from a584021c to 0.2.0 packed prints this text as its last line, and
+  // then kills its own process with SIGTERM.
+  programExitedWithZero: /^the program ended: \S+ exited with code 0\b/
 }
 
 /**
