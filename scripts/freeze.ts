@@ -31,6 +31,11 @@ function build(): string {
   const archive = execFileSync('git', ['archive', commit!], { maxBuffer: 2 ** 28 })
   execFileSync('tar', ['x', '-C', sources], { input: archive })
   run('npm', 'ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund')
+  // The archive has no repository, so the build cannot find out which commit `--version` should print.
+  process.env['UPSTART_COMMIT'] = execFileSync('git', ['rev-parse', `${commit}^{commit}`], { encoding: 'utf8' }).slice(
+    0,
+    8
+  )
   // The package's `prepack` script runs the build.
   const packed = run('npm', 'pack', '--silent').trim().split('\n').at(-1)!
   const installed = join(sources, 'node_modules/upstart-peer')

@@ -20,6 +20,14 @@ const RELEASES = join(ROOT, 'test/fixtures/releases')
 /** The names of the supported releases, oldest first. */
 export const releases: readonly string[] = EARLIER_RELEASES.map(({ name }) => name)
 
+type ReleaseName = (typeof EARLIER_RELEASES)[number]['name']
+
+/** Returns the releases that have a feature, given the first release that has it. */
+export const releasesSince = (first: ReleaseName): string[] => releases.slice(releases.indexOf(first))
+
+/** Returns the releases that lack a feature, given the first release that has it. */
+export const releasesBefore = (first: ReleaseName): string[] => releases.slice(0, releases.indexOf(first))
+
 /** Runs the current release on the data that an earlier release stored. */
 export class FrozenRelease {
   /** The directory of the hand-written programs that use the release's API. */

@@ -39,8 +39,8 @@ export async function upstart(place: Place, ...args: string[]): Promise<any> {
 const daemon = ({ release }: Place) => join(release, 'node/bin/upstart-peer.js')
 
 /** Generates a peer's key in its data directory. @returns the peer's id */
-export async function peerId(place: Place, name: string): Promise<string> {
-  const args = [daemon(place), '--data', name, '--root', 'root.json', '--peer-id']
+export async function peerId(place: Place, name: string, root = 'root.json'): Promise<string> {
+  const args = [daemon(place), '--data', name, '--root', root, '--peer-id']
   const { stdout } = await promisify(execFile)(process.execPath, args, {
     cwd: place.directory,
     env: environmentOf(place)
@@ -48,8 +48,12 @@ export async function peerId(place: Place, name: string): Promise<string> {
   return stdout.trim()
 }
 
-/** Starts a peer and waits until it is up. */
+/** Starts a peer with exactly these arguments, and waits until it is up. */
+export async function launchPeer(daemons: Daemons, place: Place, name: string, ...args: string[]): Promise<Daemon> {
+  return await daemons.launch([process.execPath, daemon(place), ...args], environmentOf(place), name)
+}
+
+/** Starts a peer without a sandbox on the data directory `name`, and waits until it is up. */
 export async function startPeer(daemons: Daemons, place: Place, name: string, ...args: string[]): Promise<Daemon> {
-  const command = [process.execPath, daemon(place), '--data', name, '--sandbox', 'none', ...args]
-  return await daemons.launch(command, environmentOf(place), name)
+  return await launchPeer(daemons, place, name, '--data', name, '--sandbox', 'none', ...args)
 }

@@ -14,6 +14,7 @@ import { hasCode } from '../../../src/error-codes.ts'
 import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
+import { storeLedger } from './ledger.ts'
 import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
 
@@ -217,6 +218,7 @@ export async function store(place: Place, sources: string): Promise<void> {
     await fleet.live.processes.end('SIGTERM')
   }
   await storeShop(place, join(sources, 'programs/shop'))
+  await storeLedger(place, join(sources, 'programs/ledger'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
   // The compile caches are specific to this version of Node, and peers recreate their disk reserve. Neither compresses well.
   const made = fleet.peers.flatMap(({ name }) => [`${name}/compiled`, `${name}/host/compiled`, `${name}/ballast`])

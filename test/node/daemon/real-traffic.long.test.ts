@@ -1,11 +1,14 @@
-/** SPEC S23, S45, S52, J3: HTTP traffic decides the result of a canary of this release, in a fleet with a peer of each earlier release. */
+/** SPEC S23, S45, S52, J3: HTTP traffic decides the result of a canary of this release, in a fleet with a peer of each build of 0.1.0. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { get } from 'node:http'
 import { join } from 'node:path'
 import type { Daemon } from '../../harness/daemons.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../harness/frozen-release.ts'
+import { FrozenRelease, releasesBefore } from '../../harness/frozen-release.ts'
+
+/** The releases that do not count HTTP traffic themselves. */
+const releases = releasesBefore('0.2.0-b996f7db')
 
 const upgradeText = (version: number, head: string, fields: string): string => `
 import { canary, defineUpgrade, guard, immediately } from 'upstart-peer'
@@ -19,7 +22,7 @@ const serverText = (status: number): string => `require('node:http').createServe
   response.end()
 }).listen(process.env.PORT, 'localhost')`
 
-describe('real traffic in a fleet of all releases (real processes)', function () {
+describe('real traffic in a fleet with peers of release 0.1.0 (real processes)', function () {
   this.timeout(600_000)
   const fleet = LiveFleet.ofSuite()
   const frozen: FrozenRelease[] = []

@@ -7,11 +7,10 @@ import type * as Shop from '../../fixtures/releases/0.1.0-a511d902/programs/shop
 import type Queue from '../../fixtures/releases/0.1.0-a511d902/programs/shop/v1/queue.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { until } from '../../harness/fleet.ts'
-import { exportSources, FrozenRelease, releases } from '../../harness/frozen-release.ts'
+import { exportSources, FrozenRelease, releasesBefore, releasesSince } from '../../harness/frozen-release.ts'
 import { inProcess } from '../cli/in-process.ts'
 
-/** The first two releases had no forms. */
-for (const name of releases.slice(2)) {
+for (const name of releasesSince('0.1.0-a511d902')) {
   describe(`the shop that release ${name} stored (SPEC J3, D7)`, () => {
     let release: FrozenRelease
     let shop: typeof Shop
@@ -70,8 +69,8 @@ for (const name of releases.slice(2)) {
       await start('shop-3')
       await assertWholeAt(3)
       await run(`inject shop4.upgrade ${fleet()}`)
-      // The migration, which the earlier release packed, resets the zone to its default.
-      await assertWholeAt(4, { cents: 250 })
+      // A migration that release 0.1.0 packed resets the zone to its default.
+      await assertWholeAt(4, releasesBefore('0.2.0-b996f7db').includes(name) ? { cents: 250 } : undefined)
     })
 
     it('a replicated class accepts a change position that a caller saved earlier', async () => {

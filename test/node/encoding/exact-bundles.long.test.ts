@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { logChangedValues } from '../../../node/encoding/value-codec.ts'
 import { CHANGED_VALUE } from '../../../src/versions/exact-values.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
-import { releases } from '../../harness/frozen-release.ts'
+import { releasesBefore } from '../../harness/frozen-release.ts'
 import { FAR, testFleet } from '../../src/upgrade/fleet.ts'
 import { writeSources } from '../authoring/pack/sets.ts'
 import { releasedModule, releasedRuntimes } from '../library/forms/packed-histories.ts'
@@ -71,7 +71,7 @@ describe('values that the store would change', function () {
       await node.close()
     })
 
-  for (const release of releases)
+  for (const release of releasesBefore('0.2.0-b996f7db'))
     it(`H16: code that ${release} packed stores them with a warning, also as an adapter and after a rollback`, async () => {
       const work = await writeSources(join(directory, `old-${release}`), { 'empty.txt': '' })
       const path = release.endsWith('779d497') ? 'pack/pack.js' : 'authoring/pack/pack.js'

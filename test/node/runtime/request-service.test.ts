@@ -15,7 +15,7 @@ import { HttpSimulation } from '../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../node/library/program/http-request.ts'
 import { RequestService } from '../../../node/runtime/request-service.ts'
 import { CallError, type SimulationContext, type Value } from '../../../src/index.ts'
-import { releases } from '../../harness/frozen-release.ts'
+import { releases, releasesBefore } from '../../harness/frozen-release.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
 type Receive = (step: Step) => Promise<Value>
@@ -227,7 +227,8 @@ describe('connections to simulation objects', () => {
       closing.push(() => removeDirectory(directory))
       const release = join(import.meta.dirname, '../../fixtures/releases', name, 'package.tgz')
       execFileSync('tar', ['xzf', release, '-C', directory])
-      const old = await import(join(directory, 'package/dist/node/program/http.js'))
+      const folder = releasesBefore('0.2.0-b996f7db').includes(name) ? 'program' : 'library/program'
+      const old = await import(join(directory, 'package/dist/node', folder, 'http.js'))
       class Old extends old.HttpSimulation {
         fetch(request: Request): Promise<Response> {
           return this['next'](request)

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { trySandbox } from '../../../node/host/sandbox.ts'
 import { freePort } from '../../harness/daemons.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
-import { FrozenRelease, releases } from '../../harness/frozen-release.ts'
+import { FrozenRelease, releasesBefore } from '../../harness/frozen-release.ts'
 
 const INDEX = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
 
@@ -62,7 +62,7 @@ describe('a server before its commit (SPEC X1 to X3, X10; real peers)', function
     await runs(4)
   })
 
-  for (const name of releases)
+  for (const name of releasesBefore('0.2.0-b996f7db'))
     it(`a peer of release ${name} waits, and asks for a newer release`, async () => {
       const frozen = new FrozenRelease(name, {})
       try {

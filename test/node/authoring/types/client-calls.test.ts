@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { CallRequest } from '../../../../src/versions/author-api.ts'
-import { releases } from '../../../harness/frozen-release.ts'
+import { releasesBefore } from '../../../harness/frozen-release.ts'
 import { releasedModule } from '../../library/forms/packed-histories.ts'
 import { gatewayFor, planOf, runPython, sent, type TestGateway, writeClients } from './generated-clients.ts'
 
@@ -158,7 +158,8 @@ Till('${gateway.url}', to=lambda method, args: {'group': 'hall', 'key': args[0]}
     )
   })
 
-  for (const release of releases)
+  // The gateways of later releases keep all of these values exact.
+  for (const release of releasesBefore('0.2.0-b996f7db'))
     it(`U21: at a gateway of ${release} a call is exact or refused @long`, async () => {
       const isFirst = release.endsWith('779d497')
       const { openGateway } = await releasedModule(directory, release, `${isFirst ? '' : 'http/'}gateway/gateway.js`)

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, symlink } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { Generator } from '../../../../src/prng.ts'
+import { releasesBefore } from '../../../harness/frozen-release.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
 import { packVersions, rollbackOf } from './packed-versions.ts'
@@ -27,8 +28,9 @@ export async function releasedModule(directory: string, release: string, path: s
 /** The code with which peers of an earlier release run objects. */
 export async function releasedRuntimes(directory: string, release: string): Promise<Runtimes> {
   const name = release.endsWith('779d497') ? 'runtime' : 'object-runtime'
-  const { ObjectRuntime } = await releasedModule(directory, release, `host/${name}.js`)
-  const { Transform } = await releasedModule(directory, release, 'host/transform.js')
+  const folder = releasesBefore('0.2.0-b996f7db').includes(release) ? 'host' : 'runtime'
+  const { ObjectRuntime } = await releasedModule(directory, release, `${folder}/${name}.js`)
+  const { Transform } = await releasedModule(directory, release, `${folder}/transform.js`)
   return { ObjectRuntime, Transform }
 }
 
