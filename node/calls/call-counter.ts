@@ -18,6 +18,12 @@ export interface CallCounter {
   failureOf(status: number): CallError | undefined
 }
 
+/**
+ * The outcome of a connection to `ports` that its client closed while the peer was holding it. The server never saw the
+ * connection, so it is counted separately and not as a failure.
+ */
+export const ABANDONED_CONNECTION = new CallError('Cancelled', 'the client closed its connection while it was held')
+
 export const isCancellation = (error: unknown): boolean => error instanceof CallError && error.name === 'Cancelled'
 
 /** Returns the error that is counted for a hang. */

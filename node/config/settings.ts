@@ -214,7 +214,12 @@ export const configurationSchema = z.strictObject({
     }),
   portsAddresses: z
     .array(
-      z.string().refine((text) => isIP(text) !== 0, "use one of this host's IP addresses, or 0.0.0.0 for all of them")
+      z
+        .string()
+        .refine(
+          (text) => isIP(text) !== 0,
+          "use one of this host's IP addresses, 0.0.0.0 for all IPv4 addresses, or :: for all addresses"
+        )
     )
     .max(8)
     .default([])
@@ -222,7 +227,7 @@ export const configurationSchema = z.strictObject({
       flag: 'ports-address',
       value: 'IP',
       about:
-        'address at which the peer listens on the "ports" of servers; a server sees every forwarded client as local, so the server must not trust localhost',
+        'address at which the peer listens on the "ports" of servers (:: covers IPv4 too, unless an IPv4 address is listed); a server sees every forwarded client as local, so the server must not trust localhost',
       otherwise: 'loopback'
     }),
   cpuLimit: z

@@ -3,13 +3,17 @@
  * byte for byte.
  *
  * The listeners outlive the server's processes. From the moment one process is told to stop until the next process is ready,
- * new connections are accepted and held. Nothing is read from a held connection, so no request is ever sent twice.
+ * new connections are accepted and held. No request is ever sent twice, and connections reach the server in their order of
+ * arrival. A held connection that its client closes is never forwarded, unless the recipe has `halfClose`. Its client has given
+ * up, and its request could overwrite a newer write that another member has acknowledged.
  */
 import { createServer, type Server, type Socket } from 'node:net'
 import { CallError } from '../../src/errors.ts'
+import { ABANDONED_CONNECTION } from '../calls/call-counter.ts'
 import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
+import { isDualStack, listeningAddresses } from '../os/port-addresses.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { cut, forward } from './forwarding.ts'
+import { type Allowance, ClientConnection, cut } from './forwarding.ts'
 
 export type PortPairs = readonly (readonly [outer: number, inner: number])[]
 
@@ -20,15 +24,17 @@ export interface HeldPortsInit {
   waitMs: number
   /** How many connections may be held. Each uses a file descriptor, and the peer needs descriptors for its own work too. @default 4096 */
   maxWaiting?: number
+  /** How many bytes the peer may read from all held connections together. @default 64 MiB */
+  maxQueuedBytes?: number
   /**
    * After this many milliseconds, connections are forwarded to a server that is listening but not ready. The server may be
    * waiting for a quorum, and operators must be able to reach it.
    * @default 10000
    */
   unreadyMs?: number
-  /** Called when a connection fails or cannot be accepted. */
+  /** Called when a connection fails, cannot be accepted, or is dropped with its request. */
   failed?(reason: string): void
-  /** Called once for each connection. @param error undefined unless the connection has failed */
+  /** Called once for each connection. @param error undefined unless the connection has failed or was abandoned */
   counted?(error: CallError | undefined): void
 }
 
@@ -45,7 +51,7 @@ const KEEP_ALIVE_MS = 60_000
 /** How many held connections are released at first, and after how many milliseconds without a closed connection that count doubles. */
 const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
 const BACKLOG = 4096
-const LOOPBACK = ['127.0.0.1', '::1']
+const MAX_QUEUED_BYTES = 64 * 2 ** 20
 /** The error codes on a host without IPv6. */
 const NO_IPV6: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAFNOSUPPORT'])
 
@@ -55,11 +61,13 @@ export class HeldPorts {
   #wanted = new Map<number, number>()
   /** The listeners, keyed by "address port". */
   readonly #listeners = new Map<string, { port: number; server: Server }>()
-  /** The held connections, each with the port that it arrived on and the timer that closes it. */
-  readonly #waiting = new Map<Socket, { port: number; timer: NodeJS.Timeout }>()
+  /** The held connections, in order of arrival, each with its port and the timer that closes it. */
+  readonly #waiting = new Map<ClientConnection, { port: number; timer: NodeJS.Timeout }>()
+  readonly #allowance: Allowance
   /** The connections being forwarded, each with the time at which forwarding began. */
   readonly #passed = new Map<Socket, number>()
   #isHolding = true
+  #keepsHalfClosed = false
   #unreadyTimer: NodeJS.Timeout | undefined
   /** The timer of the `release` call in progress. Callbacks compare against it to detect that they are stale. */
   #releaseTimer: NodeJS.Timeout | undefined
@@ -67,6 +75,7 @@ export class HeldPorts {
 
   constructor(init: HeldPortsInit) {
     this.#init = { maxWaiting: 4096, unreadyMs: 10_000, ...init }
+    this.#allowance = { bytes: init.maxQueuedBytes ?? MAX_QUEUED_BYTES }
   }
 
   /**
@@ -97,15 +106,30 @@ export class HeldPorts {
     return undefined
   }
 
-  /** Listens on exactly these ports. If a port cannot be opened, `reopen` reports the reason. */
-  async open(pairs: PortPairs): Promise<void> {
+  /**
+   * Keeps half-closed connections until the next call of `open`. This is called before the old version stops, so that a new
+   * version with `halfClose` gets the connections that were held for it.
+   */
+  keepHalfClosed(): void {
+    this.#keepsHalfClosed = true
+  }
+
+  /**
+   * Listens on exactly these ports. If a port cannot be opened, `reopen` reports the reason.
+   * @param halfClose the setting of the version that will get the held connections
+   */
+  async open(pairs: PortPairs, halfClose = false): Promise<void> {
     this.#wanted = new Map(pairs)
+    this.#keepsHalfClosed = halfClose
     for (const [key, { port, server }] of this.#listeners) {
       if (this.#wanted.has(port)) continue
       server.close()
       this.#listeners.delete(key)
     }
-    for (const [client, { port }] of this.#waiting) if (!this.#wanted.has(port)) cut(client)
+    for (const [client, { port }] of this.#waiting) {
+      if (!this.#wanted.has(port)) this.#drop(client)
+      else if (client.socket.readableEnded && !halfClose) this.#abandon(client)
+    }
     await this.reopen()
   }
 
@@ -128,7 +152,7 @@ export class HeldPorts {
   }
 
   get #addresses(): readonly string[] {
-    return this.#init.addresses.length === 0 ? LOOPBACK : this.#init.addresses
+    return listeningAddresses(this.#init.addresses)
   }
 
   #listen(server: Server, host: string, port: number): Promise<NodeJS.ErrnoException | undefined> {
@@ -139,24 +163,51 @@ export class HeldPorts {
         const isOptional = this.#init.addresses.length === 0 && host === '::1' && NO_IPV6.has(error.code)
         resolve(isOptional ? undefined : error)
       })
-      server.listen({ host, port, ipv6Only: true, backlog: BACKLOG }, () => resolve(undefined))
+      const ipv6Only = !isDualStack(this.#init.addresses)
+      server.listen({ host, port, ipv6Only, backlog: BACKLOG }, () => resolve(undefined))
     })
   }
 
-  #accept(client: Socket, port: number): void {
-    client.on('error', () => client.destroy())
-    if (!this.#isHolding) return void this.#pass(client, port)
+  #accept(accepted: Socket, port: number): void {
+    const client = new ClientConnection(accepted, this.#allowance)
+    if (!this.#isHolding) {
+      if (this.#waiting.size === 0) return void this.#pass(client, port)
+      // The new connection must not overtake the held connections. The oldest one is forwarded in its place, so that the queue
+      // drains however many new connections arrive.
+      this.#passOldest()
+    }
     const refuse = (why: string): void => {
       this.#fail(`a connection to port ${port} was closed, because ${why}`)
-      client.resetAndDestroy()
+      this.#drop(client)
     }
     if (this.#waiting.size >= this.#init.maxWaiting) return refuse('too many connections are waiting for the server')
     const timer = setTimeout(refuse, this.#init.waitMs, 'the server did not start in time')
     this.#waiting.set(client, { port, timer })
-    client.once('close', () => {
-      clearTimeout(timer)
-      this.#waiting.delete(client)
-    })
+    client.socket.once('error', () => this.#abandon(client))
+    client.socket.once('end', () => (this.#keepsHalfClosed ? undefined : this.#abandon(client)))
+  }
+
+  /** Resets and counts a connection that its client has closed, if the connection is still held. */
+  #abandon(client: ClientConnection): void {
+    const held = this.#waiting.get(client)
+    if (held === undefined) return
+    // The health checks of load balancers connect and leave without sending anything, which is not worth a warning.
+    if (client.socket.readableEnded && client.socket.bytesRead > 0)
+      this.#init.failed?.(
+        `a request to port ${held.port} was dropped, because its client closed the connection while it was waiting for the server; if your clients half-close their connections, set "halfClose: true" in the recipe`
+      )
+    this.#init.counted?.(ABANDONED_CONNECTION)
+    this.#drop(client)
+  }
+
+  #drop(client: ClientConnection): void {
+    this.#dequeue(client)
+    cut(client.socket)
+  }
+
+  #dequeue(client: ClientConnection): void {
+    clearTimeout(this.#waiting.get(client)?.timer)
+    this.#waiting.delete(client)
   }
 
   #fail(reason: string): void {
@@ -164,9 +215,17 @@ export class HeldPorts {
     this.#init.counted?.(new CallError('Unavailable', reason))
   }
 
-  #pass(client: Socket, port: number): Socket {
+  /** Forwards the connection that has waited longest, and returns its socket. At least one connection must be held. */
+  #passOldest(): Socket {
+    const [client, { port }] = this.#waiting.entries().next().value!
+    this.#dequeue(client)
+    return this.#pass(client, port)
+  }
+
+  #pass(client: ClientConnection, port: number): Socket {
     const inner = this.#wanted.get(port)!
-    const passed = forward(client, inner, (error) => {
+    const passed = client.socket
+    client.forward(inner, (error) => {
       if (error === undefined) this.#init.counted?.(undefined)
       else this.#fail(`the server did not accept a connection on port ${inner}: ${obstacle(error)}`)
     })
@@ -219,7 +278,7 @@ export class HeldPorts {
   }
 
   /**
-   * Stops holding new connections, and forwards the held connections in order of arrival. Forwarding them all at once could
+   * Stops holding connections, and forwards the held connections in order of arrival. Forwarding them all at once could
    * exceed the server's connection limit, which is 100 in PostgreSQL. So only a few are forwarded at first, and one more is
    * forwarded whenever a forwarded connection closes. If no connection closes for a while, the connections probably belong to
    * pools, and the number of forwarded connections doubles.
@@ -231,15 +290,8 @@ export class HeldPorts {
     let allowed = FIRST_RELEASED
     const passNext = (count: number): void => {
       if (this.#releaseTimer !== doubling) return
-      let left = count
-      for (const [client, { port, timer }] of this.#waiting) {
-        if (left === 0) break
-        clearTimeout(timer)
-        this.#waiting.delete(client)
-        if (client.destroyed) continue
-        left -= 1
-        this.#pass(client, port).once('close', () => passNext(1))
-      }
+      for (let left = count; left > 0 && this.#waiting.size > 0; left--)
+        this.#passOldest().once('close', () => passNext(1))
       if (this.#waiting.size > 0) doubling.refresh()
     }
     const doubling = setTimeout(() => {

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { buffer, text } from 'node:stream/consumers'
+import { ABANDONED_CONNECTION } from '../../../node/calls/call-counter.ts'
+import { probePort } from '../../../node/os/listening-ports.ts'
 import { HeldPorts } from '../../../node/server/held-ports.ts'
 import { freePort } from '../../harness/daemons.ts'
 import { until } from '../../harness/fleet.ts'
@@ -20,12 +22,17 @@ describe('the ports of a server (SPEC X10)', () => {
   let ports: HeldPorts
   let [outer, inner] = [0, 0]
   let failures: string[]
+  let abandoned: number
   let accepted: Socket[]
   const [sockets, servers] = [[] as Socket[], [] as Server[]]
 
-  async function open(init = {}) {
-    ports = new HeldPorts({ addresses: [], waitMs: 60_000, failed: (reason) => failures.push(reason), ...init })
-    await ports.open([[outer, inner]])
+  async function open(init = {}, halfClose = false) {
+    const counted = (error?: Error) => {
+      if (error === ABANDONED_CONNECTION) abandoned += 1
+    }
+    const failed = (reason: string) => failures.push(reason)
+    ports = new HeldPorts({ addresses: [], waitMs: 60_000, failed, counted, ...init })
+    await ports.open([[outer, inner]], halfClose)
   }
   async function listen(port = inner) {
     const server = createServer({ allowHalfOpen: true }, (socket) => accepted.push(socket)).listen(port, '127.0.0.1')
@@ -43,9 +50,12 @@ describe('the ports of a server (SPEC X10)', () => {
     ports.release()
     return [dial(), (await once(servers[0]!, 'connection'))[0]]
   }
+  const held = (count: number) => until(`${count} connections are held`, () => ports.waiting === count)
+  const firstBytes = async (socket: Socket) => String((await once(socket, 'data'))[0])
   const arrived = (count: number) => until(`${count} connections arrive`, () => accepted.length === count)
 
   beforeEach(async () => {
+    abandoned = 0
     ;[outer, inner, failures, accepted] = [await freePort(), await freePort(), [], []]
   })
   afterEach(async () => {
@@ -81,7 +91,7 @@ describe('the ports of a server (SPEC X10)', () => {
       assert.equal(await codeOf(other!), 'ECONNRESET')
     })
 
-  it('Y25 each connection counts once, and fails if the server refuses it or drops it without a response', async () => {
+  it('Y25 each connection counts once, and fails if the server refuses or resets it, but not if it closes it', async () => {
     const outcomes: string[] = []
     const counted = (count: number) => until(`${count} connections are counted`, () => outcomes.length === count)
     await open({ counted: (error?: Error) => outcomes.push(error?.name ?? 'ok') })
@@ -107,7 +117,7 @@ describe('the ports of a server (SPEC X10)', () => {
     const [probed] = await once(server, 'connection')
     probed.resume().once('end', () => probed.end())
     await counted(5)
-    assert.deepEqual(outcomes, ['Unavailable', 'ok', 'Unavailable', 'Unavailable', 'ok'])
+    assert.deepEqual(outcomes, ['Unavailable', 'ok', 'ok', 'Unavailable', 'ok'])
   })
 
   it('a client that does not read slows the server down, and then receives everything', async () => {
@@ -135,8 +145,8 @@ describe('the ports of a server (SPEC X10)', () => {
     assert.equal(at, PIECES * piece.length)
   })
 
-  it('connections wait while no server listens, and reach the next server in their order', async () => {
-    await open()
+  it('with `halfClose`, half-closed connections wait, and reach the next server in their order', async () => {
+    await open({}, true)
     for (const request of ['first', 'second', 'third']) await once(dial().end(request), 'finish')
     await listen()
     assert.deepEqual(accepted, [])
@@ -144,6 +154,70 @@ describe('the ports of a server (SPEC X10)', () => {
     await arrived(3)
     assert.deepEqual(await Promise.all(accepted.map((one) => text(one))), ['first', 'second', 'third'])
     assert.deepEqual(failures, [])
+  })
+
+  it('a held connection that its client closes is reset and counted, and frees its place', async () => {
+    await Promise.all([open({ maxWaiting: 1 }), listen()])
+    assert.equal(await codeOf(dial().end('old')), 'ECONNRESET')
+    // The close of this client comes after more bytes than the kernel can buffer.
+    assert.equal(await codeOf(dial().end(numbered(2 ** 23))), 'ECONNRESET')
+    const resetting = dial()
+    await held(1)
+    resetting.resetAndDestroy()
+    await held(0)
+    dial().write('new')
+    await held(1)
+    ports.release()
+    await arrived(1)
+    assert.equal(await firstBytes(accepted[0]!), 'new')
+    assert.equal(abandoned, 3)
+    assert.match(failures[0]!, /halfClose/)
+  })
+
+  for (const halfClose of [true, false])
+    it(`the version that gets the connections decides about half-closes (halfClose: ${halfClose})`, async () => {
+      await Promise.all([open({}, !halfClose), listen()])
+      if (halfClose) ports.keepHalfClosed()
+      await once(
+        dial()
+          .on('error', () => undefined)
+          .end('half'),
+        'finish'
+      )
+      dial().write('open')
+      await held(2)
+      await ports.open([[outer, inner]], halfClose)
+      await held(halfClose ? 2 : 1)
+      ports.release()
+      await arrived(halfClose ? 2 : 1)
+      assert.deepEqual(await Promise.all(accepted.map(firstBytes)), halfClose ? ['half', 'open'] : ['open'])
+    })
+
+  it('the peer reads a bounded amount from held connections, and later forwards every byte', async () => {
+    await Promise.all([open({ maxQueuedBytes: 2 ** 16 }), listen()])
+    const upload = numbered(2 ** 25)
+    const client = dial().end(upload)
+    await held(1)
+    // A short request is still noticed when the upload has used up the allowance.
+    assert.equal(await codeOf(dial().end('old')), 'ECONNRESET')
+    const seen: number[] = []
+    await until('the peer has had time to read', () => seen.push(0) > 3)
+    assert.equal(client.writableFinished, false)
+    ports.release()
+    await arrived(1)
+    assert.ok((await readAll(accepted[0]!)).equals(upload))
+  })
+
+  it('a new connection does not overtake the held ones, and does not make their queue longer', async () => {
+    await Promise.all([open(), listen()])
+    const send = (number: number) => once(dial(), 'connect').then(() => sockets.at(-1)!.write(String(number)))
+    for (let number = 0; number < 40; number++) await send(number)
+    await held(40)
+    ports.release()
+    for (let number = 40; number < 45; number++) await send(number)
+    assert.ok(ports.waiting <= 24)
+    await arrived(45)
+    assert.deepEqual((await Promise.all(accepted.map(firstBytes))).map(Number), [...Array(45).keys()])
   })
 
   it('waiting connections reach the server a few at a time, and all do although none is closed', async () => {
@@ -191,7 +265,8 @@ describe('the ports of a server (SPEC X10)', () => {
   it('a server that is not ready gets the connections once it listens', async () => {
     await open({ unreadyMs: 5 })
     ports.onStarted()
-    await once(dial().end('request'), 'finish')
+    dial().write('request')
+    await held(1)
     await listen()
     await arrived(1)
     assert.deepEqual(failures, [])
@@ -220,6 +295,31 @@ describe('the ports of a server (SPEC X10)', () => {
     await once(dial('127.0.0.2'), 'connect')
     assert.equal(await codeOf(dial()), 'ECONNREFUSED')
   })
+
+  const FAMILIES: [addresses: string[], reached: string[]][] = [
+    [['::'], ['127.0.0.1', '127.0.0.2', '::1']],
+    [['0.0.0.0'], ['127.0.0.1', '127.0.0.2']],
+    [
+      ['::', '0.0.0.0'],
+      ['127.0.0.1', '127.0.0.2', '::1']
+    ],
+    [
+      ['::', '127.0.0.1'],
+      ['127.0.0.1', '::1']
+    ]
+  ]
+  for (const [addresses, reached] of FAMILIES)
+    it(`listening on ${addresses.join(' and ')} accepts clients at ${reached.join(', ')}`, async function () {
+      if (typeof (await probePort(0, '::1')) !== 'number') this.skip()
+      await open({ addresses })
+      assert.equal(await ports.reopen(), undefined)
+      const accepting: string[] = []
+      for (const host of ['127.0.0.1', '127.0.0.2', '::1']) {
+        const outcome = await once(dial(host), 'connect').catch((error) => error.code)
+        if (outcome !== 'ECONNREFUSED') accepting.push(host)
+      }
+      assert.deepEqual(accepting, reached)
+    })
 
   it('a port that another program has is found before the stop, unless the old version has it', async () => {
     ports = new HeldPorts({ addresses: [], waitMs: 1 })
