@@ -12,6 +12,7 @@ import { formatListenerUrl, isAddressMissing, openPort } from '../listener.ts'
 import { limitConnections } from '../request-origin.ts'
 import type { CallingPeer } from './calls.ts'
 import { MemoryBudget } from './memory-budget.ts'
+import { RequestOrder } from './request-order.ts'
 import type { RequestRecorder } from './request-recorder.ts'
 
 export type Flag = 'gateway' | 'proxy'
@@ -74,11 +75,15 @@ export async function openGateway(
   /** Serializes updates, so that the last update wins. */
   let updating: Promise<unknown> = Promise.resolve()
   let isClosed = false
+  /** A service may have listeners on several addresses, and a client may use any of them. */
+  const orders = new Map<string, RequestOrder>()
   const endpointOf = async (flag: Flag, pinned: Pinned): Promise<Endpoint> => {
     if (flag === 'gateway') return new CallEndpoint(await callServer(pinned, peer, budget, log))
     const { ProxyServer } = await import('./proxy-server.ts')
     if (record !== null) recorder ??= await recorderFor(record, log)
-    return new ProxyServer({ pinned, names, waitMs, peer, budget, log, recorder })
+    const key = `${pinned.class}@${pinned.version}`
+    if (!orders.has(key)) orders.set(key, new RequestOrder())
+    return new ProxyServer({ pinned, names, waitMs, peer, budget, log, recorder }, orders.get(key)!)
   }
   const update = async (addresses: Addresses, isAwaited: IsAwaited): Promise<void> => {
     const wanted = FLAGS.flatMap((flag) => addresses[flag].map((text) => ({ flag, text })))

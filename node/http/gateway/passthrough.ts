@@ -25,6 +25,7 @@ import {
 } from '../../http1/framing.ts'
 import { type Problem, problemOf, problemResponse } from '../../http1/problem.ts'
 import { ignoreFailedWrites } from '../../http1/service-address.ts'
+import type { RequestOrder, Turn } from './request-order.ts'
 
 /** The upstream that handles requests: a program, the adapters in an object's process, or calls to another peer. */
 export interface Service {
@@ -79,6 +80,8 @@ export interface ProxyListener {
   route(): Route
   /** Returns the route, waiting while the object is changing versions. */
   settled(signal: AbortSignal): Promise<SettledRoute>
+  /** The order of the held requests. All listeners for the same class and version share it. */
+  readonly order: RequestOrder
   /** Counts a request that was refused before it reached an object. */
   countRefusal(refusal: CallError): void
   /** Returns the service for a `calls` route. */
@@ -120,12 +123,14 @@ interface Exchange {
   closes: boolean
   /** Whether the request can be resent if a reused connection turns out to be closed. */
   isRepeatable: boolean
+  /** Defined only if the request was held. */
+  readonly turn: Turn | undefined
 }
 
 /**
  * The state of a client connection:
  * - `reading`: waiting for a request, or for the rest of its head.
- * - `waiting`: waiting for the object to change versions.
+ * - `waiting`: waiting for the object to change versions, or for the requests that were held during that change.
  * - `passing`: forwarding a request and its response.
  * - `refused`: the final response is being sent, and further input is discarded.
  */
@@ -342,7 +347,7 @@ export class ProxyConnection implements PassedRequest {
       }
       const head = readRequestHead(this.#unread.toString('latin1', 0, length))
       const problem = this.#listener.problemOf(head)
-      if (problem === undefined) this.#follow(this.#listener.route(), head, length)
+      if (problem === undefined) this.#admit(head, length)
       else this.#refuse(problem, head.method)
     } catch (error) {
       if (!(error instanceof FramingError)) throw error
@@ -352,28 +357,49 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** @param length the length of the request head in bytes */
-  #follow(route: Route, head: RequestHead, length: number): void {
+  #admit(head: RequestHead, length: number): void {
+    const route = this.#listener.route()
+    const { passed } = this.#listener.order
+    if (route.by === 'waiting') this.#hold(head, length).catch(this.#onFault)
+    else if (passed === undefined || route.by === 'refusal') this.#follow(route, head, length)
+    else this.#waitBehind(passed, head, length).catch(this.#onFault)
+  }
+
+  #follow(route: SettledRoute, head: RequestHead, length: number, turn?: Turn): void {
     switch (route.by) {
       case 'connection':
         this.#unread = this.#unread.subarray(length)
-        return this.#begin(route.service, head, this.#listener.tap?.(head))
+        return this.#begin(route.service, head, turn, this.#listener.tap?.(head))
       case 'calls':
         this.#unread = this.#unread.subarray(length)
-        return this.#begin(this.#listener.calledService(route.peer), head)
-      case 'waiting':
-        return void this.#wait(head, length).catch(this.#onFault)
+        return this.#begin(this.#listener.calledService(route.peer), head, turn)
       case 'refusal':
+        turn?.end()
         this.#listener.countRefusal(route.refusal)
         return this.#refuse(problemOf(route.refusal), head.method)
     }
   }
 
-  async #wait(head: RequestHead, length: number): Promise<void> {
+  /** Holds a request until its object is serving again. */
+  async #hold(head: RequestHead, length: number): Promise<void> {
     const abandoned = new AbortController()
+    const turn = this.#listener.order.takeTurn()
     this.#state = { is: 'waiting', abandoned }
-    const route = await this.#listener.settled(abandoned.signal)
+    const route = await this.#listener.settled(abandoned.signal).finally(turn.release)
+    this.#state = READING
+    if (this.#client.destroyed) return turn.end()
+    this.#follow(route, head, length, turn)
+    this.#applyBackpressure()
+  }
+
+  /** Delays a new request until the held requests have passed. It takes no turn itself, so that the queue always drains. */
+  async #waitBehind(passed: Promise<void>, head: RequestHead, length: number): Promise<void> {
+    this.#state = { is: 'waiting', abandoned: new AbortController() }
+    await passed
     this.#state = READING
     if (this.#client.destroyed) return
+    const route = this.#listener.route()
+    if (route.by === 'waiting') return await this.#hold(head, length)
     this.#follow(route, head, length)
     this.#applyBackpressure()
   }
@@ -394,7 +420,7 @@ export class ProxyConnection implements PassedRequest {
 
   // ---- Forwarding a request and its response
 
-  #begin(service: Service, head: RequestHead, tap?: Tap): void {
+  #begin(service: Service, head: RequestHead, turn: Turn | undefined, tap?: Tap): void {
     const now = performance.now()
     const exchange: Exchange = {
       is: 'passing',
@@ -408,7 +434,8 @@ export class ProxyConnection implements PassedRequest {
       response: null,
       isUnchunked: false,
       closes: false,
-      isRepeatable: false
+      isRepeatable: false,
+      turn
     }
     this.#state = exchange
     this.#pauses = new ClientPauses(now)
@@ -417,7 +444,7 @@ export class ProxyConnection implements PassedRequest {
     // A service may close an idle connection at any time. If that happened just as we reused the connection, we could not tell
     // whether the service had read the new request.
     const isReusable = isRepeatable || service.leavesOpen === true
-    if (kept !== null && kept.service === service && isReusable && now - kept.usedAt < REUSE_MS) {
+    if (turn === undefined && kept?.service === service && isReusable && now - kept.usedAt < REUSE_MS) {
       exchange.isRepeatable = isRepeatable
       this.#send(exchange, kept.socket)
       return
@@ -427,10 +454,16 @@ export class ProxyConnection implements PassedRequest {
   }
 
   async #connect(exchange: Exchange): Promise<void> {
-    const { service } = exchange
+    const { service, turn } = exchange
     try {
       const received = await service.connect()
+      // Held requests connect concurrently, which keeps the pause short, but they are sent in order.
+      if (turn?.begun !== undefined) {
+        received.on('error', ignore)
+        await turn.begun
+      }
       if (this.#state !== exchange) return void received.destroy()
+      if (received.destroyed) throw new Error('it closed the connection')
       const socket = readFrom(received, this.#onServiceData)
       this.#attach(service, socket)
       this.#send(exchange, socket)
@@ -462,6 +495,8 @@ export class ProxyConnection implements PassedRequest {
     socket.write(exchange.head.text, 'latin1')
     if (this.#unread.length > 0 && takesMore(exchange)) this.#passRequest(exchange, this.#unread)
     if (this.#hasEnded) this.#passEnd(exchange)
+    // A service may run requests concurrently, so a write that its client may have abandoned keeps its turn until the response.
+    if (!this.#hasEnded || SAFE_METHODS.has(exchange.head.method)) exchange.turn?.end()
   }
 
   #passRequest(exchange: Exchange, bytes: Buffer): void {
@@ -533,6 +568,7 @@ export class ProxyConnection implements PassedRequest {
 
   #beginResponse(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
     const { head, socket } = exchange
+    exchange.turn?.end()
     exchange.phase = 'answering'
     exchange.response = response
     exchange.partial = EMPTY
@@ -682,8 +718,9 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #end(exchange: Exchange, error: CallError | undefined): void {
-    const { service, socket, phase, response, tap, watch } = exchange
+    const { service, socket, phase, response, tap, watch, turn } = exchange
     const now = performance.now()
+    turn?.end()
     watch?.end(error, now)
     tap?.close()
     this.#state = READING

@@ -9,6 +9,7 @@ import { SlotPool } from '../../network/slot-pool.ts'
 import { admitSocket, originProblem } from '../request-origin.ts'
 import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
 import { CalledService, type ProxyServerInit } from './proxy.ts'
+import type { RequestOrder } from './request-order.ts'
 
 /** The maximum number of concurrent connections. At the limit, an idle connection is closed to make room for a new one. */
 const MAX_CONNECTIONS = 8192
@@ -24,6 +25,7 @@ const LOG_AGAIN_MS = 60_000
 export class ProxyServer implements ProxyListener {
   readonly server: Server
   readonly tap: ProxyListener['tap']
+  readonly order: RequestOrder
   isClosing = false
   readonly #init: ProxyServerInit
   readonly #slots = new SlotPool(MAX_CONNECTIONS)
@@ -36,8 +38,9 @@ export class ProxyServer implements ProxyListener {
   /** Caches the last accepted `host` header, since most clients always send the same value. */
   #knownHost: string | undefined
 
-  constructor(init: ProxyServerInit) {
+  constructor(init: ProxyServerInit, order: RequestOrder) {
     this.#init = init
+    this.order = order
     const { recorder, pinned } = init
     this.tap = recorder && ((head) => recorder.tap(pinned, head))
     this.server = createServer({

@@ -6,6 +6,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { RequestWatch } from '../../../../node/calls/request-watch.ts'
+import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import type { PassedRequest, SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
 import { CallError } from '../../../../src/errors.ts'
@@ -21,7 +22,13 @@ describe('requests that pass through', () => {
   let running: Set<PassedRequest>
   let outcomes: string[]
   let route: SettledRoute
+  /** While this is defined, requests are held. Each of its functions releases one request. */
+  let held: (() => void)[] | undefined
+  /** The number of times that a route has been looked up. */
+  let routed: number
   beforeEach(() => {
+    held = undefined
+    routed = 0
     running = new Set()
     outcomes = []
   })
@@ -57,10 +64,14 @@ describe('requests that pass through', () => {
     }
     const said: string[] = []
     const log = pino({ level: 'info' }, { write: (line) => void said.push(line) })
-    const peer = callingPeer(
-      async () => null,
-      () => route
-    )
+    const peer: CallingPeer = {
+      ...callingPeer(async () => null),
+      route: () => {
+        routed += 1
+        return held === undefined ? route : { by: 'waiting', maxMs: 1, refusal: new CallError('Unavailable', 'held') }
+      },
+      settledRoute: () => new Promise((resolve) => held!.push(() => resolve(route)))
+    }
     const gateway: Gateway = await openGateway({ gateway: [], proxy: ['A@1=127.0.0.1:0'], proxyNames }, peer, log)
     closing.push(() => gateway.close(0))
     return Number(/127\.0\.0\.1:(\d+)/.exec(said.join())![1])
@@ -116,6 +127,36 @@ describe('requests that pass through', () => {
     const client = send(port, 'GET / HTTP/1.0\r\n\r\n')
     client.end()
     assert.match(await text(client), /^HTTP\/1\.1 200 OK\r\nConnection: close\r\n\r\nuntil the end$/)
+  })
+
+  it('Y8 held requests are sent in order, and no request overtakes a write whose client may have left', async () => {
+    const events: string[] = []
+    const port = await serve((socket) => {
+      socket.once('data', async (bytes) => {
+        const path = String(bytes).split(' ')[1]!
+        events.push(path)
+        if (path === '/old') {
+          await delay(30)
+          events.push('/old is done')
+        }
+        socket.end(OK)
+      })
+    })
+    const request = (path: string) => send(port, `POST ${path} HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`)
+    const releases: (() => void)[] = []
+    held = releases
+    const halfClosed = request('/old').end()
+    await until('one request is held', () => releases.length === 1)
+    request('/second')
+    await until('two requests are held', () => releases.length === 2)
+    // The object is serving again, but the held requests have not been woken yet.
+    held = undefined
+    request('/new')
+    await until('the new request has arrived', () => routed === 3)
+    for (const release of releases) release()
+    await until('all requests are served', () => events.length === 4)
+    assert.deepEqual(events, ['/old', '/old is done', '/second', '/new'])
+    assert.match(await text(halfClosed), /^HTTP\/1\.1 200 /)
   })
 
   it('Y8 a connection can switch protocols', async () => {
