@@ -98,7 +98,7 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   if (existsSync(join(attemptDirectory, STORE_CHANGED))) return true
   const files = filesOf(attemptDirectory, 'object')
   if (!existsSync(files)) return false
-  const { RECORD, installedLinks } = await import('../library/program/installation.ts')
+  const { RECORD, installedLinks } = await import('../library/program/installation-record.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
   // If timestamps have a resolution of one second, a write in the same second as the marker may have come before or after it.

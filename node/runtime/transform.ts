@@ -21,6 +21,7 @@ import { redirectLinks } from '../files/mirror.ts'
 import { emptyDirectory, removeTree, removeTreeSync } from '../files/removed-trees.ts'
 import { checkRoom, checkSpace, INPUT, packagesIn } from '../files/state-files.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
+import { noteDeletions } from '../library/program/installation-record.ts'
 import { lacksSpace, namingFullDisk } from '../os/system-errors.ts'
 import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../sqlite/object-state.ts'
 import { ChangeSpool } from './change-spool.ts'
@@ -170,7 +171,9 @@ export class Transform {
     else {
       checkRoom(newDirectory, this.#copied!.bytes, reserveBytes)
       const opened = ahead instanceof CopiedAhead && hasStore ? ahead.stores : undefined
+      const recordDeletions = noteDeletions(filesOf(this.#input, OBJECT))
       await this.#transform(this.#code, opened ?? this.#openStores())
+      recordDeletions(filesOf(newDirectory, OBJECT))
       if (hasStore && !pass.hasMovedLinks) this.#setInputAside()
       else await removeTree(this.#input)
       // The transform function may have moved symlinks that still point into its input directory.

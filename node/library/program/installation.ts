@@ -3,31 +3,37 @@
  * packages, or the whole directory of an unmodified service. It is unpacked once per state directory. This code is itself part
  * of the bundle, so it also runs on peers of earlier releases.
  *
- * In a service's directory, a file that only the service has changed is kept, and a file that only the new version has changed
- * is replaced. If both have changed the same file, the installation fails.
+ * `installation-plan.ts` decides what happens to each file in a service's directory, and this file carries out that plan.
  */
 import {
+  chmodSync,
   constants,
   createReadStream,
   existsSync,
-  lstatSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
   readlinkSync,
   symlinkSync,
   writeFileSync
 } from 'node:fs'
 import { copyFile, cp, link, lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract } from 'tar-stream'
-import { move } from '../../files/directories.ts'
-import { partsOf, readPart, sha256OfFile } from '../../files/file-contents.ts'
-import { syncOne } from '../../files/file-sync.ts'
+import { move, moveDurably } from '../../files/directories.ts'
+import { partsOf, readPart } from '../../files/file-contents.ts'
+import { syncNow, syncOne } from '../../files/file-sync.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile, removeTree } from '../../files/removed-trees.ts'
-import { writeAtomically } from '../../files/whole-file.ts'
+import {
+  describeInstallation,
+  type Installation,
+  noChanges,
+  planInstallation,
+  refuseConflicts,
+  symlinkTarget
+} from './installation-plan.ts'
+import { installedArchive, parentsOf, writeRecord } from './installation-record.ts'
 
 export interface PackedFiles {
   /** The path of the archive within the bundle. */
@@ -52,8 +58,11 @@ export const BORROWED = 'UPSTART.borrowed'
 export interface Installer {
   /** Installs the files for a program that runs in a temporary directory. */
   copyTo(directory: string, place: string): Promise<void>
-  /** Installs the files for a service that runs in the directory that holds its data. */
-  installIn(directory: string, place: string): Promise<void>
+  /**
+   * Installs the files for a service that runs in the directory that holds its data.
+   * @returns messages for the service's log
+   */
+  installIn(directory: string, place: string): Promise<string[]>
 }
 
 /**
@@ -70,21 +79,8 @@ export const installerOf = (packed: PackedFiles, bundle: string): Installer => (
     await installService(await unpackOnce(bundle, packed, place), packed, directory)
 })
 
-/** The file in a service's directory that lists the installed files and their fingerprints. */
-export const RECORD = '.upstart-files.json'
 /** The number of files that are written concurrently. */
 const CONCURRENCY = 16
-
-interface InstalledFiles {
-  sha256: string
-  /** The fingerprint of each file, by path. */
-  files: Record<string, string>
-  /**
-   * The files that are currently being installed for a server. If the installation is interrupted, the next version (possibly a
-   * rollback) must replace them.
-   */
-  pending?: Record<string, string>
-}
 
 /**
  * Unpacks the archive into `place`, unless it is already there. The files are synced to disk in the background while the
@@ -131,7 +127,8 @@ async function unpack(bundle: string, archive: string, directory: string): Promi
     // The archive has no directory entry for a file that the author listed individually.
     if (!made.has(dirname(path))) mkdirSync(dirname(path), { recursive: true })
     made.add(dirname(path))
-    if (type === 'directory') mkdirSync(path, { recursive: true })
+    // The owner must be able to write to every directory, because later versions replace the files in it.
+    if (type === 'directory') makeDirectory(path, mode! | 0o700)
     else if (type === 'symlink') symlinkSync(linkname!, path)
     else {
       // Synchronous writes take a third of the time, and blocking is harmless because the program has not started yet.
@@ -143,6 +140,12 @@ async function unpack(bundle: string, archive: string, directory: string): Promi
     entry.resume()
   }
   await reading
+}
+
+/** Creates a directory if it is missing, and sets its permissions regardless of the umask. */
+function makeDirectory(path: string, mode: number): void {
+  mkdirSync(path, { recursive: true, mode })
+  chmodSync(path, mode)
 }
 
 function copyRange(bundle: string, [archive, offset, length]: [string, number, number], to: number): void {
@@ -184,135 +187,48 @@ async function linkTree(unpacked: string, tree: string, directory: string): Prom
   await symlink(symlinkTarget(unpacked, tree, directory), path)
 }
 
-/** Returns the target for a package symlink. It is relative because the state directory moves with each upgrade. */
-const symlinkTarget = (unpacked: string, tree: string, directory: string): string =>
-  relative(dirname(join(directory, tree)), join(unpacked, tree))
-
-/** The changes that installing an archive makes to a directory. Paths are relative to that directory. */
-export interface Installation {
-  directories: string[]
-  replaced: string[]
-  /** The archive's files that are not installed, because the service has its own, different file at that path. */
-  kept: string[]
-  /** The files to delete. An earlier version installed them, the service has not modified them, and the new archive lacks them. */
-  removed: string[]
-  record: InstalledFiles
-}
-
-/** Returns the hash of the archive that is installed in a directory, or an empty string if there is none. */
-export function installedArchive(directory: string): string {
-  return readRecord(directory).sha256
-}
-
-/** Returns the paths of the installed symlinks. */
-export function installedLinks(directory: string): string[] {
-  return Object.entries(readRecord(directory).files).flatMap(([path, what]) => (what.startsWith('link ') ? [path] : []))
-}
-
-/** Computes the changes without applying them. @throws Error if both the service and the new version have changed the same file */
-export function planInstallation(unpacked: string, { sha256, trees }: PackedFiles, directory: string): Installation {
-  const before = readInstalled(directory)
-  if (before.sha256 === sha256) return { directories: [], replaced: [], kept: [], removed: [], record: before }
-  const found = listTree(unpacked, new Set(trees))
-  const files = found.filter((one) => !one.isDirectory).map(({ path }) => path)
-  const wanted = Object.fromEntries(files.map((path) => [path, fingerprint(join(unpacked, path))!]))
-  for (const tree of trees) wanted[tree] = `link ${symlinkTarget(unpacked, tree, directory)}`
-  const differing = files.flatMap((path) => {
-    const present = fingerprint(join(directory, path))
-    return present === wanted[path]
-      ? []
-      : [{ path, isNew: isReplaced(path, present, wanted[path]!, before.files[path]) }]
-  })
-  const isLeft = (path: string): boolean =>
-    wanted[path] === undefined && fingerprint(join(directory, path)) === before.files[path]
-  return {
-    directories: found.filter((one) => one.isDirectory).map(({ path }) => path),
-    replaced: differing.filter(({ isNew }) => isNew).map(({ path }) => path),
-    kept: differing.filter(({ isNew }) => !isNew).map(({ path }) => path),
-    removed: Object.keys(before.files).filter(isLeft),
-    record: { sha256, files: wanted }
-  }
-}
-
 /**
- * Installs the unpacked files in the directory where the service runs and writes its data. Files that the service has modified
- * are kept, and obsolete files of earlier versions are removed. Running this function again after a crash gives the same
- * result.
- * @throws Error if both the service and the new version have changed the same file
+ * Installs the unpacked files in the directory where the service runs and writes its data.
+ * @throws Error if files conflict, unless this is a rollback
  */
-async function installService(unpacked: string, packed: PackedFiles, directory: string): Promise<void> {
-  if (installedArchive(directory) !== packed.sha256) {
-    const plan = planInstallation(unpacked, packed, directory)
-    await replaceFiles(plan, unpacked, directory, copyDurably)
-    writeRecord(directory, plan.record)
-  }
-  for (const tree of packed.trees) await linkTree(unpacked, tree, directory)
+async function installService(unpacked: string, packed: PackedFiles, directory: string): Promise<string[]> {
+  const isInstalled = installedArchive(directory) === packed.sha256
+  const plan = isInstalled ? noChanges() : planInstallation({ ...packed, unpacked }, directory)
+  if (!plan.isReturn) refuseConflicts(plan)
+  await carryOut(plan, unpacked, packed, directory, copyDurably)
+  return describeInstallation(plan)
 }
 
-/**
- * Like `installService`, but for a server. It uses hard links where it can, because the unpacked files are already synced and
- * have no other use.
- */
-export async function installByLinks(
-  plan: Installation,
-  unpacked: string,
-  { trees }: PackedFiles,
-  directory: string
-): Promise<void> {
-  if (plan.replaced.length + plan.removed.length > 0)
-    writeRecord(directory, { sha256: '', files: readInstalled(directory).files, pending: plan.record.files })
-  await replaceFiles(plan, unpacked, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
-  // The upgrade is already committed, so the record must not reach the disk before the directory entries that it describes.
-  const changed = [...plan.directories, ...plan.replaced, ...plan.removed].map((path) => dirname(join(directory, path)))
-  await inParallel([...new Set(changed)], syncOne)
-  writeRecord(directory, plan.record)
-  for (const tree of trees) await linkTree(unpacked, tree, directory)
-}
+/** Installs the files of a server. It uses hard links where it can, because the unpacked files are already synced and have no other use. */
+export const installByLinks = (plan: Installation, unpacked: string, packed: PackedFiles, directory: string) =>
+  carryOut(plan, unpacked, packed, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
 
 type Place = (from: string, to: string) => Promise<void>
 
-async function replaceFiles(plan: Installation, unpacked: string, directory: string, place: Place): Promise<void> {
-  for (const path of plan.directories) mkdirSync(join(directory, path), { recursive: true })
-  await inParallel(plan.replaced, (path) => install(join(unpacked, path), join(directory, path), place))
-  for (const path of plan.removed) removeFile(join(directory, path))
+async function carryOut(plan: Installation, unpacked: string, { trees }: PackedFiles, directory: string, place: Place) {
+  const { directories, replaced, removed, saved, records } = plan
+  if (records !== undefined) {
+    if (replaced.length + removed.length + saved.length > 0) writeRecord(directory, records.during)
+    for (const path of removed) removeFile(join(directory, path))
+    for (const path of saved) save(directory, path, join(plan.savedIn, path))
+    for (const [path, mode] of directories) makeDirectory(join(directory, path), mode)
+    await inParallel(replaced, (path) => install(join(unpacked, path), join(directory, path), place))
+    // The record must not reach the disk before the entries that it describes, because a lost entry would look like a deleted
+    // file. All directories are synced, since an interrupted installation may have changed them.
+    const changed = new Set(['.', ...Object.keys(records.after.directories!), ...removed.map((path) => dirname(path))])
+    const paths = [...changed].map((path) => `${join(directory, path)}/`)
+    await inParallel(paths.filter(existsSync), syncOne)
+    writeRecord(directory, records.after)
+  }
+  for (const tree of trees) await linkTree(unpacked, tree, directory)
 }
 
-/**
- * Whether the file at `path` should be replaced by the new version's file.
- * @param installed the fingerprint of the file that the previous version installed there
- */
-function isReplaced(path: string, found: string | null, wanted: string, installed: string | undefined): boolean {
-  if (found === null || isCopiedLink(path, found, installed)) return true
-  if (installed === wanted || installed === undefined) return false
-  if (found === installed) return true
-  throw new Error(
-    `${path} was modified by the service and also differs in the new version; generate the file in the migration, or add it to "exclude" in upgrade.ts`
-  )
+/** Moves a file of the service out of the way. The new directories are private, because the file's own directory may have been. */
+function save(directory: string, path: string, to: string): void {
+  mkdirSync(dirname(join(directory, to)), { recursive: true, mode: 0o700 })
+  for (const parent of [...parentsOf(to), '.']) syncNow(join(directory, parent))
+  moveDurably(join(directory, path), join(directory, to))
 }
-
-/**
- * Whether the file is a copy that a transform function made of an installed relative symlink. By default, Node's copy functions
- * turn a relative symlink into an absolute one, which then points into the old version's state.
- */
-const isCopiedLink = (path: string, found: string, installed = ''): boolean =>
-  found.startsWith('link /') &&
-  /^link [^/]/.test(installed) &&
-  found.endsWith(`/${join(dirname(path), installed.slice('link '.length))}`)
-
-function readRecord(directory: string): InstalledFiles {
-  const file = join(directory, RECORD)
-  return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : { sha256: '', files: {} }
-}
-
-/** Reads the record, and adds the files that an interrupted installation has already put in place. */
-function readInstalled(directory: string): InstalledFiles {
-  const { sha256, files, pending = {} } = readRecord(directory)
-  const placed = Object.entries(pending).filter(([path, what]) => fingerprint(join(directory, path)) === what)
-  return { sha256, files: { ...files, ...Object.fromEntries(placed) } }
-}
-
-const writeRecord = (directory: string, record: InstalledFiles): void =>
-  writeAtomically(join(directory, RECORD), JSON.stringify(record))
 
 /** Replaces a file atomically, after its new contents have been synced to disk. */
 async function install(from: string, to: string, place: Place): Promise<void> {
@@ -327,32 +243,4 @@ async function install(from: string, to: string, place: Place): Promise<void> {
 async function copyDurably(from: string, to: string): Promise<void> {
   await copyFile(from, to, constants.COPYFILE_FICLONE)
   await syncOne(to)
-}
-
-/**
- * Returns a string that identifies a file's contents and executable bit, or a symlink's target. Returns null if the path does
- * not exist.
- */
-function fingerprint(path: string): string | null {
-  const status = lstatSync(path, { throwIfNoEntry: false })
-  if (status === undefined) return null
-  if (status.isSymbolicLink()) return `link ${readlinkSync(path)}`
-  if (!status.isFile()) return 'other'
-  const digest = sha256OfFile(path)
-  return (status.mode & 0o100) === 0 ? digest : `executable ${digest}`
-}
-
-interface Found {
-  path: string
-  isDirectory: boolean
-}
-
-/** Lists a directory recursively, skipping the packages. Each directory comes before its entries. */
-function listTree(directory: string, trees: ReadonlySet<string>, prefix = ''): Found[] {
-  return readdirSync(join(directory, prefix), { withFileTypes: true }).flatMap((entry) => {
-    const path = `${prefix}${entry.name}`
-    if (trees.has(path)) return []
-    if (!entry.isDirectory()) return [{ path, isDirectory: false }]
-    return [{ path, isDirectory: true }, ...listTree(directory, trees, `${path}/`)]
-  })
 }

@@ -6,7 +6,10 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Pair } from '../../files/mirror.ts'
-import { installedArchive, planInstallation, unpackDurably } from '../../library/program/installation.ts'
+import { unpackDurably } from '../../library/program/installation.ts'
+import { noChanges, planInstallation } from '../../library/program/installation-plan.ts'
+import { installedArchive } from '../../library/program/installation-record.ts'
+import { programsOf } from '../../runtime/server/server-files.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 
 /**
@@ -20,14 +23,25 @@ export async function missingFiles(
   scratch: string
 ): Promise<Pair[]> {
   const { packed } = recipe
-  if (packed === undefined || (installedArchive(directory) === packed.sha256 && packed.trees.length === 0)) return []
+  if (packed === undefined) return []
+  const isInstalled = installedArchive(directory) === packed.sha256
+  if (isInstalled && packed.trees.length === 0) return []
   const unpacked = await unpackDurably(bundle, packed, scratch)
-  const { directories, replaced, removed } = planInstallation(unpacked, packed, directory)
-  const added = directories.filter((path) => !existsSync(join(directory, path)))
-  // Removed files are listed too, because the copier deletes a target whose source is missing.
-  return [...added, ...replaced, ...removed, ...packed.trees].map((path) => ({
-    from: join(unpacked, path),
-    to: join(directory, path),
-    isOptional: true
-  }))
+  const { directories, replaced, removed, saved, savedIn, deleted } = isInstalled
+    ? noChanges()
+    : planInstallation({ ...packed, unpacked, programs: programsOf(recipe) }, directory)
+  const added = [...directories.keys()].filter((path) => saved.includes(path) || !existsSync(join(directory, path)))
+  // The copier deletes a target whose source is missing. An added directory is copied whole, so the files in it that the server
+  // has deleted must be deleted again.
+  const nothing = join(scratch, 'nothing')
+  const inAdded = deleted.filter((path) => added.some((one) => path.startsWith(`${one}/`)))
+  return [
+    ...saved.map((path) => ({ from: join(directory, path), to: join(directory, savedIn, path) })),
+    ...[...removed, ...added, ...replaced, ...packed.trees].map((path) => ({
+      from: join(unpacked, path),
+      to: join(directory, path),
+      isOptional: true
+    })),
+    ...inAdded.map((path) => ({ from: nothing, to: join(directory, path), isOptional: true }))
+  ]
 }

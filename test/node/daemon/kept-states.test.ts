@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { KeptStates } from '../../../node/daemon/kept-states.ts'
-import { RECORD } from '../../../node/library/program/installation.ts'
+import { RECORD } from '../../../node/library/program/installation-record.ts'
 import { STORE_CHANGED } from '../../../node/sqlite/object-state.ts'
 import { until } from '../../harness/fleet.ts'
 import { removeDirectory } from '../../harness/removal.ts'
