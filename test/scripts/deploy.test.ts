@@ -79,6 +79,14 @@ describe('the deployment files (SPEC J6)', () => {
       assert.ok(only('SystemCallFilter').split(' ').includes('@mount'))
     })
 
+    it('J6: keeps the other services running when the kernel kills one process for lack of memory', () => {
+      assert.equal(only('OOMPolicy'), 'continue')
+    })
+
+    it('J6: permits the system calls without which some databases do not start', () => {
+      for (const call of ['mincore', 'seccomp']) assert.ok(only('SystemCallFilter').split(' ').includes(call), call)
+    })
+
     it('J6: is accepted by systemd', function () {
       if (spawnSync('systemd-analyze', ['--version']).status !== 0) return this.skip() // lacks: systemd-analyze
       // systemd checks that the program exists.

@@ -143,6 +143,8 @@ function formatUnit(
     ...files.map((path) => `EnvironmentFile=${path.replaceAll('%', '%%').replace(/[*?[\\]/g, String.raw`\$&`)}`),
     `ExecStart=${[quoted(program), ...others.map((word) => quoted(word))].join(' ')}`,
     ...ofService,
+    '# As under the peer, the service keeps running if the kernel kills one of its child processes for lack of memory.',
+    'OOMPolicy=continue',
     '',
     '[Install]',
     'WantedBy=multi-user.target',

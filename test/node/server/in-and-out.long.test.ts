@@ -90,6 +90,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     assert.match(notes.join(), new RegExp(`port ${host.inner}`))
     const unit = settingsOf(objects[0].unit)
     assert.deepEqual([unit.get('KillSignal'), unit.get('TimeoutStopSec')], [['SIGINT'], ['90s']])
+    assert.deepEqual(unit.get('OOMPolicy'), ['continue'])
     assert.ok(unit.get('Environment')!.includes('UPSTART_GROUP=g0'))
     const out = host.at('out/Journal')
     assert.equal(host.lines(out, 'events').at(-1), 'stop 3')
