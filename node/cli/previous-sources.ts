@@ -30,6 +30,7 @@ import { typesFile } from '../authoring/types/client-plan.ts'
 import { unpackBundle } from '../bundles/archive.ts'
 import { openUpgradeFile } from '../bundles/upgrade-file.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
+import { ROOT_MARK } from '../host-protocol/root-mark.ts'
 import { unwritable } from '../os/system-errors.ts'
 
 /** A current class, and the upgrade file that contains its code. */
@@ -178,7 +179,10 @@ async function shippedCode(
     await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
     const code = await readFile(join(work, 'bundle', module), 'utf8')
     // The banner and the source map comment are removed, because the next bundle adds its own.
-    const plain = code.replace(`${BANNER}\n`, '').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
+    const plain = code
+      .replace(ROOT_MARK, '')
+      .replace(`${BANNER}\n`, '')
+      .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
     if (name === undefined) return { code: plain, types: undefined }
     const types = join(work, 'bundle', typesFile(name))
     return { code: asAuthored(plain), types: existsSync(types) ? await readFile(types, 'utf8') : undefined }

@@ -1,6 +1,7 @@
-/** Feeds alarms, listener use and lost peers into this peer's annex, so that every peer can show them (SPEC C50). */
+/** Feeds alarms, volatile files, listener use and lost peers into this peer's annex, so that every peer can show them (SPEC C50). */
 import { splitReason } from '../../src/errors.ts'
 import type { LostPeer } from '../../src/overlay/protocol/annex.ts'
+import type { ServerHost } from '../host/server-host.ts'
 import { recentAlarms } from '../operator/host-problems.ts'
 import { ListenerUse } from './listener-use.ts'
 import type { LocalListeners } from './local-listeners.ts'
@@ -13,17 +14,27 @@ import type { RunningCore } from './running-core.ts'
 const LOST_PEERS = 'lost-peers'
 const LISTENER_USE = 'listener-use'
 
-type Below = Pick<Resources, 'snapshot'> &
-  Pick<RunningCore, 'core' | 'loop' | 'upcalls' | 'now'> &
+type Below = Pick<Resources, 'snapshot'> & { host: ServerHost } & Pick<
+    RunningCore,
+    'core' | 'loop' | 'upcalls' | 'now'
+  > &
   Pick<Monitors, 'annex'> & { listeners: Pick<LocalListeners, 'configured' | 'visited'> }
 
-export function connectReports({ snapshot, core, loop, upcalls, now, annex, listeners }: Below): LostPeers {
+export function connectReports({ snapshot, host, core, loop, upcalls, now, annex, listeners }: Below): LostPeers {
   annex.addSource(() =>
     recentAlarms(loop.alarms, now()).map(({ name, text }) => ({
       kind: 'alarm',
       grade: 'poor',
       text: `alarm ${name}: ${splitReason(text).problem}`,
       fields: { name }
+    }))
+  )
+  annex.addSource(() =>
+    (host.volatileFiles?.() ?? []).map(({ object, pid, paths }) => ({
+      kind: 'volatile',
+      grade: 'poor',
+      text: `${object} writes files outside of its state directory, and will lose them when it restarts: ${paths.join(', ')}`,
+      fields: { object, pid }
     }))
   )
 

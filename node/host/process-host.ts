@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
 import { cached } from '../../src/caches.ts'
+import { isSystemError } from '../../src/error-codes.ts'
 import { CallError } from '../../src/errors.ts'
 import { type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
@@ -28,23 +29,27 @@ import type {
   TransformPlan,
   TransformProcess
 } from '../host-protocol/host.ts'
+import { NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { type Log, RateLimit, throttled } from '../host-protocol/log-throttle.ts'
+import { readRootMark } from '../host-protocol/root-mark.ts'
+import { obstacle } from '../os/system-errors.ts'
 import { CallLane } from './call-lane.ts'
+import { EtcCopies } from './etc-copies.ts'
 import { HostedProcess, type Settings } from './hosted-process.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLog } from './output-log.ts'
 import { type Reach, resolveSandbox } from './sandbox.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
+import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
+import { RootWatch, type VolatileFiles } from './volatile-files.ts'
 
 const RETRY_AFTER_MS = 500
 const MIB = 1024 * 1024
 /** Custom schedules need few resources, so they get lower limits. */
 const ASK_RESIDENT_BYTES = 256 * MIB
 const ASK_FRAME_BYTES = MIB
-/** Servers read this directory to size their caches and thread pools. MongoDB 8's allocator aborts if it is missing. */
-const CPU_TOPOLOGY = '/sys/devices/system/cpu'
 
 /**
  * The schemas of messages from hosted code. A signature proves where the code came from, not that it is correct, so every
@@ -107,6 +112,13 @@ interface Places {
   writable: string[]
   readable: string[]
   needs?: Needs | undefined
+  /** The modules that decide whether the root file system is read-only. @default it is writable */
+  modules?: string[]
+  /** The object for which files on a writable root file system are reported. @default they are not reported */
+  watchedAs?: string
+  /** The server whose temporary directories the process uses. @default the process has its own */
+  temporaryOf?: [object: string, version: number]
+  seesHardware?: boolean
 }
 
 /** The rate limits on the output that is stored for `upstart logs`. */
@@ -120,6 +132,9 @@ export class ProcessHost implements ServerHost {
   #settings: Settings
   readonly #records: ProcessRecords
   readonly #running = new Set<HostedProcess>()
+  readonly #etc: EtcCopies
+  readonly #temporaries: ServerTemporaries
+  readonly #watches = new Set<RootWatch>()
   #closed = false
   /**
    * For each entry point, a promise that resolves when its compiled code is in the cache. An unsandboxed process fills the
@@ -131,6 +146,8 @@ export class ProcessHost implements ServerHost {
   constructor(options: HostOptions) {
     this.#settings = { ...HOST_DEFAULTS, compiledDirectory: compiledIn(options.directory), ...options }
     this.#records = new ProcessRecords(join(options.directory, 'processes'))
+    this.#etc = new EtcCopies(join(options.directory, 'etc'))
+    this.#temporaries = new ServerTemporaries(options.directory)
   }
 
   async warm(plan: ObjectPlan, outward: Outward): Promise<ObjectProcess> {
@@ -141,7 +158,14 @@ export class ProcessHost implements ServerHost {
     const role = ['object', plan.object, String(current?.version)]
     const gone = new AbortController()
     const { links, needs } = plan
-    const places = { writable: [plan.attemptDirectory], readable: modulesOf(links), needs }
+    const modules = links.flatMap(({ module }) => module ?? [])
+    const places = {
+      writable: [plan.attemptDirectory],
+      readable: modulesOf(links),
+      needs,
+      modules,
+      watchedAs: plan.object
+    }
     const hosted = await this.#start(role, places, log, {
       outward: ([request, args]) =>
         outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
@@ -172,7 +196,9 @@ export class ProcessHost implements ServerHost {
       log: ([message, fields]) => said(String(message), fields)
     }
     const settings = plan.isForServer === true ? this.#serverSettings : this.#settings
-    const hosted = await this.#start(role, { writable: [newDirectory], readable, needs }, said, handlers, settings)
+    const modules = module === null ? [] : [module]
+    const places = { writable: [newDirectory], readable, needs, modules, seesHardware: plan.isForServer === true }
+    const hosted = await this.#start(role, places, said, handlers, settings)
     await this.#ready(hosted, 'warm-transform', plan)
     const { conversation } = hosted
     const { reserveBytes } = this.#settings
@@ -229,16 +255,24 @@ export class ProcessHost implements ServerHost {
   }
 
   async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {
-    const { object, title, plan, isWriting, needs } = launch
+    const { object, title, plan, isWriting, runningVersion, needs } = launch
     if (isWriting) await makeDurableDirectory(plan.attemptDirectory)
     const log = this.#logOf(object, title, launch.log)
-    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module), CPU_TOPOLOGY]]
-    const places = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
+    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module)]]
+    const paths = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
+    const places: Places = { ...paths, needs, modules: [plan.module], seesHardware: true }
+    if (isWriting) places.watchedAs = object
+    const shared = isWriting ? plan.version : runningVersion
+    if (shared !== undefined) places.temporaryOf = [object, shared]
     const handlers: Handlers = { ...launch.handlers, log: ([message, fields]) => log(String(message), fields) }
     const role = ['server', object, String(plan.version)]
-    const hosted = await this.#start(role, { ...places, needs }, log, handlers, this.#serverSettings)
+    const hosted = await this.#start(role, places, log, handlers, this.#serverSettings)
     if (isWriting) void hosted.ended.then((reason) => this.#note(object, `${title} has ended: ${reason}`))
     return [hosted, await this.#ready(hosted, 'load', plan)]
+  }
+
+  volatileFiles(): VolatileFiles[] {
+    return [...this.#watches].flatMap((watch) => watch.poll() ?? [])
   }
 
   get #serverSettings(): Settings {
@@ -290,7 +324,9 @@ export class ProcessHost implements ServerHost {
 
   async close(): Promise<void> {
     this.#closed = true
+    this.#etc.close()
     await Promise.all([...this.#running].map((hosted) => hosted.kill('the host was closed')))
+    await this.#temporaries.settle()
     await (await this.#output)?.close()
   }
 
@@ -334,13 +370,44 @@ export class ProcessHost implements ServerHost {
   }
 
   async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
-    const confined = (await resolveSandbox(settings.sandbox)).bwrap !== null
+    if ((await resolveSandbox(settings.sandbox)).bwrap === null)
+      return await this.#track(role, settings, NOTHING, log, handlers)
     // The first word of the role selects the entry point of the process.
-    if (confined) await cached(this.#compiled, role[0] === 'server' ? 'server' : 'compile', (one) => this.#compile(one))
+    await cached(this.#compiled, role[0] === 'server' ? 'server' : 'compile', (one) => this.#compile(one))
+    const { reach, temporary } = await this.#prepareSandbox(places, settings).catch((cause: unknown) => {
+      if (!isSystemError(cause)) throw cause
+      throw new NotStarted(`the sandbox could not be prepared: ${obstacle(cause)}`, { cause })
+    })
+    // The next daemon removes a directory that cannot be removed now.
+    const release = () =>
+      temporary
+        ?.release()
+        .catch((error) => log('a temporary directory could not be removed', { reason: obstacle(error) }))
+    const hosted = await this.#track(role, settings, reach, log, handlers).catch(async (error: unknown) => {
+      await release()
+      throw error
+    })
+    void hosted.ended.then(release)
+    if (places.watchedAs !== undefined && reach.hasReadOnlyRoot !== true) {
+      const watch = new RootWatch(places.watchedAs, hosted.pid)
+      this.#watches.add(watch)
+      void hosted.ended.then(() => this.#watches.delete(watch))
+    }
+    return hosted
+  }
+
+  async #prepareSandbox(places: Places, settings: Settings): Promise<{ reach: Reach; temporary?: HeldTemporary }> {
+    const { writable, modules = [], seesHardware = false, temporaryOf } = places
     const { network, files } = grantedNeeds(places.needs, settings.allowed)
-    const own = [...(confined ? [settings.compiledDirectory] : []), ...settings.codeDirectories]
-    const readable = [...own, ...places.readable, ...files]
-    return this.#track(role, settings, { writable: places.writable, readable, network }, log, handlers)
+    // One module from an earlier release is enough to keep the root writable, because all modules share the process.
+    const hasReadOnlyRoot = modules.length > 0 && (await Promise.all(modules.map(readRootMark))).every(Boolean)
+    if (this.#closed) throw new Error('the host was closed')
+    this.#etc.update()
+    const readable = [settings.compiledDirectory, ...settings.codeDirectories, ...places.readable, ...files]
+    const reach = { writable, readable, network, hasReadOnlyRoot, seesHardware, etcDirectory: this.#etc.directory }
+    if (temporaryOf === undefined) return { reach }
+    const temporary = this.#temporaries.acquire(...temporaryOf)
+    return { reach: { ...reach, temporaryDirectory: temporary.directory }, temporary }
   }
 
   async #compile(program: string): Promise<void> {

@@ -1,27 +1,22 @@
 /**
  * Builds the command line of a hosted process, with or without bubblewrap (SPEC H9). Inside bubblewrap, the process has no
- * network. It can read upstart-peer, the verified code and the system libraries, and it can write to its state and its working
- * directory. Any further access must be declared in the upgrade and allowed by the operator (SPEC H11).
+ * network. It can read upstart-peer, the verified code and the system libraries, and it can write to its state and its temporary
+ * directories. Any further access must be declared in the upgrade and allowed by the operator (SPEC H11).
  */
 
 import { execFile } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { cached } from '../../src/caches.ts'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
 import { findProgram } from '../os/processes.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
 import { nameServerFlags, OUTER_FLAGS } from './outside-network.ts'
+import { mountFlags, type Reach } from './sandbox-mounts.ts'
 
-/** The paths and the network access that a sandboxed process has. */
-export interface Reach {
-  readable: string[]
-  writable: string[]
-  network: NetworkAccess
-}
+export type { Reach }
 export interface Confinement extends Reach {
   workDirectory: string
 }
@@ -46,17 +41,6 @@ const NO_CAPABILITIES = ['--cap-drop', 'ALL']
 const OWN_PORTS = ['--cap-add', 'CAP_NET_BIND_SERVICE']
 
 const main = fileURLToPath(new URL(isBuilt ? '../../../node/bin/hosted.js' : '../bin/hosted.js', import.meta.url))
-/** The files needed for DNS resolution. */
-const NAMES = ['/etc/resolv.conf', '/etc/hosts', '/etc/nsswitch.conf', '/etc/gai.conf']
-const SYSTEM = ['/usr', '/lib', '/lib64', '/bin', '/sbin']
-/**
- * The entries of /etc that programs and libraries need: Debian's alternatives, user and group names, the time zone, and
- * settings for the linker, cryptography and Java.
- */
-const SETTINGS = /^(alternatives|passwd|group|localtime|ld\.so\.cache|crypto-policies|java-.*)$/
-const CERTIFICATES = ['/etc/pki/tls/certs', '/etc/pki/ca-trust/extracted']
-/** This directory holds the private keys of the host's own servers, so it is never mounted. */
-const PRIVATE = '/etc/ssl/private'
 
 /** The timeout for the trial run. Any working host starts the sandbox in less time than this. */
 const TRIAL_MS = 30_000
@@ -166,40 +150,25 @@ export function commandLine(
   if (bwrap === null) return { command: node[0]!, args: node.slice(1) }
   const { workDirectory, writable, network } = confinement
   const addsCapabilities = !withoutCapabilities.has(bwrap)
-  const flags = bubblewrapFlags({ ...confinement, writable: [...writable, workDirectory] }, addsCapabilities)
-  if (network !== 'outside') return { command: bwrap, args: [...flags, '--chdir', workDirectory, '--', ...node] }
-  if (!addsCapabilities)
+  const isOutside = network === 'outside'
+  if (isOutside && !addsCapabilities)
     throw new Error(
       `--allow outside-network needs nested sandboxes, but ${bwrap} does not support them; install a bubblewrap that is not setuid, or use --allow network`
     )
-  const names = nameServerFlags(workDirectory)
-  return { command: bwrap, args: [...OUTER_FLAGS, bwrap, ...flags, ...names, '--chdir', workDirectory, '--', ...node] }
+  const reach = { ...confinement, writable: [...writable, workDirectory] }
+  const flags = bubblewrapFlags(reach, addsCapabilities, isOutside ? nameServerFlags(workDirectory) : [])
+  const outer = isOutside ? [...OUTER_FLAGS, bwrap] : []
+  return { command: bwrap, args: [...outer, ...flags, '--chdir', workDirectory, '--', ...node] }
 }
 
-function bubblewrapFlags({ readable, writable, network }: Reach, addsCapabilities: boolean): string[] {
-  const bind = (how: string, paths: string[]) =>
-    [...new Set(paths)].filter((path) => existsSync(path)).flatMap((path) => [how, path, path])
+function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly string[] = []): string[] {
+  const { network, readable } = reach
+  const own = [process.execPath, realpathSync(process.execPath), ...programDirectories()]
   return [
     ...['--unshare-all', ...(network === false ? [] : ['--share-net']), '--die-with-parent'],
     ...[...NO_CAPABILITIES, ...(network === false && addsCapabilities ? OWN_PORTS : [])],
-    ...['--proc', '/proc', '--dev', '/dev', '--tmpfs', '/tmp'],
-    ...bind('--ro-bind', [
-      ...SYSTEM,
-      ...settings(),
-      process.execPath,
-      realpathSync(process.execPath),
-      ...programDirectories()
-    ]),
-    ...bind('--ro-bind', [...readable, ...(network === false ? [] : NAMES)]),
-    ...bind('--bind', writable)
+    ...mountFlags({ ...reach, readable: [...own, ...readable] }, last)
   ]
-}
-
-function settings(): string[] {
-  const below = (directory: string) => readdirSync(directory).map((name) => join(directory, name))
-  const found = below('/etc').filter((path) => SETTINGS.test(basename(path)))
-  const ssl = existsSync('/etc/ssl') ? below('/etc/ssl').filter((path) => path !== PRIVATE) : []
-  return [...found, ...ssl, ...CERTIFICATES]
 }
 
 const bubblewrap = (): string | null => (process.platform === 'linux' ? findProgram('bwrap') : null)

@@ -1,9 +1,10 @@
-/** The extension of `Host` that runs servers (SPEC X2). Only the process host implements it. */
+/** The extension of `Host` that runs servers (SPEC X2) and inspects sandboxes. Only the process host implements it. */
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Handlers } from '../host-protocol/ipc.ts'
 import type { HostedProcess } from './hosted-process.ts'
+import type { VolatileFiles } from './volatile-files.ts'
 
 /** Describes a hosted process that runs a server or its hooks (see `node/server`). */
 export interface ServerLaunch {
@@ -14,6 +15,8 @@ export interface ServerLaunch {
   plan: { version: number; module: string; attemptDirectory: string }
   /** Whether the process may write to the attempt's directory. Otherwise it can only read it. */
   isWriting: boolean
+  /** The version of the running server whose temporary directories the process shares, in order to reach its Unix socket. */
+  runningVersion?: number | undefined
   needs: Needs | undefined
   log(message: string, fields: Record<string, Value>): void
   handlers: Handlers
@@ -22,4 +25,6 @@ export interface ServerLaunch {
 export interface ServerHost extends Host {
   /** Starts the process and returns it together with its response to `load`. Hosts that do not use processes omit this method. */
   startServer?(launch: ServerLaunch): Promise<[HostedProcess, unknown]>
+  /** Returns the files that running objects will lose when they exit (SPEC H9). Hosts without a sandbox omit this method. */
+  volatileFiles?(): VolatileFiles[]
 }

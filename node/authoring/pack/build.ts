@@ -9,6 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
+import { ROOT_MARK } from '../../host-protocol/root-mark.ts'
 import { BUNDLED_ENTRY_POINTS } from '../types/own-package.ts'
 import { AS_PROGRAM, collectAssets } from './assets.ts'
 import { packageOf } from './file-trees.ts'
@@ -245,7 +246,7 @@ async function bundled(
       logLevel: 'silent',
       plugins,
       define: { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' },
-      banner: { js: BANNER }
+      banner: { js: ROOT_MARK + BANNER }
     })
   } catch (cause) {
     throw new Refusal('Malformed', `building failed: ${firstError(cause)}`, { cause })

@@ -173,7 +173,16 @@ async function packRollback(
 ): Promise<ReadonlyMap<string, Uint8Array>> {
   return await withScratchDirectory('undo', async (work) => {
     const out = join(work, 'undo.upgrade')
-    const { manifest } = await packIt({ source, fleet, parents: [...parents, upgrade], rivals, files, expiresMs, out })
+    const { manifest } = await packIt({
+      source,
+      fleet,
+      parents: [...parents, upgrade],
+      rivals,
+      files,
+      expiresMs,
+      out,
+      isRollback: true
+    })
     const known = finishRollback(manifest, upgrade, parents, name)
     await using file = await openUpgradeFile(out)
     return await storeRollback(known, Buffer.concat(await Readable.from(file.bundle()).toArray()), built.modules)

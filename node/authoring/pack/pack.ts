@@ -23,6 +23,7 @@ import { carriersOf } from '../../library/forms/requests.ts'
 import { type Declared, findUpgrade, readDefinition } from './author-modules.ts'
 import { type BuiltFile, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './built-upgrade.ts'
+import { keepWritableRoots } from './earlier-releases.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
 import { checkClass, forwardingWarnings, interceptionWarnings } from './interfaces.ts'
 import { newPermissions } from './new-permissions.ts'
@@ -72,6 +73,8 @@ export interface PackOptions {
    * @default false
    */
   isDerived?: boolean
+  /** Whether this is the rollback of the last parent, derived or hand-written. @default false */
+  isRollback?: boolean
   /** Tests the finished upgrade before its file is written, and throws to refuse it. @default none */
   verify?: (finished: FinishedUpgrade) => Promise<void>
 }
@@ -354,6 +357,7 @@ export async function packBuilt(
     defined.flatMap(({ from }) => (from === null ? [] : [[from, classBefore(from, inForce)] as const]))
   )
   const built = await build(before)
+  if (options.isRollback === true) await keepWritableRoots(built, options.parents.slice(0, -1), options.files ?? [])
   const { modules, files: contents, classes, declared } = built
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
   const detours = upgrades.flatMap((one) => {

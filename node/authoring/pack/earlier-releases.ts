@@ -1,0 +1,39 @@
+/** Compatibility with code that earlier releases packed (SPEC J3). */
+import { posix } from 'node:path'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
+import { hasRootMark, withoutRootMark } from '../../host-protocol/root-mark.ts'
+import { modulesOf } from './author-modules.ts'
+import { bundledPath } from './build.ts'
+import type { BuiltUpgrade } from './built-upgrade.ts'
+import { type ClassInForce, classesInForce, formerCode } from './former-code.ts'
+
+/**
+ * Makes a rollback run on a writable root file system if the version that it restores did (SPEC H9). Otherwise the rollback of
+ * a service that writes outside of its state would not start. The same applies if the restored code is not available here.
+ * @param parents the entries before the undone upgrade
+ * @param files their upgrade files
+ */
+export async function keepWritableRoots(
+  { classes, modules }: BuiltUpgrade,
+  parents: readonly Envelope<Manifest>[],
+  files: readonly string[]
+): Promise<void> {
+  const before = classesInForce(parents)
+  for (const one of classes) {
+    const restored = before.get(one.to)
+    // A derived rollback already contains the restored module, so the earlier bundle need not be unpacked again.
+    const copied = restored && modules.get(posix.join(`${one.to}.former`, restored.upgrade.object))
+    const module = copied ?? (restored && (await readModule(restored, files)))
+    if (module !== undefined && hasRootMark(module)) continue
+    for (const path of modulesOf([one]).map(bundledPath)) modules.set(path, withoutRootMark(modules.get(path)!))
+  }
+}
+
+async function readModule(restored: ClassInForce, files: readonly string[]): Promise<Uint8Array | undefined> {
+  for (const file of files)
+    if ((await readEntry(file)).hash === restored.entry.hash)
+      return (await formerCode(restored, [file])).get(restored.upgrade.object)
+  return undefined
+}
