@@ -455,6 +455,7 @@ async function resume(run: Run, journal: Journal): Promise<Answer> {
   if (step === 'restarting') await adoption.restartService(view.isHeld)
   else if (hasData) {
     await adoption.keep()
+    await adoption.checkNotRecreated()
     return keptAnswer(run)
   } else if (options.undo === true || step === 'returning') await adoption.cancel()
   // If the data was already handed over, the peer may be installing it right now, so the files must not be copied again.

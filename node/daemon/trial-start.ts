@@ -10,10 +10,13 @@ import { moveDirectory } from '../files/directories.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { processesOf } from '../host/orphans.ts'
 import { markOfHost } from '../host/process-mark.ts'
+import { findRecreated } from '../host/volatile-files.ts'
 import type { ObjectProcess } from '../host-protocol/host.ts'
 import { openFilesBelow } from '../os/open-files.ts'
 import { copyOf, trialCopyOf, trialOf } from '../relocation/adoption/adoption-directory.ts'
 import type { Trial } from '../relocation/adoption/peer-requests.ts'
+import { ServerProcess } from '../server/server-process.ts'
+import { findOldPath } from './old-data-paths.ts'
 
 export interface TrialInit {
   /** The data directory of the peer. */
@@ -21,6 +24,8 @@ export interface TrialInit {
   name: string
   /** The paths of the service's data. */
   paths: readonly string[]
+  /** Returns the module of a server and the host paths that it needs. */
+  describeServer?(): Promise<{ module: string; granted: readonly string[] }>
   /** Starts a process of the class with its state in this directory. */
   warm(directory: string): Promise<ObjectProcess>
 }
@@ -52,6 +57,7 @@ export class TrialStart implements Trial {
     let hosted: ObjectProcess | undefined
     try {
       hosted = await warm(directory)
+      await this.#checkSettings(hosted, files)
       await hosted.start()
       await hosted.health()
       await this.#checkFiles()
@@ -62,12 +68,31 @@ export class TrialStart implements Trial {
     }
   }
 
+  /** Fails if the command or the settings of a server refer to the old location of the data. */
+  async #checkSettings(hosted: ObjectProcess, files: string): Promise<void> {
+    const { describeServer, paths } = this.#init
+    if (describeServer === undefined || !(hosted instanceof ServerProcess)) return
+    const [{ module, granted }, { unpacked }] = await Promise.all([describeServer(), hosted.prepare()])
+    const { serverIn } = await import('../relocation/export/packed-program.ts')
+    const directories = [...(unpacked === null ? [] : [unpacked]), files]
+    const found = await findOldPath({ recipe: serverIn(module).recipe, paths, directories, granted })
+    if (found === undefined) return
+    throw new Error(
+      `${found}, where the old service keeps its data; use a path relative to the server's directory instead, or add --trial none if the server ignores that setting`
+    )
+  }
+
   /**
-   * Fails if the program has opened the service's original files. Without a sandbox it can reach them by absolute path, and it
-   * would keep using them after the adoption.
+   * Fails if the program uses the old location of the data. Without a sandbox it would keep writing to the service's original
+   * files after the adoption. In a sandbox it would start with no data, and lose its writes at every restart.
    */
   async #checkFiles(): Promise<void> {
     const { data, paths } = this.#init
+    const recreated = await findRecreated(join(data, 'host'), paths)
+    if (recreated !== undefined)
+      throw new Error(
+        `the program has created ${recreated} in its sandbox instead of using its copy of the data; change the program to locate its data through UPSTART_STATE`
+      )
     const own = new Set(await processesOf(markOfHost(join(data, 'host'))))
     const opened = openFilesBelow(paths, true).find(({ pid }) => own.has(pid))
     if (opened === undefined) return

@@ -15,6 +15,7 @@ import type { CopyInit, Mirrored } from '../../files/copy-pass.ts'
 import { moveDirectory } from '../../files/directories.ts'
 import { catchUp, mirror, type Pair, type Source, withCompanions } from '../../files/mirror.ts'
 import type { Owner } from '../../files/owner-rights.ts'
+import { findRecreated } from '../../host/volatile-files.ts'
 import { covers, formatAddress, holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { pollUntil } from '../../os/polling.ts'
@@ -264,6 +265,7 @@ export class ServiceAdoption {
       throw new Refusal('Usage', `${name} has the data, but is not running: ${server.reason}`, {
         fix: `fix the cause ("upstart logs ${name}" may have details), or return the data to the service with --undo`
       })
+    await this.checkNotRecreated()
     const [opened] = openFilesBelow(this.#paths, true)
     if (opened !== undefined)
       throw new Refusal(
@@ -276,6 +278,20 @@ export class ServiceAdoption {
     // Probe only a ready server, because any other server may not be listening yet.
     const addresses = server.isReady ? await probeAddresses(this.#init.plan.addresses ?? [], false) : []
     return { ...outcome, addresses, server: { ready: server.isReady, reason: server.isReady ? '' : server.reason } }
+  }
+
+  /** @throws Refusal if the adopted code has created the old location of its data anew, in its sandbox */
+  async checkNotRecreated(): Promise<void> {
+    const { data, name } = this.#init
+    const recreated = await findRecreated(join(data, 'host'), this.#paths)
+    if (recreated !== undefined)
+      throw new Refusal(
+        'Usage',
+        `${name} does not use its copy of the data: it has created ${recreated} in its sandbox, and will lose whatever it writes there`,
+        {
+          fix: 'return the data to the service with --undo now. Then change the recipe to refer to the data by a relative path'
+        }
+      )
   }
 
   /**
