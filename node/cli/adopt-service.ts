@@ -533,5 +533,5 @@ async function readPlan(
     port
   })
   old.check()
-  return { ...plan, port: old.port, addresses: old.addresses, notes: [...plan.notes, ...old.notes()] }
+  return { ...plan, port: old.port, addresses: old.addresses, notes: [...plan.notes, ...(await old.notes())] }
 }

@@ -8,6 +8,7 @@ import { isWithin, shownPath } from '../../files/byte-paths.ts'
 import { walk } from '../../files/held-directory.ts'
 import { addressesOf, holdersOf, type ListeningAddress } from '../../os/listening-ports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
+import { compareAddresses } from '../../os/port-addresses.ts'
 import { processIds, readProcessLink, residentOf } from '../../os/processes.ts'
 import { processesOfUnit } from './old-service.ts'
 import type { ServerView } from './peer-requests.ts'
@@ -59,26 +60,20 @@ export class OldServer {
   }
 
   /** Returns notes on what will change for the service's clients. */
-  notes(): string[] {
+  async notes(): Promise<string[]> {
     const { name, server } = this.#init
     const outer = server.ports.map(([port]) => port)
     if (outer.length === 0) return []
     const where = server.addresses.length === 0 ? 'loopback only' : server.addresses.join(', ')
-    const lost = this.addresses.filter(({ address, port }) => outer.includes(port) && !isKept(address, server))
-    return [
-      `the peer will listen on port ${outer.join(', ')} (${where}) and forward the connections. ${name} then sees every client as local, so remove all rules that trust localhost`,
-      ...lost.map(
-        ({ address, port }) =>
-          `the service listens on port ${port} of ${address}, but the peer will not. Clients that connect there will be refused, unless you restart the peer with --ports-address ${address}`
-      )
+    const notes = [
+      `the peer will listen on port ${outer.join(', ')} (${where}) and forward the connections. ${name} then sees every client as local, so remove all rules that trust localhost`
     ]
+    for (const port of outer) {
+      const own = this.addresses.filter((one) => one.port === port).map(({ address }) => address)
+      notes.push(...(await compareAddresses(server.addresses, port, own)))
+    }
+    return notes
   }
-}
-
-/** Whether the peer listens on an address at which the old service listens. */
-function isKept(address: string, { addresses }: ServerView): boolean {
-  if (addresses.length === 0) return address === '127.0.0.1' || address === '::1'
-  return addresses.includes(address) || addresses.includes(address.includes(':') ? '::' : '0.0.0.0')
 }
 
 /**
