@@ -4,12 +4,11 @@ import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
+const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
+
 /** A run may violate another rule first, in which case it is not searched for missed notifications. */
-function isFound(): boolean {
-  for (let seed = 1; seed <= 12; seed++)
-    if (run(drawScenario(seed, 6).scenario, { rechecks: 10 }).violations[0]?.rule === 'M76') return true
-  return false
-}
+const finds = (seed: number): boolean =>
+  run(drawScenario(seed, 6).scenario, { rechecks: 10 }).violations[0]?.rule === 'M76'
 
 describe('planted missed notifications (SPEC M76)', function () {
   this.timeout(300_000)
@@ -18,14 +17,19 @@ describe('planted missed notifications (SPEC M76)', function () {
     PeerContext.prototype.report = report
   })
 
-  it('finds nothing in the unmodified core', () => assert.equal(isFound(), false))
+  /** The seeds with which the unmodified core has passed. Most kinds are found with the same few seeds. */
+  const innocent = new Set<number>()
 
   const KINDS = ['signed', 'conditions', 'objectEvent', 'isolation', 'view', 'judgedPeers', 'nextRound', 'transfer']
   for (const forgotten of KINDS)
-    it(`finds that "${forgotten}" is not reported`, () => {
+    it(`finds that "${forgotten}" is not reported, with a seed that finds nothing in the unmodified core`, () => {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }
-      assert.ok(isFound())
+      const seed = SEEDS.find(finds)
+      PeerContext.prototype.report = report
+      assert.ok(seed !== undefined)
+      assert.ok(innocent.has(seed) || !finds(seed), `seed ${seed}`)
+      innocent.add(seed)
     })
 })
