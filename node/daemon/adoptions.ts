@@ -4,6 +4,7 @@
  */
 
 import { createServer } from 'node:net'
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { hasCode } from '../../src/error-codes.ts'
@@ -43,7 +44,7 @@ export interface AdoptionRequestsInit {
   /** The data directory of the peer. */
   data: string
   objects: Pick<ObjectSupervisor, 'isBusy' | 'filesOf' | 'warmTrial'>
-  loop: Pick<EventLoop, 'adopt'>
+  loop: Pick<EventLoop, 'adopt' | 'bundles'>
   changes: Pick<PeerChanges, 'notify'>
   listeners: Pick<LocalListeners, 'keepOpen' | 'release' | 'isKeptOpen' | 'isChanging' | 'proxiesOf' | 'adopt'>
   /**
@@ -270,13 +271,18 @@ export class AdoptionRequests {
   }
 
   async #try(name: string, { network = false, paths = [] }: Request): Promise<void> {
-    const { core, data, objects } = this.#init
+    const { core, data, objects, loop } = this.#init
     if (this.#trials.get(name)?.state === 'running') return
     const first = adoptedVersion(core.log, name)
     if (first === undefined) throw new Refusal('Usage', `no upgrade of this fleet has a class ${name}`)
     const { TrialStart } = await import('./trial-start.ts')
     const warm = (directory: string) => objects.warmTrial(name, first.version, directory, network)
-    this.#trials.set(name, new TrialStart({ data, name, paths, warm }))
+    const { entry, upgrade } = first
+    const describeServer = async () => ({
+      module: join(await loop.bundles.codeOf(entry.manifest.bundle.sha256), upgrade.object),
+      granted: upgrade.needs?.files ?? []
+    })
+    this.#trials.set(name, new TrialStart({ data, name, paths, warm, describeServer }))
   }
 
   /**
