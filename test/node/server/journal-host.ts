@@ -89,7 +89,8 @@ export class JournalHost {
       command: `exec node server.mjs "$((${this.inner} + 0))"`,
       ready: `test "$(tail -1 data/events)" = "start ${version}" && ! test -e ${this.at('unready')}`,
       stop: { signal: 'SIGINT', within: '90s' },
-      ports: { [this.outer]: this.inner },
+      // The clients half-close their connections after sending a line.
+      ...('ports' in recipe ? {} : { ports: { [this.outer]: this.inner }, halfClose: true }),
       ...recipe
     }
     writeFileSync(
