@@ -58,7 +58,7 @@ export async function copyService(service: RunningService, to: string, upgrades:
     return secret !== undefined
   }
   const copy = async (from: string, target: string): Promise<void> => {
-    await mkdir(target, { recursive: true }).catch(unwritable(target))
+    await mkdir(target, { recursive: true, mode: await modeOfCopy(from) }).catch(unwritable(target))
     for (const entry of await readdir(from, { withFileTypes: true })) {
       const [path, place] = [join(from, entry.name), join(target, entry.name)]
       if (await isLeftOut(path, entry)) continue
@@ -76,7 +76,8 @@ export async function copyService(service: RunningService, to: string, upgrades:
     await copyFile(service.program.from, place).catch(unwritable(place))
   }
   for (const { path, name } of dataOf(service))
-    if ((await stat(path)).isDirectory()) await mkdir(join(to, FILES, name), { recursive: true })
+    if ((await stat(path)).isDirectory())
+      await mkdir(join(to, FILES, name), { recursive: true, mode: await modeOfCopy(path) })
   if (left.length > 0)
     notes.push(
       `left out of the bundle, which every peer receives: ${left.join(', ')}. To include a file anyway, run the command again with --include FILE`
@@ -113,3 +114,6 @@ export async function linkedData(service: RunningService): Promise<ReadonlySet<s
   }
   return found
 }
+
+/** Returns the permissions for the copy of a directory. Some servers refuse to start if other users can read their directories. */
+const modeOfCopy = async (directory: string): Promise<number> => ((await stat(directory)).mode & 0o777) | 0o700
