@@ -308,6 +308,13 @@ export const configurationSchema = z.strictObject({
       about:
         'address of the dashboard, metrics and health checks of this peer, as HOST:PORT, unix:PATH or off; with port 0, the peer selects a free port and prints it in the first line of output'
     }),
+  /** The interval cannot exceed 10 s, because other peers report this peer as lost unless it refutes their claims in time (C52). */
+  reportIntervalMs: z.preprocess(readDuration, durationBetween(100, 10_000)).default(10_000).register(fieldHelp, {
+    value: 'DURATION',
+    about:
+      'how often the peer checks its disk and its settings and reports changes to the fleet, from 100ms to 10s; a shorter interval shows problems sooner, but uses more CPU time',
+    otherwise: '10s'
+  }),
   libp2pMetrics: z.boolean('write true or false').default(false).register(fieldHelp, {
     about: "add libp2p's metrics to /metrics; this makes startup slightly slower"
   }),
@@ -414,7 +421,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients over HTTP': ['gateway', 'proxy', 'proxyNames', 'proxyWaitMs', 'recordRequests'],
-  'Monitor the peer': ['http', 'libp2pMetrics', 'logLevel', 'logArguments']
+  'Monitor the peer': ['http', 'reportIntervalMs', 'libp2pMetrics', 'logLevel', 'logArguments']
 }
 
 /** Returns whether other hosts can dial a listen address. */
