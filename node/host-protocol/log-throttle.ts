@@ -10,6 +10,9 @@ const MAX_FIELD_LENGTH = 1024
 const SHORT = { depth: 3, maxArrayLength: 32, maxStringLength: MAX_FIELD_LENGTH, breakLength: Number.POSITIVE_INFINITY }
 const LINES_PER_SECOND = 50
 const LINES_AT_ONCE = 500
+/** How many lines from the end of a throttled burst are kept. That is enough for an error and its stack trace. */
+const LAST_LINES = 30
+const HOLD_MS = 1_000
 
 /**
  * Matches the lines of a crash report that do not state the cause: empty lines, indented lines, closing brackets and the
@@ -53,14 +56,35 @@ export class RateLimit {
   }
 }
 
-/** Forwards lines up to the limit, and logs how many were dropped. */
-export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINES_AT_ONCE)): Log {
-  return (message, fields) => {
-    if (!limit.allows()) return
-    const { refused } = limit
-    if (refused > 0) log('lines were dropped because of the rate limit', { count: refused })
-    log(message.slice(0, MAX_LINE_LENGTH), bounded(fields))
+export type ThrottledLog = Log & {
+  /** Forwards the lines that are being held back. Call it when their source has exited. */
+  flush(): void
+}
+
+/**
+ * Forwards lines up to the limit. Once a line exceeds the limit, all lines are held back for a second. The last of them are then
+ * forwarded, because the end of a burst usually holds the error. They follow a line that says how many lines were dropped.
+ */
+export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINES_AT_ONCE)): ThrottledLog {
+  const held: Parameters<Log>[] = []
+  let dropped = 0
+  let timer: NodeJS.Timeout | undefined
+  const flush = (): void => {
+    clearTimeout(timer)
+    timer = undefined
+    if (dropped > 0) log('lines were dropped because of the rate limit', { count: dropped })
+    dropped = 0
+    for (const line of held.splice(0)) log(...line)
   }
+  const forward: Log = (message, fields) => {
+    const line: Parameters<Log> = [message.slice(0, MAX_LINE_LENGTH), bounded(fields)]
+    if (timer === undefined && limit.allows()) return log(...line)
+    timer ??= setTimeout(flush, HOLD_MS).unref()
+    if (held.push(line) <= LAST_LINES) return
+    held.shift()
+    dropped += 1
+  }
+  return Object.assign(forward, { flush })
 }
 
 /** Limits the number and length of the log fields that a process sends. */

@@ -24,7 +24,7 @@ export interface OutputLine {
 
 /** The size at which a log file is rotated. Each object has at most two files. */
 const MAX_BYTES = 2 * 1024 * 1024
-/** How much output is buffered for a slow disk. Further lines are dropped. */
+/** How much output is buffered for a slow disk. Beyond that the oldest lines are dropped, because the last lines usually hold the error. */
 const MAX_WAITING_BYTES = 1024 * 1024
 const POLL_MS = 200
 const ENDING = '.log'
@@ -73,10 +73,13 @@ class OutputFile {
 
   append(line: OutputLine): void {
     const bytes = encodedLine(line)
-    if (this.#waitingBytes + bytes.length > MAX_WAITING_BYTES) return this.#lose(1, 'the disk was too slow')
     const isIdle = this.#waiting.length === 0
     this.#waiting.push(bytes)
     this.#waitingBytes += bytes.length
+    while (this.#waitingBytes > MAX_WAITING_BYTES && this.#waiting.length > 1) {
+      this.#waitingBytes -= this.#waiting.shift()!.length
+      this.#lose(1, 'the disk was too slow')
+    }
     if (isIdle) this.written = this.written.then(() => this.#writeWaiting())
   }
 

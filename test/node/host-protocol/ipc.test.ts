@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { duplexPair } from 'node:stream'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { type Handlers, IpcChannel } from '../../../node/host-protocol/ipc.ts'
-import { throttled } from '../../../node/host-protocol/log-throttle.ts'
+import { RateLimit, throttled } from '../../../node/host-protocol/log-throttle.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
@@ -54,6 +54,21 @@ describe('host: IPC channel', () => {
       assert.equal(await hosted.request('health'), 'well')
       await assert.rejects(hosted.request('call', 1), { name: 'OutcomeUnknown' })
     }
+  })
+
+  it('H6 the last lines of a throttled burst are kept, after the number of dropped lines', async () => {
+    const said: Value[] = []
+    const ended = Promise.withResolvers<void>()
+    const log = throttled((text, { count }) => {
+      said.push(count ?? text)
+      if (text === '999') ended.resolve()
+    }, new RateLimit(0, 2))
+    for (let line = 0; line < 1000; line++) log(String(line), {})
+    await ended.promise
+    assert.deepEqual(said, ['0', '1', 968, ...Array.from({ length: 30 }, (_, at) => String(970 + at))])
+    log('at the exit', {})
+    log.flush()
+    assert.equal(said.at(-1), 'at the exit')
   })
 
   it("H6 the number and length of an object's log fields are limited", () => {

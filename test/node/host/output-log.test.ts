@@ -45,6 +45,12 @@ describe('output of objects', () => {
     )
   })
 
+  it('H13 keeps the end of a burst that comes faster than it can be written', async () => {
+    await print([...Array.from({ length: 5 }, () => 'x'.repeat(300_000)), `the error ${'x'.repeat(300_000)}`])
+    const texts = await last(10)
+    assert.deepEqual([texts[0]!.split(':')[0], texts.at(-1)!.slice(0, 9)], ['3 lines were dropped', 'the error'])
+  })
+
   it('C32 is followed across log rotations, with each line once and in order', async () => {
     await print(['0', '1'])
     const ending = new AbortController()
