@@ -175,7 +175,7 @@ function checkFleet(snapshot: ReadonlyMap<string, unknown>, fleet: string, data:
 async function openProcessHost(options: PeerOptions): Promise<Host> {
   const directory = join(options.data, 'host')
   await mkdir(directory, { recursive: true })
-  const host = new ProcessHost({
+  const host: Host = new ProcessHost({
     directory,
     sandbox: options.sandbox,
     allowed: options.allow,
@@ -187,7 +187,7 @@ async function openProcessHost(options: PeerOptions): Promise<Host> {
     maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY,
     logArguments: options.logArguments
   })
-  const ended = await host.endSurvivors()
+  const ended = await host.endSurvivors((text) => options.log.warn(text))
   if (ended > 0) options.log.warn({ ended }, 'killed processes that an earlier daemon left behind')
   return host
 }

@@ -279,7 +279,8 @@ export interface Host {
   /**
    * Kills the processes that an earlier daemon left behind, and resolves when they have exited. It is called before any state
    * is opened.
+   * @param waiting is told from time to time which process has not exited yet
    */
-  endSurvivors(): Promise<number>
+  endSurvivors(waiting?: (text: string) => void): Promise<number>
   close(): Promise<void>
 }

@@ -17,7 +17,8 @@ import { removeTree } from '../files/removed-trees.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { LOG_ARGUMENTS, NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, IpcChannel, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
-import { ASIDE, eachLine, type Log } from '../host-protocol/log-throttle.ts'
+import { ASIDE, eachLine, type Log, type ThrottledLog } from '../host-protocol/log-throttle.ts'
+import { classifyExit } from '../os/exit.ts'
 import { killGroup, type TaskCounts, taskCounts } from '../os/processes.ts'
 import { repeat } from '../os/repeating.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
@@ -40,7 +41,8 @@ export interface HostedInit {
   /** Whether the process can pass connected sockets to the daemon. */
   sendsSockets: boolean
   handlers: Handlers
-  log: Log
+  /** `flush` is called once the process has exited and its output has been read. */
+  log: Log & Partial<Pick<ThrottledLog, 'flush'>>
 }
 
 /** How long to wait for the remaining output of a process that has exited. */
@@ -54,8 +56,6 @@ const SOCKET_MS = 5_000
 const WATCH_MS = 500
 /** The longer interval for processes that are idle and use less than half of their memory limit. */
 const RESTING_WATCH_MS = 2_000
-/** Maps bubblewrap's exit code to the signal that killed its child. */
-const SIGNAL_CODES: Record<number, NodeJS.Signals> = { 137: 'SIGKILL', 143: 'SIGTERM' }
 const MIB = 1024 * 1024
 
 /** An error that indicates that another program killed the process, so the hosted code is not at fault. */
@@ -82,7 +82,7 @@ export class HostedProcess {
   readonly #process: ChildProcess
   readonly #launched: Launched
   readonly #confined: boolean
-  readonly #log: Log
+  readonly #log: HostedInit['log']
   /** Whether the process was killed by a signal that this daemon did not send. */
   interrupted = false
   /** Whether the shell or bubblewrap exited before it could start the hosted process. */
@@ -175,6 +175,11 @@ export class HostedProcess {
       this.#end('it sent an unexpected message instead of a requested connection')
   }
 
+  /** The limit on file locks that only this process and its descendants have, or undefined if the host cannot set it. */
+  get mark(): string | undefined {
+    return this.#launched.mark.limit
+  }
+
   /** Returns the PIDs of this process and all of its descendants. Linux only. */
   pids(): Promise<number[]> {
     return processesOf(this.#launched.mark, [this.pid], this.#launched.before)
@@ -209,7 +214,7 @@ export class HostedProcess {
       this.#log('a process that the object started could not be killed, because it belongs to another user', { pid })
     for (;;) {
       try {
-        await endProcesses(denied, mark, [this.pid], before)
+        await endProcesses({ denied, waiting: (text) => this.#log(text, {}) }, mark, [this.pid], before)
         return
       } catch (error) {
         // /proc cannot be read at the open file limit, so wait and retry.
@@ -246,10 +251,14 @@ export class HostedProcess {
     killGroup(this.pid)
     await this.#endAll()
     await Promise.race([closed, delay(FINAL_OUTPUT_MS)])
+    this.#log.flush?.()
     const programKiller = code === 1 ? findPhrase(this.#lastLine, 'programKiller') : undefined
-    const killer = signal ?? programKiller ?? (this.#confined ? SIGNAL_CODES[code ?? 0] : undefined)
-    const exit = killer === undefined ? `it exited with code ${code}` : `it was killed by ${killer}`
-    this.interrupted = this.#reason === null && (killer === 'SIGKILL' || killer === 'SIGTERM')
+    const isOwnExit = findPhrase(this.#lastLine, 'programExitedWithZero') !== undefined
+    // Bubblewrap reports the signal that killed its child as a shell does. Without it, hosted code has chosen the exit code.
+    const killer = signal ?? programKiller ?? (this.#confined ? classifyExit(code, null).killer : null)
+    const { cause, how } = classifyExit(code, killer)
+    const exit = `it ${how}`
+    this.interrupted = this.#reason === null && killer !== null && cause === 'killed' && !isOwnExit
     const { bytesRead } = this.#process.stdio[3] as Socket
     const isNoStart = START_FAILED.has(code) || (code === 1 && this.#lastLine.startsWith('bwrap: '))
     this.neverRan = isNoStart && bytesRead === 0

@@ -20,6 +20,7 @@ import {
   bootId,
   isEnding,
   killGroup,
+  nameOf,
   processIds,
   recentIds,
   signal,
@@ -32,6 +33,8 @@ import { lacksSpace } from '../os/system-errors.ts'
 import { hasMark, isMarked, markOfHost, type ProcessMark, WORK_PREFIX } from './process-mark.ts'
 
 const POLL_MS = 10
+/** The first and the longest interval between reports that a killed process has not exited. */
+const [FIRST_REPORT_MS, LAST_REPORT_MS] = [2_000, 60_000]
 /** How long to wait for a killed process to disappear. This takes milliseconds unless the process is stuck in the kernel. */
 const GONE_TIMEOUT_MS = 10_000
 
@@ -184,13 +187,19 @@ export async function processesOf(
   return [...found].filter((pid) => !isEnding(pid))
 }
 
+export interface KillReports {
+  /** Called for each process that cannot be killed because it belongs to another user. */
+  denied(pid: number): void
+  /** Receives a sentence from time to time while a killed process has not exited. */
+  waiting(text: string): void
+}
+
 /**
  * Kills the processes that `processesOf` finds, and waits until their code can no longer run.
- * @param denied called for each process that cannot be killed because it belongs to another user
  * @returns the number of processes killed
  */
 export async function endProcesses(
-  denied: (pid: number) => void,
+  { denied, waiting }: KillReports,
   ...[mark, known = [], since]: Parameters<typeof processesOf>
 ): Promise<number> {
   const seen = new Set<number>()
@@ -206,11 +215,34 @@ export async function endProcesses(
     }
   }
   for (const pid of killed) signal(pid, 'SIGKILL')
-  // Poll quickly at first, because an upgrade is waiting and most processes exit immediately.
-  for (const pid of killed)
-    for (let waitMs = 1; !isEnding(pid); waitMs = Math.min(POLL_MS, 2 * waitMs)) await delay(waitMs)
+  await awaitKilled(killed, waiting)
   for (const pid of refused) denied(pid)
   return killed.length
+}
+
+/**
+ * Waits until killed processes can no longer run. The wait has no limit, because a process that is stuck in the kernel may still
+ * complete a write to the state.
+ * @param reportMs the time after which `waiting` is first called. The interval then doubles, up to a minute.
+ */
+export async function awaitKilled(
+  pids: readonly number[],
+  waiting: KillReports['waiting'],
+  reportMs = FIRST_REPORT_MS
+): Promise<void> {
+  let [intervalMs, reportAt] = [reportMs, performance.now() + reportMs]
+  // Poll quickly at first, because an upgrade is waiting and most processes exit immediately.
+  for (const pid of pids)
+    for (let waitMs = 1; !isEnding(pid); waitMs = Math.min(POLL_MS, 2 * waitMs)) {
+      if (performance.now() >= reportAt) {
+        waiting(
+          `waiting for process ${pid} (${nameOf(pid)}, state ${statusOf(pid)?.state ?? '?'}) to exit. It was killed, but may still write to the data. A process that survives SIGKILL is usually blocked by a disk or a network file system; check the kernel log with "dmesg", or reboot the host`
+        )
+        intervalMs = Math.min(LAST_REPORT_MS, 2 * intervalMs)
+        reportAt = performance.now() + intervalMs
+      }
+      await delay(waitMs)
+    }
 }
 
 /** Sends SIGSTOP to a process. Returns false if that is not permitted. */
@@ -228,10 +260,15 @@ function stop(pid: number): boolean {
  * Kills the processes that an earlier daemon of any release left running, and resolves once none of them can write anymore.
  * @param directory the host's private directory
  * @param stateDirectory the directory with the objects' state, if known
+ * @param waiting is told which process has not exited yet. By default the sentence is written to stderr.
  * @returns the number of processes killed
  * @throws Error if a process belongs to another user
  */
-export async function endSurvivors(directory: string, stateDirectory?: string): Promise<number> {
+export async function endSurvivors(
+  directory: string,
+  stateDirectory?: string,
+  waiting: KillReports['waiting'] = (text) => void process.stderr.write(`${text}\n`)
+): Promise<number> {
   const records = new ProcessRecords(join(directory, 'processes'))
   const leaders = await records.running()
   // A daemon that shut down cleanly leaves no working directories behind. In that case the slow scan of all processes is
@@ -248,7 +285,8 @@ export async function endSurvivors(directory: string, stateDirectory?: string): 
   const isTrusted = stateDirectory === undefined || (existsSync(marking) && leaders.every(isMarked))
   const writers = isTrusted ? [] : openFilesBelow([stateDirectory], true).map(({ pid }) => pid)
   const known = [...leaders, ...writers]
-  const ended = known.length + left.length === 0 ? 0 : await endProcesses(denied, markOfHost(directory), known)
+  const ended =
+    known.length + left.length === 0 ? 0 : await endProcesses({ denied, waiting }, markOfHost(directory), known)
   await records.end()
   await Promise.all(left.map((name) => removeTree(join(directory, name))))
   if (!isTrusted)

@@ -7,7 +7,7 @@
 import { createHash, randomInt } from 'node:crypto'
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { readProcessFile, unlessUnreadable } from '../os/processes.ts'
+import { lockLimitOf, readProcessFile, unlessUnreadable } from '../os/processes.ts'
 import type { CommandLine } from './sandbox.ts'
 
 /** The name prefix of working directories. */
@@ -65,7 +65,7 @@ export function markOfProcess(directory: string, workDirectory: string): Process
  * Returns whether marks can be set. Some container images have no shell, and a peer that runs inside an object of another peer
  * must keep the outer peer's mark.
  */
-const canMark = (): boolean => existsSync(SHELL) && limitOf(process.pid) === 'unlimited'
+const canMark = (): boolean => existsSync(SHELL) && lockLimitOf(process.pid) === 'unlimited'
 
 /** Wraps a command line so that the process starts with its mark. @throws the system error if the program does not exist */
 export function withMark({ limit }: ProcessMark, line: CommandLine): CommandLine {
@@ -78,17 +78,12 @@ export function withMark({ limit }: ProcessMark, line: CommandLine): CommandLine
 /** The exit codes with which the shell reports that it could not start the program. */
 export const START_FAILED: ReadonlySet<unknown> = new Set([126, 127])
 
-/** Returns the file lock limit of a process, or undefined if the process is gone or the system has no such limit. */
-function limitOf(pid: number): string | undefined {
-  return /^Max file locks +(\w+)/m.exec(readProcessFile(pid, 'limits'))?.[1]
-}
-
 /** Returns whether a hosted process has a mark. Earlier releases did not set marks. Linux only. */
-export const isMarked = (pid: number): boolean => limitOf(pid) !== 'unlimited'
+export const isMarked = (pid: number): boolean => lockLimitOf(pid) !== 'unlimited'
 
 /** Returns whether a process carries the given mark. Linux only. */
 export function hasMark(pid: number, { limit, directory }: ProcessMark): boolean {
-  if (limit !== undefined && limitOf(pid)?.startsWith(limit) === true) return true
+  if (limit !== undefined && lockLimitOf(pid)?.startsWith(limit) === true) return true
   // Fall back to the environment, for nested peers and for releases that did not set the limit. The environment of another
   // user's process cannot be read.
   const environment = readProcessFile(pid, 'environ', 'utf8')

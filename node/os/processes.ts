@@ -88,6 +88,10 @@ export const readProcessFile = (pid: number | 'self', name: string, encoding: Bu
 export const readProcessLink = (pid: number | 'self', name: string, encoding: BufferEncoding = 'utf8'): string =>
   unlessUnreadable(() => readlinkSync(`/proc/${pid}/${name}`, encoding)) ?? ''
 
+/** Returns the file lock limit of a process, or undefined if the process is gone or the system has no such limit. */
+export const lockLimitOf = (pid: number): string | undefined =>
+  /^Max file locks +(\w+)/m.exec(readProcessFile(pid, 'limits'))?.[1]
+
 export const nameOf = (pid: number): string => readProcessFile(pid, 'comm', 'utf8').trim() || '?'
 
 /** The resident memory of a process in bytes, or 0 if it has exited. Linux only. */

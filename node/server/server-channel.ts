@@ -7,9 +7,10 @@ import type { ServerHost } from '../host/server-host.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
-import type { HookResult } from '../runtime/server/hook.ts'
+import { EXIT_CAUSES, hasRun } from '../os/exit.ts'
+import type { HookExit, HookResult } from '../runtime/server/hook.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
-import type { ServerFacts, ServerPlan } from '../runtime/server/server-runtime.ts'
+import type { NextStart, ServerFacts, ServerPlan, StartVariables } from '../runtime/server/server-runtime.ts'
 
 /** One version of a server on this peer, with the directory of its data. */
 export interface ServerVersion extends ServerPlan {
@@ -18,19 +19,22 @@ export interface ServerVersion extends ServerPlan {
   className: string
   needs: Needs | undefined
   log: Log
+  /** For hooks that talk to a running server, the version of that server. The hooks share its temporary directories. */
+  runningVersion?: number
 }
 
-/** The timeouts of hooks for which the recipe sets no limit, in milliseconds. */
-const PROBE_MS = 10_000
-const HAND_OVER_MS = 60_000
-const FINISH_MS = 24 * 3_600_000
 /** Extra time for the hosted process to respond, on top of the timeout of the command that it runs, in milliseconds. */
 const MARGIN_MS = 10_000
+
+/** A hook's failure may name a program of 4,000 characters, and its interpreters. */
+const MAX_TEXT_LENGTH = 10_000
 
 const factsSchema = z.strictObject({
   hooks: z.array(z.enum(HOOKS)),
   startMs: z.int().min(0),
   stopMs: z.int().min(0),
+  halfClose: z.boolean(),
+  hookMs: z.record(z.enum(HOOKS), z.int().min(0)),
   minReady: z.strictObject({ firstMs: z.int().min(0), othersMs: z.int().min(0) }).nullable()
 })
 const stagedSchema = z.strictObject({
@@ -39,7 +43,12 @@ const stagedSchema = z.strictObject({
   removed: z.array(z.string())
 })
 const killedSchema = z.string().max(1000).nullable()
-const resultSchema = z.strictObject({ code: z.int().nullable(), hasRun: z.boolean(), text: z.string().max(1000) })
+const resultSchema = z.strictObject({
+  code: z.int().nullable(),
+  cause: z.enum(EXIT_CAUSES),
+  text: z.string().max(MAX_TEXT_LENGTH)
+})
+const variablesSchema = z.strictObject({ file: z.string(), values: z.record(z.string(), z.string()) }).nullable()
 
 export class ServerChannel {
   readonly hosted: HostedProcess
@@ -56,17 +65,20 @@ export class ServerChannel {
    * @param exited called if the server exits without being asked to
    */
   static async open(
-    { host, object, className, needs, log, peer, group, version, module, attemptDirectory }: ServerVersion,
+    described: ServerVersion,
     access: 'server' | 'hooks' | 'check',
     exited: (reason: string, isKilled: boolean) => void = () => undefined
   ): Promise<ServerChannel> {
+    const { host, object, className, needs, log, runningVersion } = described
+    const { peer, group, version, module, attemptDirectory, isRollback } = described
     if (host.startServer === undefined) throw new Error('this host cannot run servers')
-    const plan: ServerPlan = { peer, group, version, module, attemptDirectory }
+    const plan: ServerPlan = { peer, group, version, module, attemptDirectory, isRollback }
     const { network: _, ...files } = needs ?? {}
     const [hosted, facts] = await host.startServer({
       object,
       title: `${access === 'server' ? '' : `${access} of `}${className}@${plan.version}`,
       plan,
+      runningVersion,
       isWriting: access === 'server',
       needs: access === 'check' ? files : needs,
       log,
@@ -77,6 +89,17 @@ export class ServerChannel {
 
   async stage(): Promise<StagedFiles> {
     return stagedSchema.parse(await this.hosted.conversation.request('stage'))
+  }
+
+  /** @throws Error if the start would certainly fail */
+  async verify(start: NextStart): Promise<void> {
+    await this.hosted.conversation.request('verify', start)
+  }
+
+  /** Starts the server. Returns undefined if the server has no environment file. */
+  async launch(): Promise<StartVariables | undefined> {
+    const { conversation, mark = null } = this.hosted
+    return variablesSchema.parse(await conversation.request('launch', mark)) ?? undefined
   }
 
   async install(): Promise<void> {
@@ -94,16 +117,12 @@ export class ServerChannel {
     return killedSchema.parse(killed) ?? undefined
   }
 
-  async run(name: HookName): Promise<HookResult> {
-    const limits: Partial<Record<HookName, number>> = {
-      check: this.facts.startMs,
-      beforeStop: HAND_OVER_MS,
-      finish: FINISH_MS
-    }
-    const timeoutMs = limits[name] ?? PROBE_MS
+  /** @param running the variables of the running server, for a hook of the next version that talks to that server */
+  async run(name: HookName, running?: StartVariables): Promise<HookExit & HookResult> {
     const late = () => new Error(`the process that runs the "${name}" hook is not responding`)
-    const request = this.hosted.conversation.request('run', name, timeoutMs)
-    return resultSchema.parse(await within(request, timeoutMs + MARGIN_MS, late))
+    const request = this.hosted.conversation.request('run', name, running ?? null)
+    const exit = resultSchema.parse(await within(request, this.facts.hookMs[name] + MARGIN_MS, late))
+    return { ...exit, hasRun: hasRun(exit.cause) }
   }
 }
 

@@ -7,8 +7,10 @@
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
 import { NotStarted, type ObjectProcess, type Started, type Stopped } from '../host-protocol/host.ts'
+import { isHostFault } from '../os/exit.ts'
 import type { HookResult } from '../runtime/server/hook.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
+import type { StartVariables } from '../runtime/server/server-runtime.ts'
 import type { HeldPorts } from './held-ports.ts'
 import { type Readiness, watchReadiness } from './readiness-watch.ts'
 import { openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
@@ -27,6 +29,10 @@ export interface ServerProcessInit extends ServerVersion {
 export class ServerProcess implements ObjectProcess {
   readonly acceptsConnections = false
   readonly ended: Promise<string>
+  /** The values that the server read from its environment file, or undefined if it has not read any. */
+  variables: StartVariables | undefined
+  /** Whether the last `ready` probe succeeded. */
+  isReady = false
   readonly #init: ServerProcessInit
   readonly #channel: ServerChannel
   /** Aborted when the server is told to stop, or has exited. */
@@ -51,8 +57,9 @@ export class ServerProcess implements ObjectProcess {
   static async warm(init: ServerProcessInit): Promise<ServerProcess> {
     const channel = await ServerChannel.open(init, 'server', (reason, isKilled) => {
       process.#wasKilled = isKilled
-      void process.kill(reason)
+      void process.#onExited(reason)
     })
+    if (channel.facts.halfClose) init.ports.keepHalfClosed()
     const process: ServerProcess = new ServerProcess(init, channel)
     return process
   }
@@ -100,12 +107,28 @@ export class ServerProcess implements ObjectProcess {
     this.#checking = checking
     try {
       if (this.#over.signal.aborted) throw new Error('the upgrade attempt was abandoned')
-      const { code, hasRun, text } = await checking.run('check')
+      const { code, cause, text } = await checking.run('check')
       if (code === 0) return staged
       // A check that the host has killed or could not start says nothing about the version.
-      throw code === null && !hasRun ? new NotStarted(text) : new Error(text)
+      throw isHostFault(cause) ? new NotStarted(text) : new Error(text)
     } finally {
       await checking.hosted.halt('the check has finished')
+    }
+  }
+
+  /**
+   * Checks that this version could start now, or start again if it is running.
+   * @throws Error if its environment file or one of its programs is missing
+   */
+  async verifyStart(): Promise<void> {
+    const start = this.#launchedAt !== undefined ? 'restart' : ((await this.#prepared) ?? 'after-migration')
+    if ((this.#init.needs?.files ?? []).length === 0) return await this.#channel.verify(start)
+    // A sandbox keeps showing a file of the host that has since been replaced or removed, so only a new sandbox can tell.
+    const fresh = await ServerChannel.open(this.#init, 'check')
+    try {
+      await fresh.verify(start)
+    } finally {
+      await fresh.hosted.halt('the check has finished')
     }
   }
 
@@ -113,28 +136,38 @@ export class ServerProcess implements ObjectProcess {
   async health(): Promise<void> {
     const { hooks, startMs } = this.#channel.facts
     if (this.#launchedAt === undefined || this.#over.signal.aborted || !hooks.includes('alive')) return
-    const { code, hasRun, text } = await this.#channel.run('alive')
+    const { code, hasRun, text } = await this.#channel
+      .run('alive')
+      .catch((error: Error): HookResult => ({ code: null, hasRun: false, text: error.message }))
     this.#wasAlive ||= code === 0
     if (code === 0) return
-    if (!hasRun)
-      this.#init.log('the server will not be restarted, because its "alive" hook cannot run', { reason: text })
+    const spare = (why: string, reason: string): never => {
+      if (!this.#over.signal.aborted) this.#init.log(`the server will not be restarted, because ${why}`, { reason })
+      throw new NotStarted(text)
+    }
+    if (!hasRun) spare('its "alive" hook cannot run', text)
     const isStarting = !this.#wasAlive && performance.now() < this.#launchedAt + startMs
-    throw !hasRun || isStarting || this.#over.signal.aborted ? new NotStarted(text) : new Error(text)
+    if (isStarting || this.#over.signal.aborted) throw new NotStarted(text)
+    await this.verifyStart().catch((error: Error) => spare('it could not start again', error.message))
+    // A planned stop may have begun in the meantime, and a kill would cut it short.
+    throw this.#over.signal.aborted ? new NotStarted(text) : new Error(text)
   }
 
   serve(): void {
     this.#launch().catch((error: Error) => {
       const reason = `the server could not be started: ${error.message}`
-      return this.#over.signal.aborted ? undefined : this.#channel.hosted.kill(reason, error.name === 'NoSpace')
+      // A resource limit is treated like a full disk: the restart waits, and the version is not blamed.
+      const isOfHost = error.name === 'NoSpace' || error.name === 'NotStarted'
+      return this.#over.signal.aborted ? undefined : this.#channel.hosted.kill(reason, isOfHost)
     })
   }
 
   async #launch(): Promise<void> {
     const { ports, server, isRollingOut, onReadiness } = this.#init
     // Update the listeners first, because the new version may bind a port that the peer has held until now.
-    await ports.open(server.ports ?? [])
+    await ports.open(server.ports ?? [], this.#channel.facts.halfClose)
     if (this.#over.signal.aborted) return
-    await this.#channel.hosted.conversation.request('launch')
+    this.variables = await this.#channel.launch()
     if (this.#over.signal.aborted) return
     this.#launchedAt = performance.now()
     ports.onStarted()
@@ -144,6 +177,7 @@ export class ServerProcess implements ObjectProcess {
       return obstacle === undefined ? result : { code: null, hasRun: false, text: obstacle }
     }
     const report = (readiness: Readiness): void => {
+      this.isReady = readiness.ready
       if (readiness.ready) ports.release()
       onReadiness(readiness)
     }
@@ -173,6 +207,16 @@ export class ServerProcess implements ObjectProcess {
     return killed === undefined ? { cut: 0 } : { cut: 0, killed }
   }
 
+  /** Gives the processes that the server has left behind their signal and their time, and then reports the exit. */
+  async #onExited(reason: string): Promise<void> {
+    this.#leave()
+    const killed = await this.#channel
+      .stop()
+      .catch((error: Error) => `its remaining processes were killed: ${error.message}`)
+    if (killed !== undefined) this.#init.log(killed, {})
+    await this.kill(reason)
+  }
+
   async kill(reason = 'the peer terminated it'): Promise<void> {
     this.#leave()
     await this.#channel.hosted.kill(reason)
@@ -183,6 +227,7 @@ export class ServerProcess implements ObjectProcess {
   #leave(): void {
     if (this.#over.signal.aborted) return
     this.#over.abort()
+    this.isReady = false
     if (this.#launchedAt === undefined) return
     this.#init.ports.hold()
     this.#init.onReadiness({ ready: false, overdue: false, reason: '' })

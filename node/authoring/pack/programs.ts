@@ -15,6 +15,7 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { MAX_FILES } from '../../bundles/archive.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
+import { checkLineEnds } from './line-ends.ts'
 import { describeFiles, withoutSecrets } from './secrets.ts'
 import { checkCommands } from './server-checks.ts'
 import { SharedFiles } from './shared-files.ts'
@@ -54,6 +55,7 @@ const bundledFile = (file: string): string =>
 export async function packPrograms(directory: string, programs: Programs): Promise<PackedPrograms> {
   const found = new Map<string, FoundFile[]>()
   const left = new Map<string, string>()
+  const commandNotes: string[] = []
   for (const [module, program] of Object.entries(programs)) found.set(module, await filesFor(directory, program))
   checkSizes([...new Map([...found.values()].flat().map((one) => [one.path, one])).values()])
   for (const [module, files] of found) {
@@ -61,7 +63,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     const named = { listed: paths(programs[module]!.files), run: paths(filesOf(programs[module]!)) }
     found.set(module, await withoutSecrets(directory, files, named, left))
     const program = programs[module]!
-    if (program.role === 'server') checkCommands(directory, program, found.get(module)!)
+    if (program.role === 'server') commandNotes.push(...checkCommands(directory, program, found.get(module)!))
+    commandNotes.push(...checkLineEnds(directory, program, found.get(module)!))
   }
   const all = new Map([...found.values()].flat().map((one) => [one.path, one]))
   const isPlain = (one: FoundFile): boolean =>
@@ -69,7 +72,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   const areMany = [...all.values()].filter(isPlain).length > MAX_PLAIN_FILES
 
   const hostCode = [...found].flatMap(([module, files]) => hostCodeNotes(module, programs[module]!, files))
-  const warnings = [...hostCode, ...secretNotes(left), ...outwardLinks([...all.values()])]
+  const warnings = [...hostCode, ...new Set(commandNotes), ...secretNotes(left), ...outwardLinks([...all.values()])]
   const shipped: PackedPrograms = {
     ...{ programs: {}, sources: [], linked: [], files: new Map(), packages: new Map() },
     warnings

@@ -6,6 +6,8 @@ import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import { findNeededPrograms } from '../../os/shell-line.ts'
+import { commandWords } from '../../runtime/server/hook.ts'
 import type { FoundFile } from './file-trees.ts'
 import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
@@ -59,36 +61,49 @@ export function checkServerUpgrade(
 }
 
 /**
- * Checks that peers will be able to run every bundled file that is named in the server's command or in a hook. Shell command
- * lines are not examined, because only the shell knows what they run. Programs that are installed on the host are looked up by
- * each peer before it commits the upgrade.
+ * Checks that peers will be able to run every bundled file that is named in the server's command or in a hook. Programs that
+ * are installed on the host are looked up by each peer before the previous version stops.
  * @param directory the directory that contains `upgrade.ts`
  * @param packed the files that are included in the bundle
+ * @returns warnings about the programs of shell lines. These programs may be created on the host, so they are not refused.
  */
-export function checkCommands(directory: string, recipe: ServerProgram, packed: readonly FoundFile[]): void {
+export function checkCommands(directory: string, recipe: ServerProgram, packed: readonly FoundFile[]): string[] {
+  const warnings: string[] = []
   for (const field of ['command', ...HOOKS] as const) {
     const command = recipe[field]
-    const name = Array.isArray(command) ? command[0]! : ''
-    if (!name.includes('/') || isAbsolute(name)) continue
-    const refuse = (problem: string, fix: string): never => {
-      throw new Refusal('Usage', `server: "${field}" runs ${name}, but ${problem}`, { fix })
+    for (const { name, isInLine } of command === undefined ? [] : findNeededPrograms(commandWords(command))) {
+      if (!name.includes('/') || isAbsolute(name)) continue
+      const [problem, fix] = findProblem(directory, recipe, packed, name) ?? []
+      if (problem === undefined) continue
+      const text = `server: "${field}" runs ${name}, but ${problem}`
+      if (!isInLine) throw new Refusal('Usage', text, { fix: fix! })
+      warnings.push(`${text}. Unless the file is created on the host, ${fix}`)
     }
-    if (recipe.directory === undefined)
-      refuse('the server has no "directory"', `put the file in ./service, and write directory: './service'`)
-    const path = join(recipe.directory!, name)
-    // A symlink may point to a program on the peer's host. That program does not have to be installed on this machine.
-    const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))
-    if (link !== undefined && isAbsolute(link.target!)) continue
-    const status = statSync(join(directory, path), { throwIfNoEntry: false })
-    if (status?.isFile() !== true)
-      refuse(`there is no file ${path}`, 'correct the path, which is relative to "directory"')
-    if (link === undefined && !packed.some((one) => one.path === path))
-      refuse(
-        `${path} is not packed`,
-        `move the file into "directory" and make sure that "exclude" does not match it. If the file holds a key, list it in "files"`
-      )
-    if ((status!.mode & 0o100) === 0) refuse(`${path} is not executable`, `run "chmod +x ${path}"`)
   }
+  return warnings
+}
+
+function findProblem(
+  directory: string,
+  recipe: ServerProgram,
+  packed: readonly FoundFile[],
+  name: string
+): [problem: string, fix: string] | undefined {
+  if (recipe.directory === undefined)
+    return ['the server has no "directory"', `put the file in ./service, and write directory: './service'`]
+  const path = join(recipe.directory, name)
+  // A symlink may point to a program on the peer's host. That program does not have to be installed on this machine.
+  const link = packed.find((one) => one.type === 'symlink' && `${path}/`.startsWith(`${one.path}/`))
+  if (link !== undefined && isAbsolute(link.target!)) return undefined
+  const status = statSync(join(directory, path), { throwIfNoEntry: false })
+  if (status?.isFile() !== true)
+    return [`there is no file ${path}`, 'correct the path, which is relative to "directory"']
+  if (link === undefined && !packed.some((one) => one.path === path))
+    return [
+      `${path} is not packed`,
+      `move the file into "directory" and make sure that "exclude" does not match it. If the file holds a key, list it in "files"`
+    ]
+  return (status.mode & 0o100) === 0 ? [`${path} is not executable`, `run "chmod +x ${path}"`] : undefined
 }
 
 /**

@@ -21,7 +21,7 @@ import { type ProgramResponse, passRequest, reusedConnections, sendRequest } fro
 import type { Installer } from './installation.ts'
 import { decodeBody, fromJson, toJson } from './json-values.ts'
 import { OutgoingCalls } from './outgoing-calls.ts'
-import { type Ending, endBy, hasOwnNetwork, ProgramProcess } from './process.ts'
+import { endBy, hasOwnNetwork, type ProgramExit, ProgramProcess } from './process.ts'
 import type { ReusedConnections } from './reused-connections.ts'
 
 const SOCKET = 'http.sock'
@@ -125,8 +125,8 @@ class ProgramObject implements HostedObject {
       await this.#listenForCalls(program)
       await this.#handOver(program)
     }
-    void program.ended.then((ending) => {
-      if (!this.#stopping) void exitWithProgram(ending)
+    void program.ended.then((exit) => {
+      if (!this.#stopping) void exitWithProgram(exit)
     })
   }
 
@@ -193,7 +193,7 @@ class ProgramObject implements HostedObject {
 
   async health(): Promise<void> {
     const { health } = this.#program
-    if (health !== undefined) return await this.#process!.run(health, HEALTH_MS)
+    if (health !== undefined) return await this.#process!.probe(health, HEALTH_MS)
     // Use a new connection, because a program that no longer accepts connections is unhealthy.
     const { status, body } = await sendRequest(this.#address, HEALTH_REQUEST).catch((error: Error) => {
       const code = errorCode(error.cause)
@@ -273,10 +273,8 @@ class ProgramObject implements HostedObject {
 }
 
 /** Terminates the hosted process after its program has exited. Calls in progress fail with `OutcomeUnknown`, and the host restarts both. */
-async function exitWithProgram({ code, killer, reason }: Ending): Promise<void> {
-  // If a service exits with code 0, assume that it received a termination signal and handled it.
-  const signal = killer ?? (code === 0 ? 'SIGTERM' : null)
-  if (signal !== null) await endBy(signal, reason)
+async function exitWithProgram({ killer, reason }: ProgramExit): Promise<void> {
+  if (killer !== null) await endBy(killer, reason)
   process.stderr.write(`the program ended: ${reason}\n`)
   process.exit(1)
 }

@@ -2,8 +2,6 @@
  * Runs a program as a child process (SPEC Y2, Y3). The program starts in a temporary directory that contains its files, reads
  * its configuration from the environment, and is killed when the hosted process that started it exits.
  */
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { chmod, cp, mkdtemp } from 'node:fs/promises'
 import { networkInterfaces, tmpdir } from 'node:os'
@@ -12,15 +10,15 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
-import { ASIDE, eachLine } from '../../host-protocol/log-throttle.ts'
-import { isAtLimit, lacksSpace } from '../../os/system-errors.ts'
+import { ASIDE } from '../../host-protocol/log-throttle.ts'
+import { classifyFailedStart, type Exit, isHostFault } from '../../os/exit.ts'
+import { lacksSpace } from '../../os/system-errors.ts'
+import { Command, type CommandInit } from './command.ts'
 import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
 
 /** The PATH of every program, which is independent of the daemon's PATH. The directory of the running Node binary comes first. */
 export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/bin'].join(delimiter)
-/** How long to wait for remaining output after the process has exited. */
-const OUTPUT_MS = 1000
 
 /** Returns the environment variables that every program receives. */
 export function basicEnvironment(home: string, temporary: string): Record<string, string> {
@@ -42,28 +40,8 @@ export interface Launch {
   said(line: string, stream: 'stdout' | 'stderr'): void
 }
 
-export interface Ending {
-  code: number | null
-  /**
-   * The signal with which an operator or the OOM killer terminated the program. It is null if the program exited by itself or
-   * was stopped by `stop`.
-   */
-  killer: NodeJS.Signals | null
-  signal: NodeJS.Signals | null
-  /** For example, "exited with code 1" or "was killed by SIGKILL". */
-  how: string
-  /** The program's name and `how`, followed by the last line that it wrote to stderr. */
-  reason: string
-}
-
-/** Maps a signal name or an exit code to the signal. A shell whose child was killed exits with 128 plus the signal number. */
-const KILLERS: Readonly<Record<string, NodeJS.Signals>> = {
-  SIGKILL: 'SIGKILL',
-  137: 'SIGKILL',
-  SIGTERM: 'SIGTERM',
-  143: 'SIGTERM'
-}
-const killerOf = (code: unknown, signal: unknown): NodeJS.Signals | null => KILLERS[String(signal ?? code)] ?? null
+/** The exit of a program. `reason` has the program's name and `how`, followed by the last line that it wrote to stderr. */
+export type ProgramExit = Exit & { reason: string }
 
 /**
  * Terminates this hosted process with the signal that killed its program. The signal tells the daemon, whatever its release,
@@ -83,11 +61,9 @@ export async function endBy(killer: NodeJS.Signals, reason: string): Promise<nev
  */
 export class ProgramProcess {
   readonly directory: string
-  readonly ended: Promise<Ending>
-  isOver = false
-  readonly #process: ChildProcess
-  readonly #options: { cwd: string; env: Record<string, string> }
-  #isStopped = false
+  readonly ended: Promise<ProgramExit>
+  readonly #command: Command
+  readonly #options: Pick<CommandInit, 'cwd' | 'env'>
 
   /**
    * Installs the program's files and starts it.
@@ -99,7 +75,8 @@ export class ProgramProcess {
     const directory = await mkdtemp(join(tmpdir(), 'program-'))
     const { installer, service, unpackedIn = join(directory, '.packed') } = launch
     const cwd = service ?? directory
-    const [name, ...args] = launch.command
+    const words = launch.command
+    const lastLine = new LastLine()
     const env = { ...basicEnvironment(cwd, directory), ...launch.environment }
     try {
       for (const file of launch.files) {
@@ -109,79 +86,53 @@ export class ProgramProcess {
         await chmod(copy, 0o755)
       }
       if (service === undefined) await installer?.copyTo(directory, unpackedIn)
-      else await installer?.installIn(service, unpackedIn)
+      else for (const message of (await installer?.installIn(service, unpackedIn)) ?? []) launch.said(message, 'stderr')
       nameLoopback()
-      const child = spawn(name!, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] })
-      // Node reports some spawn failures through an event, and the pipes exist only after a successful start.
-      await once(child, 'spawn')
-      return new ProgramProcess(launch, directory, child, { cwd, env })
+      const said: Launch['said'] = (line, stream) => {
+        lastLine.add(line, stream)
+        launch.said(line, stream)
+      }
+      const command = await Command.start({ words, cwd, env, said })
+      return new ProgramProcess(directory, command, { cwd, env }, (exit) => lastLine.describe(words, exit))
     } catch (cause) {
       await removeTree(directory)
-      const text = `${name} could not be started: ${(cause as Error).message}`
+      const exit = classifyFailedStart(cause as Error)
+      const text = `${words[0]} ${exit.how}`
       if (lacksSpace(cause)) throw new Refusal('NoSpace', text, { cause })
-      throw isAtLimit(cause) ? new NotStarted(text, { cause }) : new Error(text, { cause })
+      throw isHostFault(exit.cause) ? new NotStarted(text, { cause }) : new Error(text, { cause })
     }
   }
 
   private constructor(
-    { command, said }: Launch,
     directory: string,
-    child: ChildProcess,
-    options: { cwd: string; env: Record<string, string> }
+    command: Command,
+    options: Pick<CommandInit, 'cwd' | 'env'>,
+    describe: (exit: Exit) => string
   ) {
     this.directory = directory
     this.#options = options
-    this.#process = child
-    let lastLine = ''
-    eachLine(this.#process.stdout!, (line) => said(line, 'stdout'))
-    eachLine(this.#process.stderr!, (line) => {
-      if (!ASIDE.test(line)) lastLine = line.trim()
-      said(line, 'stderr')
+    this.#command = command
+    this.ended = command.ended.then(async (exit) => {
+      await removeTree(directory)
+      return { ...exit, reason: describe(exit) }
     })
-    // This process exits when the daemon does, and the program must not outlive it.
-    const kill = () => void this.#process.kill('SIGKILL')
-    process.once('exit', kill)
-    this.ended = this.#watch(command[0]!, () => lastLine).finally(() => process.off('exit', kill))
   }
 
-  async #watch(name: string, lastLine: () => string): Promise<Ending> {
-    const closed = new Promise((resolve) => this.#process.once('close', resolve))
-    const [code, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve) =>
-      this.#process.once('exit', (...how) => resolve(how))
-    )
-    const how = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
-    this.isOver = true
-    // Children of the program may keep its pipes open.
-    await Promise.race([closed, delay(OUTPUT_MS, undefined, { ref: false })])
-    await removeTree(this.directory)
-    const killer = this.#isStopped ? null : killerOf(code, signal)
-    return { code, killer, signal, how, reason: `${name} ${how}${lastLine() === '' ? '' : `: ${lastLine()}`}` }
+  get isOver(): boolean {
+    return this.#command.isOver
   }
 
   /**
-   * Runs another command with the same files and environment.
+   * Runs a health command with the same files and environment.
    * @throws NotStarted if the command was killed from outside or hit a resource limit
    * @throws Error if the command fails or times out. The message includes the command's last output.
    */
-  async run(command: readonly string[], timeoutMs: number): Promise<void> {
-    const [name, ...args] = command
-    const options = { ...this.#options, timeout: timeoutMs, killSignal: 'SIGKILL' } as const
-    await new Promise<void>((resolve, reject) => {
-      execFile(name!, args, options, (error, _, said) => {
-        if (error === null) return resolve()
-        const last = said.split('\n').findLast((line) => !ASIDE.test(line))
-        const { code, signal } = error
-        const ended = signal
-          ? `was killed by ${signal}`
-          : typeof code === 'number'
-            ? `exited with ${code}`
-            : error.message
-        const how = error.killed ? `took longer than ${timeoutMs / 1000} s` : ended
-        const text = `${name} ${how}${last === undefined ? '' : `: ${last.trim()}`}`
-        const isKilled = !error.killed && killerOf(code, signal) !== null
-        reject(isKilled || isAtLimit(error) ? new NotStarted(text) : new Error(text))
-      })
-    })
+  async probe(words: readonly string[], timeoutMs: number): Promise<void> {
+    const lastLine = new LastLine()
+    const exit = await Command.run({ ...this.#options, words, timeoutMs, said: (...line) => lastLine.add(...line) })
+    if (exit.code === 0) return
+    const text = lastLine.describe(words, exit)
+    throw isHostFault(exit.cause) ? new NotStarted(text) : new Error(text)
   }
 
   /**
@@ -191,15 +142,26 @@ export class ProgramProcess {
    */
   async finishWrites(lateMs: number, boundMs: number): Promise<boolean> {
     if (lateMs > 0) await Promise.race([this.ended, delay(lateMs)])
-    return this.isOver || (await untilIdle(this.#process.pid!, boundMs))
+    return this.isOver || (await untilIdle(this.#command.pid, boundMs))
   }
 
-  /** Sends the signal, followed by SIGKILL if the program is still running after `graceMs`. */
-  async stop(graceMs: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<Ending> {
-    this.#isStopped = true
-    this.#process.kill(signal)
-    const timer = setTimeout(() => this.#process.kill('SIGKILL'), graceMs)
-    return await this.ended.finally(() => clearTimeout(timer))
+  /** Sends SIGTERM, and kills the program and the processes that it leaves behind if they are still running after `graceMs`. */
+  async stop(graceMs: number): Promise<void> {
+    await this.#command.stop('SIGTERM', graceMs)
+    await this.ended
+  }
+}
+
+/** Keeps the last line of stderr that may state the cause of a failure. */
+class LastLine {
+  #text = ''
+
+  add(line: string, stream: 'stdout' | 'stderr'): void {
+    if (stream === 'stderr' && !ASIDE.test(line)) this.#text = line.trim()
+  }
+
+  describe([name]: readonly string[], { how }: Exit): string {
+    return `${name} ${how}${this.#text === '' ? '' : `: ${this.#text}`}`
   }
 }
 

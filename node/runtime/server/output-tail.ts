@@ -1,6 +1,4 @@
 /** Keeps the last lines that a server or a hook has printed. Both stdout and stderr are included, because many servers log to stdout. */
-import type { Readable } from 'node:stream'
-import { eachLine } from '../../host-protocol/log-throttle.ts'
 
 const MAX_LINES = 3
 /** A failure reason in a peer's record is limited to 300 characters, and some of those are needed to name the process that exited. */
@@ -12,13 +10,6 @@ export class OutputTail {
   add(line: string): void {
     const text = line.replaceAll(/\s+/g, ' ').trim()
     if (text !== '') this.#lines = [...this.#lines.slice(1 - MAX_LINES), text]
-  }
-
-  read(stream: Readable, said?: (line: string) => void): void {
-    eachLine(stream, (line) => {
-      this.add(line)
-      said?.(line)
-    })
   }
 
   /** Appends the output to `sentence`. Long output is truncated at the start, because the cause of a failure is usually at the end. */

@@ -8,7 +8,7 @@ import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { IpcChannel } from '../../host-protocol/ipc.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
 import type { StagedFiles } from './server-files.ts'
-import { type ServerPlan, ServerRuntime } from './server-runtime.ts'
+import { type NextStart, type ServerPlan, ServerRuntime, type StartVariables } from './server-runtime.ts'
 
 /** The file descriptor of the pipe to the daemon. */
 const PIPE = 3
@@ -33,13 +33,14 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       return server.facts
     },
     stage: () => server.stage().catch(namingFullDisk),
+    verify: ([start]: [NextStart]) => server.verify(start).catch(namingFullDisk),
     inspect: ([staged]: [StagedFiles | null]) => server.inspect(staged ?? undefined).catch(namingFullDisk),
     install: () => server.install().catch(namingFullDisk),
-    launch: () => {
-      launched = server.launch().catch(namingFullDisk)
+    launch: ([mark]: [string | null]) => {
+      launched = server.launch(mark).catch(namingFullDisk)
       return launched
     },
-    run: ([name, timeoutMs]: [HookName, number]) => server.run(name, timeoutMs),
+    run: ([name, running]: [HookName, StartVariables | null]) => server.run(name, running),
     stop: async () => {
       // Wait for a launch in progress, so that the server gets its stop signal. A failed launch is reported by the `launch`
       // request.

@@ -8,21 +8,26 @@
  */
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { delimiter, dirname, join, resolve } from 'node:path'
+import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { MinReady } from '../../../src/overlay/protocol/events.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { HOOKS, type HookName, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { syncNow } from '../../files/file-sync.ts'
+import { removeTree } from '../../files/removed-trees.ts'
+import { NotStarted } from '../../host-protocol/host.ts'
+import { Command } from '../../library/program/command.ts'
 import { hostVariables } from '../../library/program/host-variables.ts'
 import { type PackedFiles, unpackDurably } from '../../library/program/installation.ts'
-import { basicEnvironment, nameLoopback, PATH, ProgramProcess } from '../../library/program/process.ts'
-import { isExecutable } from '../../os/processes.ts'
+import { basicEnvironment, nameLoopback } from '../../library/program/process.ts'
+import { classifyFailedStart, isHostFault } from '../../os/exit.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
-import { commandWords, type HookResult, runHook } from './hook.ts'
+import { commandWords, type HookExit, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
-import { makeView, ServerFiles, type StagedFiles } from './server-files.ts'
+import { makeView, programsOf, ServerFiles, type StagedFiles } from './server-files.ts'
+import { findOrphans } from './server-orphans.ts'
+import { type CommandField, checkPrograms } from './server-programs.ts'
 
 /** The static `server` field of the module that `pack` generates. */
 export interface PackedServer {
@@ -38,6 +43,8 @@ export interface ServerPlan {
   /** Absolute path of the module in the verified bundle. */
   module: string
   attemptDirectory: string
+  /** Whether the version is a rollback, which a conflict between files must never block. @default false */
+  isRollback?: boolean | undefined
 }
 
 /** The parts of a recipe that the daemon needs to know. */
@@ -45,9 +52,25 @@ export interface ServerFacts {
   hooks: HookName[]
   startMs: number
   stopMs: number
+  /** The time limit of each hook. */
+  hookMs: Record<HookName, number>
   /** Null if the version was packed by a release that has no minimum ready time. */
   minReady: MinReady | null
+  /** Whether held connections are kept when their clients close their sending side. */
+  halfClose: boolean
 }
+
+/** The values that a server read from its environment file when it started. */
+export interface StartVariables {
+  file: string
+  values: Record<string, string>
+}
+
+/**
+ * The start that `verify` predicts: a restart of the installed version, the first start of staged files, or the first start
+ * after a migration that has not run yet.
+ */
+export type NextStart = 'restart' | StagedFiles | 'after-migration'
 
 export interface ServerOutward {
   log(message: string, fields: Record<string, string>): void
@@ -58,6 +81,19 @@ export interface ServerOutward {
 /** Hooks that run periodically. Their output is included in failure reports but is not logged. */
 const PROBES: ReadonlySet<HookName> = new Set(['alive', 'ready', 'leader'])
 
+/** The default time limits. `check` gets the time that the server has to start. */
+const DEFAULT_TIMEOUTS: Readonly<Record<Exclude<HookName, 'check'>, string>> = {
+  alive: '10s',
+  ready: '10s',
+  leader: '10s',
+  beforeStop: '1m',
+  afterAbort: '1m',
+  finish: '1d'
+}
+
+const ALL_COMMANDS: readonly CommandField[] = ['command', ...HOOKS]
+const NO_FILES: StagedFiles = { unpacked: null, kept: [], removed: [] }
+
 export class ServerRuntime {
   readonly #plan: ServerPlan
   readonly #packed: PackedServer
@@ -67,7 +103,9 @@ export class ServerRuntime {
   readonly #directory: string
   /** The working directory of the hooks. */
   #hookDirectory: string
-  #process: ProgramProcess | undefined
+  #server: Command | undefined
+  /** What the environment file held when the server was launched. The file may have changed since then. */
+  #startValues: Record<string, string> | undefined
   #isStopping = false
 
   private constructor(plan: ServerPlan, packed: PackedServer, outward: ServerOutward) {
@@ -76,7 +114,11 @@ export class ServerRuntime {
     this.#outward = outward
     this.#directory = filesOf(plan.attemptDirectory, 'object')
     this.#hookDirectory = this.#directory
-    this.#files = new ServerFiles(packed.bundle, packed.recipe.packed, this.#directory)
+    this.#files = new ServerFiles(packed.bundle, packed.recipe.packed, this.#directory, {
+      programs: programsOf(packed.recipe),
+      isRollback: plan.isRollback,
+      log: (message) => outward.log(message, {})
+    })
   }
 
   static async load(plan: ServerPlan, outward: ServerOutward): Promise<ServerRuntime> {
@@ -87,8 +129,11 @@ export class ServerRuntime {
 
   get facts(): ServerFacts {
     const { recipe } = this.#packed
+    const timeouts = { ...DEFAULT_TIMEOUTS, check: recipe.start.within, ...recipe.timeouts }
     return {
+      hookMs: Object.fromEntries(HOOKS.map((name) => [name, parseDuration(timeouts[name]!)])) as ServerFacts['hookMs'],
       hooks: HOOKS.filter((name) => recipe[name] !== undefined),
+      halfClose: recipe.halfClose === true,
       startMs: parseDuration(recipe.start.within)!,
       stopMs: parseDuration(recipe.stop.within)!,
       minReady:
@@ -103,14 +148,7 @@ export class ServerRuntime {
     hostVariables(this.#packed.recipe.environment)
     this.#makeState()
     const staged = await this.#files.stage()
-    this.#findPrograms(staged)
-    if (staged.kept.length > 0)
-      this.#outward.log(
-        'some files of this version were not installed because the server already has its own files at those paths',
-        {
-          files: staged.kept.slice(0, 10).join(', ')
-        }
-      )
+    await this.verify(staged)
     return staged
   }
 
@@ -126,22 +164,20 @@ export class ServerRuntime {
     for (const path of [join(attemptDirectory, STATE_FILE), dirname(this.#directory), attemptDirectory]) syncNow(path)
   }
 
-  /** Checks that the programs named in the recipe exist. Otherwise a wrong path would only be noticed after the commit. */
-  #findPrograms({ unpacked, kept, removed }: StagedFiles): void {
-    const { recipe } = this.#packed
-    const path = this.#environment(this.#directory)['PATH'] ?? PATH
-    for (const field of ['command', ...HOOKS] as const) {
-      const [name] = commandWords(recipe[field] ?? '')
-      if (name!.includes('/') && kept.includes(join(name!)))
-        throw new Error(
-          `"${field}" runs ${name}, but the server's directory already has a different file with that name; change the migration so that it copies only the data`
-        )
-      const data = removed.includes(join(name!)) ? [] : [this.#directory]
-      const places = name!.includes('/') ? [...(unpacked === null ? [] : [unpacked]), ...data] : path.split(delimiter)
-      if (places.some((place) => isExecutable(resolve(place, name!)))) continue
-      throw new Error(
-        `"${field}" runs ${name}, which is missing or not executable; correct the name, make the file executable, or list it in "needs.files" if it is installed on the host`
-      )
+  /** Checks the environment file and the programs that a start needs. @throws Error if that start would certainly fail */
+  async verify(start: NextStart): Promise<void> {
+    const { bundle, recipe } = this.#packed
+    const directory = this.#directory
+    const path = this.#environment(directory, hostVariables(recipe.environment))['PATH']!
+    // A missing hook does not keep an installed server from starting.
+    if (start === 'restart') return checkPrograms(recipe, ['command'], { ...NO_FILES, directory, path })
+    if (start !== 'after-migration') return checkPrograms(recipe, ALL_COMMANDS, { ...start, directory, path })
+    const place = join(tmpdir(), 'verified')
+    try {
+      const unpacked = recipe.packed === undefined ? null : await unpackDurably(bundle, recipe.packed, place)
+      checkPrograms(recipe, ALL_COMMANDS, { ...NO_FILES, unpacked, directory: null, path })
+    } finally {
+      await removeTree(place)
     }
   }
 
@@ -152,7 +188,7 @@ export class ServerRuntime {
     const unpacked = staged !== undefined || recipe.packed === undefined ? null : await unpack(recipe.packed)
     nameLoopback()
     this.#hookDirectory = join(tmpdir(), 'view')
-    makeView(this.#hookDirectory, this.#directory, staged ?? { unpacked, kept: [], removed: [] })
+    makeView(this.#hookDirectory, this.#directory, staged ?? { ...NO_FILES, unpacked })
   }
 
   /** Installs the files without starting the server, for a rehearsal. */
@@ -160,60 +196,90 @@ export class ServerRuntime {
     await this.#files.install()
   }
 
-  /** Installs the files and starts the server. Called only after the commit. */
-  async launch(): Promise<void> {
+  /**
+   * Installs the files and starts the server. Called only after the commit.
+   * @param mark identifies the processes of this hosted process (SPEC H5), or is null if the host cannot mark them
+   * @returns null if the recipe has no environment file
+   */
+  async launch(mark: string | null): Promise<StartVariables | null> {
+    const { command, environment } = this.#packed.recipe
     await this.#files.install()
+    nameLoopback()
+    const values = hostVariables(environment)
+    const words = commandWords(command)
     const tail = new OutputTail()
-    const process = await ProgramProcess.start({
-      command: commandWords(this.#packed.recipe.command),
-      files: [],
-      bundle: this.#packed.bundle,
-      service: this.#directory,
-      environment: this.#environment(this.#directory),
+    this.#server = await Command.start({
+      words,
+      cwd: this.#directory,
+      env: this.#environment(this.#directory, values),
       said: (line, stream) => {
         tail.add(line)
         this.#outward.log(line, { stream })
-      }
+      },
+      findOrphans: () => (mark === null ? [] : findOrphans(mark))
+    }).catch((error: Error) => {
+      const { cause, how } = classifyFailedStart(error)
+      throw new (isHostFault(cause) ? NotStarted : Error)(`${words[0]} ${how}`, { cause: error })
     })
-    this.#process = process
-    void process.ended.then(({ how, killer }) => {
-      if (!this.#isStopping) this.#outward.exited(tail.after(`the server ${how}`), killer !== null)
+    this.#startValues = values
+    void this.#server.ended.then(({ how, cause }) => {
+      if (!this.#isStopping) this.#outward.exited(tail.after(`the server ${how}`), isHostFault(cause))
     })
     this.#files
       .removePrevious()
       .catch((error: Error) =>
         this.#outward.log('the files of the previous version could not be removed', { reason: error.message })
       )
+    return environment === undefined ? null : { file: environment.file, values }
   }
 
-  async run(name: HookName, timeoutMs: number): Promise<HookResult> {
+  /** @param running the variables of the running server, if the hook belongs to the version that will replace that server */
+  async run(name: HookName, running: StartVariables | null): Promise<HookExit> {
     const cwd = this.#hookDirectory
     return await runHook({
       name,
       command: this.#packed.recipe[name]!,
       cwd,
-      env: { ...basicEnvironment(cwd, tmpdir()), ...this.#environment(cwd) },
-      timeoutMs,
+      environment: () => this.#environment(cwd, this.#startValues ?? this.#valuesFor(running)),
+      timeoutMs: this.facts.hookMs[name],
       ...(PROBES.has(name) ? {} : { said: (line) => this.#outward.log(line, { hook: name }) })
     })
   }
 
   /**
-   * Sends the stop signal to the server, and kills the server if it does not exit within the recipe's timeout.
+   * Returns the host's variables for a hook of a version that has not started. If the hook talks to the running server, it needs
+   * the password or port that this server was started with. The file supplies the names that the server did not have.
+   */
+  #valuesFor(running: StartVariables | null): Record<string, string> {
+    const { environment } = this.#packed.recipe
+    if (running === null || running.file !== environment?.file) return hostVariables(environment)
+    return { ...hostVariables({ file: running.file, names: [] }), ...running.values }
+  }
+
+  /**
+   * Stops the server and the processes that it leaves behind, with the recipe's signal and time limit.
    * @returns what was killed and why, or null if nothing was killed
    */
   async stop(): Promise<string | null> {
     this.#isStopping = true
+    if (this.#server === undefined) return null
     const { signal, within } = this.#packed.recipe.stop
-    const ending = await this.#process?.stop(parseDuration(within)!, signal)
-    if (ending?.signal !== 'SIGKILL') return null
-    return `the server was killed because it did not stop within ${within} of ${signal}`
+    const hadExited = this.#server.isOver
+    const { exit, killed } = await this.#server.stop(signal, parseDuration(within)!)
+    if (exit.cause === 'timeout') return `the server was killed because it did not stop within ${within} of ${signal}`
+    if (exit.cause === 'killed' && !hadExited)
+      return `another program killed the server while it was stopping: it ${exit.how}`
+    if (killed.length === 0) return null
+    return `the server left processes behind (${killed.slice(0, 3).join(', ')}), which were killed because they did not stop within ${within} of ${signal}`
   }
 
-  #environment(directory: string): Record<string, string> {
+  /** @param values the variables from the environment file, which override those of the recipe */
+  #environment(directory: string, values: Record<string, string>): Record<string, string> {
     const { peer, group, version } = this.#plan
     return {
-      ...hostVariables(this.#packed.recipe.environment),
+      ...basicEnvironment(directory, tmpdir()),
+      ...this.#packed.recipe.variables,
+      ...values,
       UPSTART_STATE: directory,
       UPSTART_PEER: peer,
       UPSTART_GROUP: group ?? '',

@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { takeRightsOf } from '../../../node/files/owner-rights.ts'
-import { endSurvivors, processesOf } from '../../../node/host/orphans.ts'
+import { awaitKilled, endSurvivors, processesOf } from '../../../node/host/orphans.ts'
 import { takeTurn } from '../../../node/host/pause-turn.ts'
 import { markOfHost } from '../../../node/host/process-mark.ts'
 import { trySandbox } from '../../../node/host/sandbox.ts'
@@ -23,6 +23,16 @@ import { familyOf, idsSince, startTimeOf, unlessGone } from '../../../node/os/pr
 import { Place, until } from './fixture.ts'
 
 describe('processes left behind by a hosted process', () => {
+  it('H5 are named for as long as they have not exited after their kill', async function () {
+    if (process.platform !== 'linux') this.skip() // lacks: proc
+    // A process that was never killed stands in for a process that is stuck in the kernel.
+    const child = spawn('sleep', ['600'])
+    await once(child, 'spawn')
+    const said: string[] = []
+    await awaitKilled([child.pid!], (text) => said.push(text) === 2 && child.kill('SIGKILL'), 1)
+    assert.match(said[1]!, new RegExp(`process ${child.pid} \\(sleep, state`))
+  })
+
   it('H5 are found after PIDs have wrapped around, however many PIDs in use were skipped', () => {
     const [highest, reserved, alive] = [32_768, 300, 5_000]
     const since = { pid: highest - 3, started: 1_000_000, alive }

@@ -76,7 +76,7 @@ describe('programs as objects', function () {
     const object = await start({ health })
     await object.health()
     await caller(object)(1, 'set', 'something')
-    await assert.rejects(object.health(), { message: /sh exited with 3: it is full/ })
+    await assert.rejects(object.health(), { message: /sh exited with code 3: it is full/ })
   })
 
   it('Y9 only the host can list and abort the requests in progress', async () => {
@@ -175,7 +175,7 @@ describe('programs as objects', function () {
   })
 
   it('Y3 a missing executable is reported', async () => {
-    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program .*ENOENT/)
+    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program .*missing/)
   })
 
   for (const sandbox of ['none', 'auto'] as const)
@@ -199,13 +199,17 @@ describe('programs as objects', function () {
       }
       const token = () => `${process.pid}-${Math.random()}`
 
-      for (const signal of ['SIGKILL', 'SIGTERM'] as const)
-        it(`L20 ${signal} while the program is serving counts as an interruption`, async () => {
+      for (const [signal, interrupted, title] of [
+        ['SIGKILL', true, 'a kill while the program is serving counts as an interruption'],
+        // The program handles this signal and exits with 0.
+        ['SIGTERM', false, 'an exit with code 0 while the program is serving counts as a crash']
+      ] as const)
+        it(`L20 ${title}`, async () => {
           const name = token()
           const object = await start({ command: ['node', './server.ts', name] })
           await kill(`./server.js ${name}`, signal)
           await object.ended
-          assert.equal(object.interrupted, true)
+          assert.equal(object.interrupted, interrupted)
           await until('its directory is gone', () => workDirectories().length === 0)
         })
 
