@@ -13,6 +13,7 @@ import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Envelope } from '../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../src/trust/trust.ts'
+import type { UpgradeDefinition } from '../../src/upgrade/define.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { findUpgrade, readDefinition } from '../authoring/pack/author-modules.ts'
 import { moveDurably } from '../files/directories.ts'
@@ -25,6 +26,7 @@ import { dialAddresses } from './connection.ts'
 import type { FleetOptions } from './fleet-selection.ts'
 import { fetchUpgrade, verifyUpgradeFile } from './inject.ts'
 import { conflict } from './options.ts'
+import { describeMinReadyGaps } from './server-summary.ts'
 import { type Invocation, Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions {
@@ -42,6 +44,7 @@ interface Sources {
   service: string
   directory: string
   version: number
+  definition: UpgradeDefinition
 }
 
 /**
@@ -51,8 +54,8 @@ interface Sources {
 async function findSources(path: string): Promise<Sources> {
   const isVersion = (directory: string) => ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
   const describe = async (service: string, directory: string): Promise<Sources> => {
-    const { version } = await readDefinition(await findUpgrade(directory))
-    return { service, directory, version }
+    const definition = await readDefinition(await findUpgrade(directory))
+    return { service, directory, version: definition.version, definition }
   }
   if (isVersion(path)) return await describe(join(path, '..'), path)
   const fix = `write version 1 with "upstart init ${path}"`
@@ -114,6 +117,7 @@ class Deployment {
   async run(): Promise<Answer> {
     const { version } = this.#sources
     this.#checkOrder()
+    for (const note of describeMinReadyGaps(this.#sources.definition, this.#status)) this.#steps.say(`note: ${note}`)
     const injected = this.#status.log.find((one) => one.version === version)
     if (injected !== undefined) {
       await this.#compareWithFleet(injected)

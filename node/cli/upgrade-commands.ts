@@ -127,7 +127,11 @@ const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
     return `${those}${peers(others, 'stays', 'stay')} at an earlier version`
   },
   retry: ({ version, objects }) => {
-    const count = peersIn(objects.filter(({ failed }) => failed.some((one) => one.version === version)))
+    const failing = objects.filter(({ failed }) => failed.some((one) => one.version === version))
+    const count = peersIn(failing.filter((one) => one.version !== version))
+    // A failure of the version that runs is the kill of the previous server.
+    if (count === 0 && failing.length > 0)
+      return `the roll-out of version ${version} continues, and halts again if another server is killed`
     return `${peers(count, 'tries', 'try')} version ${version} again when its schedule allows it`
   }
 }

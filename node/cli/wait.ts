@@ -2,8 +2,9 @@
  * Implements `wait` (SPEC C35), which blocks until the outcome of an upgrade is certain. Each outcome has a one-line message
  * and its own exit code, so scripts do not have to poll the status.
  *
- * The outcome is `done` if every known peer that hosts a class of the upgrade serves that version or a later one, and no problem
- * affects its clients. It is `rolled back` if a peer has failed to install the version, and `aborted` if the version was aborted or
+ * The outcome is `done` if every known peer that hosts a class of the upgrade serves that version or a later one, no server is
+ * within its minimum ready time, and no problem affects its clients.
+ * It is `rolled back` if a peer has failed to install the version, and `aborted` if the version was aborted or
  * replaced. It is `waits for you` if only an operator can make the roll-out continue. `Settling` decides when an outcome is final.
  */
 
@@ -14,7 +15,17 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { countdown } from '../host-protocol/deadlines.ts'
 import { waitKindOf } from '../operator/earlier-releases.ts'
-import { isAboutCalls, isCatchingUp, isDown, isGone, isPlacedElsewhere, namer } from '../operator/peer-status.ts'
+import {
+  findKills,
+  isAboutCalls,
+  isCatchingUp,
+  isDown,
+  isGone,
+  isPlacedElsewhere,
+  isStayingReady,
+  namer
+} from '../operator/peer-status.ts'
+import { fixForKill } from '../operator/remedies.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../operator/status.ts'
 import type { CanaryStatus, HaltStatus } from '../operator/traffic-status.ts'
 import { unobservedIn } from '../operator/unobserved.ts'
@@ -63,7 +74,7 @@ const SETTLED_MS = 15_000
 /** The kinds of waits that only an operator can end. */
 const OPERATOR_WAITS = new Set([
   ...['manual', 'pause', 'adoption', 'guard', 'never', 'where', 'unknown', 'label', 'allow'],
-  ...['hook', 'unfinished', 'downgrade']
+  ...['hook', 'killed', 'unfinished', 'downgrade']
 ])
 
 /** An object together with the peer that hosts it. */
@@ -134,6 +145,11 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
   const answer = (outcome: Outcome | undefined, text: string) => ({ outcome, text, done, of })
   if (of === 0) return answer(undefined, `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}`)
+  const kill = findKills(status).find((one) => objects.has(one.object) && one.version === version)
+  if (kill !== undefined) {
+    const halt = `the roll-out is halted, because of ${kill.object} of ${shortPeer(kill.peer)}: ${kill.reason}`
+    return answer('waits for you', `${share}; ${halt}; ${fixForKill(version)}`)
+  }
   if (behind.length === 0) {
     const [last] = unaware
     if (last !== undefined) {
@@ -166,7 +182,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   }
   const [first] = behind
   const isStuck = behind.every((one) => needsOperator(one, behind))
-  const waiting = behind.find(needsOperatorDirectly) ?? first!
+  const waiting = behind.find(needsOperatorDirectly) ?? behind.find(({ record }) => isStayingReady(record)) ?? first!
   const fix = isStuck ? `; see "upstart explain ${waiting.peer.peer.slice(-8)}"` : ''
   const state = `${share}; ${describeObject(waiting)} ${describeState(waiting)}${fix}`
   if (isStuck) return answer('waits for you', state)
@@ -194,13 +210,15 @@ function describeState({ peer, record }: Hosted): string {
   const { phase, reason, crashes } = record
   if (peer.missed) return unreachedText(peer)
   if (crashes !== undefined) return `has crashed ${crashes} times in a row${reason === '' ? '' : `: ${reason}`}`
-  if (isCatchingUp(record)) return reason
+  if (isCatchingUp(record) || isStayingReady(record)) return reason
   if (isDown(record) && reason !== '') return `does not serve: ${reason}`
   return `${phase === 'idle' ? 'has yet to begin' : `is ${phase}`}${reason === '' ? '' : `: ${reason}`}`
 }
 
-const hasUpgraded = ({ version, serving, crashes }: ObjectRecord, wanted: number): boolean =>
-  version >= wanted && serving && crashes === undefined
+function hasUpgraded(record: ObjectRecord, wanted: number): boolean {
+  const { version, serving, crashes } = record
+  return version >= wanted && serving && crashes === undefined && !(version === wanted && isStayingReady(record))
+}
 
 /**
  * Returns the failure that prevents an object from reaching the wanted version. Failures of replaced versions and failures that

@@ -2,14 +2,16 @@
  * Runs one object as a server, a program that clients connect to directly (SPEC X). It manages the server's processes, upgrade
  * attempts and hooks, and the ports that the peer holds for it across versions. Peers without servers do not load this module.
  */
-import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
-import { findServer } from '../../src/upgrade/server.ts'
+import type { Event, HookCommand } from '../../src/overlay/protocol/events.ts'
+import { findDowngrade, findServer } from '../../src/upgrade/server.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
+import type { HookResult } from '../runtime/server/hook.ts'
+import type { StagedFiles } from '../runtime/server/server-files.ts'
 import { HeldPorts, type HeldPortsInit } from '../server/held-ports.ts'
-import { openInspection, type ServerVersion } from '../server/server-channel.ts'
+import { openInspection, type ServerChannel, type ServerVersion } from '../server/server-channel.ts'
 import { ServerProcess } from '../server/server-process.ts'
 import { type BundlePath, currentLink } from './chain-plan.ts'
 import type { Running } from './object-service.ts'
@@ -30,12 +32,11 @@ export interface HostedServerInit {
   post(event: Extract<Event, { type: 'readiness' }>): void
 }
 
-export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
-
 /** The hook for each command, and the exit code with which the hook declines. 75 is EX_TEMPFAIL from sysexits.h. */
 const HOOK_OF: Readonly<Record<HookCommand['command'], [name: HookName, no: number]>> = {
   leader: ['leader', 1],
   'hand-over': ['beforeStop', 75],
+  'after-abort': ['afterAbort', 75],
   finish: ['finish', 75]
 }
 
@@ -79,16 +80,13 @@ export class HostedServer {
           : { migration: state },
       checkPorts: ({ process }) => this.ports.check(ports, async () => (await process.pids?.()) ?? []),
       openHooks:
-        leader === true || beforeStop === true
-          ? async (old, staged) =>
-              openInspection(await this.#describe(version, directoryOf(old.attempt)), 'hooks', staged)
-          : undefined
+        leader === true || beforeStop === true ? (old, staged) => this.#openHooks(version, old, staged) : undefined
     })
   }
 
   /** Runs the hook for a command, and returns the fields of the command's `done` event. */
   async runHook(
-    { command, attempt }: HookCommand,
+    { command, attempt, version }: HookCommand,
     running: Running | undefined,
     next: Attempt | undefined
   ): Promise<{ ok: boolean; declined: boolean; reason: string }> {
@@ -96,11 +94,29 @@ export class HostedServer {
     const run = () => {
       if (running === undefined) throw new Error('the server is not running')
       if (command === 'finish' && running.process instanceof ServerProcess) return running.process.finish()
+      if (command === 'after-abort') return this.#runAfterAbort(version, running)
       if (next instanceof ServerAttempt && next.number === attempt) return next.runHook(running, name)
       throw new Error('the attempt was abandoned')
     }
     const { code, text } = await run()
     return { ok: code === 0, declined: code === no, reason: code === 0 ? '' : text }
+  }
+
+  /** The attempt is over and its files are gone, so the hook gets a process of its own, which unpacks the files again. */
+  async #runAfterAbort(version: number, old: Running): Promise<HookResult> {
+    const channel = await this.#openHooks(version, old, undefined)
+    try {
+      return await channel.run('afterAbort')
+    } finally {
+      await channel.hosted.kill('its hook has finished')
+    }
+  }
+
+  /** Starts a process for the hooks that a new version runs against the old server. */
+  async #openHooks(version: number, old: Running, staged: StagedFiles | undefined): Promise<ServerChannel> {
+    const directory = this.#init.directoryOf(old.attempt)
+    const described = { ...(await this.#describe(version, directory)), runningVersion: old.version }
+    return await openInspection(described, 'hooks', staged)
   }
 
   #constraint(version: number) {
@@ -110,7 +126,15 @@ export class HostedServer {
   async #describe(version: number, attemptDirectory: string): Promise<ServerVersion> {
     const { object, host, peer, group, schema, bundlePath, log } = this.#init
     const { module, className } = await currentLink(schema(version), object, version, bundlePath)
-    const needs = schema(version).at(object, version)?.upgrade.needs
-    return { host, object, className, peer, group, version, module: module!, attemptDirectory, needs, log }
+    const { upgrade } = schema(version).at(object, version)!
+    const plan = {
+      peer,
+      group,
+      version,
+      module: module!,
+      attemptDirectory,
+      isRollback: findDowngrade(upgrade) !== undefined
+    }
+    return { ...plan, host, object, className, needs: upgrade.needs, log }
   }
 }

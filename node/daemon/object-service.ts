@@ -9,7 +9,7 @@ import type { Value } from '../../src/versions/author-api.ts'
 import { ABANDONED_MS, hangError, isCancellation } from '../calls/call-counter.ts'
 import type { CallSignal } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
-import type { HostCall, ObjectProcess } from '../host-protocol/host.ts'
+import type { HostCall, ObjectProcess, Stopped } from '../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import type { ServedCalls } from './served-calls.ts'
@@ -228,21 +228,21 @@ export class ObjectService {
   /**
    * Gives running calls and requests up to `boundMs` to finish, and then stops the process. A dead process counts as stopped.
    * @param stopped runs before the process exits
-   * @returns the number of calls and requests that were aborted
+   * @returns the number of calls and requests that were aborted, and whether a server had to be killed
    */
-  async stop(boundMs: number, stopped?: () => Promise<void>): Promise<number> {
+  async stop(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
     const [before, since] = [this.#state, performance.now()]
     this.#gate.close()
-    if (before.name === 'stopping') return 0
+    if (before.name === 'stopping') return { cut: 0 }
     this.#state = before.name === 'serving' ? { ...before, name: 'stopping', since } : { name: 'stopped', since }
-    if (before.name !== 'serving') return 0
+    if (before.name !== 'serving') return { cut: 0 }
     try {
       const { requests, process } = before.running
       // Drain the HTTP requests first, because stopping the process also stops the program that serves them.
       const cutRequests = await requests.drain(boundMs)
-      const { cut } = await process.stop(Math.max(0, boundMs - (performance.now() - since)), stopped)
+      const { cut, ...ending } = await process.stop(Math.max(0, boundMs - (performance.now() - since)), stopped)
       this.#cutCalls += cut + cutRequests
-      return cut + cutRequests
+      return { ...ending, cut: cut + cutRequests }
     } finally {
       this.#state = { name: 'stopped', since }
     }

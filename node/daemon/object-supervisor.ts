@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../src/error-codes.ts'
 import { CallError, Refusal } from '../../src/errors.ts'
-import type { Event, HostCommand } from '../../src/overlay/protocol/events.ts'
+import { type Event, type HookCommand, type HostCommand, isHook } from '../../src/overlay/protocol/events.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../src/upgrade/permissions.ts'
@@ -35,7 +35,7 @@ import { repeatWithoutOverlap } from '../os/repeating.ts'
 import type { HeldPortsInit } from '../server/held-ports.ts'
 import { filesOf, STATE_FILE } from '../sqlite/object-state.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from './chain-plan.ts'
-import type { HookCommand, HostedServer } from './hosted-server.ts'
+import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from './object-service.ts'
 import { PassedRequests } from './passed-requests.ts'
@@ -58,7 +58,13 @@ const STARTING: ReadonlySet<HostCommand['command']> = new Set([
 ])
 
 /** Commands that may take minutes while the object serves. Later commands do not wait for them. */
-const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set(['copy', 'leader', 'hand-over', 'finish'])
+const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set([
+  'copy',
+  'leader',
+  'hand-over',
+  'after-abort',
+  'finish'
+])
 
 /** How long a connection to the `ports` of a server waits by default, in milliseconds. */
 const PORT_WAIT_MS = 300_000
@@ -66,7 +72,7 @@ const PORT_WAIT_MS = 300_000
 type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
 
 /** The fields that a command adds to its `done` event if it does not throw. */
-type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string }>
+type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string; killed: string }>
 
 export interface ObjectSupervisorInit extends ObjectServiceInit {
   host: Host
@@ -327,21 +333,19 @@ export class ObjectSupervisor {
   async #perform(hosted: Hosted, command: HostCommand): Promise<Outcome> {
     if (command.command === 'start') return await this.#start(hosted, command)
     if (command.command === 'warm') return await this.#warm(hosted, command)
-    if (command.command === 'leader' || command.command === 'hand-over' || command.command === 'finish')
-      return await hosted.server!.runHook(command, hosted.service.running, hosted.next)
+    if (command.command === 'drain') return await this.#drain(hosted, command)
+    if (isHook(command)) return await hosted.server!.runHook(command, hosted.service.running, hosted.next)
     await this.#change(hosted, command)
     return {}
   }
 
   async #change(
     hosted: Hosted,
-    command: Exclude<HostCommand, CommandOf<'start' | 'warm'> | HookCommand>
+    command: Exclude<HostCommand, CommandOf<'start' | 'warm' | 'drain'> | HookCommand>
   ): Promise<void> {
     switch (command.command) {
       case 'copy':
         return await this.#attempt(hosted, command).copy(hosted.service.running, command.future)
-      case 'drain':
-        return await this.#drain(hosted, command)
       case 'transform':
         return await this.#transform(hosted, command)
       case 'prove':
@@ -419,15 +423,16 @@ export class ObjectSupervisor {
     return { reason }
   }
 
-  async #drain({ name, service, next, server }: Hosted, { boundMs }: CommandOf<'drain'>): Promise<void> {
+  async #drain({ name, service, next, server }: Hosted, { boundMs }: CommandOf<'drain'>): Promise<Outcome> {
     const attempt = service.running?.attempt
     const stopped = service.stop(boundMs, async () => await next?.copyLast())
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
-    const cut = await stopped
+    const { cut, killed } = await stopped
     if (cut > 0) this.#init.cut?.(name, cut)
     // Without an attempt, this stop is not for an upgrade: the object is stopping permanently, and the service that takes its
     // data back needs the ports.
     if (next === undefined) await server?.ports.close()
+    return killed === undefined ? {} : { killed }
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {

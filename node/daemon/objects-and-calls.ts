@@ -20,6 +20,7 @@ import { OldCalls } from './old-calls.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 import { type IsFailure, ServedCalls } from './served-calls.ts'
+import { findUnreversed } from './server-report.ts'
 import {
   absenceOf,
   candidates,
@@ -125,6 +126,7 @@ function createSupervisor(
     annex.publishChanges()
   })
   settings.add(() => kept.problems())
+  settings.add(() => findUnreversed(core))
   return new ObjectSupervisor({
     ...handlers,
     host,
@@ -150,10 +152,12 @@ function createSupervisor(
   })
 }
 
-/** Returns true if this peer or a member of its group has a pending upgrade of the object, or is not serving it. */
+/** Returns true if this peer or a member of its group has a pending upgrade of the object, is not serving it, or has to stay ready. */
 function isRollingOut(core: Below['core'], object: string): boolean {
   const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
-  return [core.objectRecords[object], ...others].some((one) => one !== undefined && (one.target > 0 || !one.serving))
+  return [core.objectRecords[object], ...others].some(
+    (one) => one !== undefined && (one.target > 0 || !one.serving || one.why?.kind === 'minReady')
+  )
 }
 
 /** Returns a throttled logger, because every connection to a port may fail for the same reason. */

@@ -60,7 +60,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
   return {
     peer: key.peer,
     group,
-    annex: { ...resolveNames(name, snapshot), release: RELEASE, countsTraffic: true },
+    annex: { ...resolveNames(name, snapshot), release: RELEASE, countsTraffic: true, appliesMinReady: true },
     addresses: network.addresses(),
     ...entitlement,
     adopt,

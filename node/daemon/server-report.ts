@@ -8,6 +8,8 @@ import type { Logger } from 'pino'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { findServer } from '../../src/upgrade/server.ts'
+import type { Problem } from '../config/setting-problems.ts'
+import { adviseOn } from '../operator/fault-kinds.ts'
 import { type ReadReport, ReportFile, readReport } from './report-file.ts'
 
 const FILE = 'servers.json'
@@ -45,6 +47,18 @@ function buildReport({ objects, log }: Peer): ServerReport {
     servers[name] = { version, target, phase, serving, reason, ...(why && { why }), ports }
   }
   return { servers }
+}
+
+/** Reports the servers that keep running although a `beforeStop` hook may have drained them (SPEC X7). */
+export function* findUnreversed({ objects }: Peer): Iterable<Problem> {
+  for (const [object, { server }] of objects) {
+    const { version, failure } = server?.reversal.unreversed ?? {}
+    if (version === undefined) continue
+    const fault = { kind: 'unreversed', fields: { object, hasHook: failure !== undefined } }
+    const outcome = failure ?? 'the server may still be drained'
+    const cause = `the "beforeStop" hook of version ${version} has run, but the server was not upgraded; ${outcome}`
+    yield { source: 'server', value: object, grade: 'poor', cause, fix: adviseOn(fault).fix, fault }
+  }
 }
 
 /** Returns the report, or undefined if the peer has never had a server or this user cannot access the data directory. */

@@ -9,7 +9,8 @@ import { findDecisions } from './decision-concerns.ts'
 import { explains, findCase } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import { type HostProblem, hostProblemsOf } from './host-problems.ts'
-import { exclusionCommand, isGone, namesIn } from './peer-status.ts'
+import { exclusionCommand, findKills, isGone, namesIn } from './peer-status.ts'
+import { fixForKill } from './remedies.ts'
 import type { Concern, ConcernKind, Grade, PeerStatus } from './status.ts'
 import { findExpiringTickets } from './ticket-concerns.ts'
 import { findVersionConcerns } from './version-concerns.ts'
@@ -50,6 +51,7 @@ export function findConcerns(status: Known): Concern[] {
   const problems = hostProblemsOf(status)
   const found = [
     ...findVersionConcerns(status, problems),
+    ...findKillConcerns(status),
     ...findFork(status),
     ...findUnreachablePeers(status),
     ...findRootConcerns(status),
@@ -59,6 +61,15 @@ export function findConcerns(status: Known): Concern[] {
   ].map(concern)
   const rank = ({ grade, kind }: Concern): number => GRADES.indexOf(grade) * KINDS.length + KINDS.indexOf(kind)
   return found.sort((a, b) => rank(a) - rank(b))
+}
+
+function findKillConcerns(status: Known): Found[] {
+  return [...Map.groupBy(findKills(status), ({ object, version }) => `${object} ${version}`).values()].map((some) => {
+    const { object, version, reason } = some[0]!
+    const peers = some.map(({ peer }) => peer)
+    const text = `${object} was killed on ${namesIn(status, peers)} when it was stopped for version ${version}, so the roll-out is halted`
+    return { kind: 'halt', grade: 'bad', text, cause: reason, fix: fixForKill(version), peers, object, version }
+  })
 }
 
 function findFork({ fork }: Known): Found[] {

@@ -70,6 +70,21 @@ const FAULT_KINDS: Readonly<Record<string, FaultKind<unknown>>> = {
     fix: () => 'to find the state and delete it, run this on its host: upstart doctor --data DIR',
     isListedLocally: true
   }),
+  volatile: kind({
+    concern: 'host',
+    fields: z.object({ object: nameSchema, pid: z.int().min(1) }),
+    fix: ({ object, pid }) =>
+      `if the files matter, copy them from /proc/${pid}/root on its host before ${object} restarts. Then ship a version that writes them to its state directory, or to /tmp if they are temporary`
+  }),
+  unreversed: kind({
+    concern: 'host',
+    fields: z.object({ object: nameSchema, hasHook: z.boolean() }),
+    fix: ({ object, hasHook }) =>
+      hasHook
+        ? `the peer retries "afterAbort" every 30 s, and "upstart logs ${object}" shows its output; if the hook is wrong, reverse "beforeStop" by hand, and inject a version that replaces that version: upstart init --running`
+        : 'restart that peer, which restarts the server and clears this warning. If the effect of the hook survives a restart, reverse it by hand. To automate this, add an "afterAbort" hook to the recipe',
+    isListedLocally: true
+  }),
   setting: kind({ concern: 'setting', fields: NO_FIELDS, fix: () => ASK_DOCTOR, isListedLocally: true }),
   bootstrap: kind({ concern: 'setting', fields: NO_FIELDS, fix: () => ASK_DOCTOR, isListedLocally: true }),
   port: kind({

@@ -1,7 +1,7 @@
 /** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
 
 import { formatCount, formatSome } from '../../src/format.ts'
-import { isCatchingUp, isGone, nameOf } from './peer-status.ts'
+import { isCatchingUp, isGone, isStayingReady, nameOf } from './peer-status.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
 
@@ -38,13 +38,18 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
       cause
     }
   }
+  const text = `${newest.run.toLocaleString('en')} of ${formatCount(behind.peers, 'peer')} run ${name}`
+  const staying = peers.find((peer) => !isGone(peer) && Object.values(peer.objects).some(isStayingReady))
+  if (staying !== undefined) {
+    const { reason } = Object.values(staying.objects).find(isStayingReady)!
+    return { ...calm, state: 'moving', text, cause: `${nameOf(staying)} ${reason}` }
+  }
   if (newest.run >= behind.peers)
     return {
       ...calm,
       state: 'done',
       text: behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
     }
-  const text = `${newest.run.toLocaleString('en')} of ${formatCount(behind.peers, 'peer')} run ${name}`
   const records = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[behind.object] ?? [])
   if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record)))
     return { ...calm, state: 'moving', text, leftMs: behind.leftMs }

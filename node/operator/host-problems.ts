@@ -17,6 +17,7 @@ export interface HostProblem extends Omit<FaultAdvice, 'isListedLocally'> {
 /** The alarms that an operator can act on and that no other concern covers. */
 const REPORTED_ALARMS = new Set([
   'Equivocation',
+  'ServerKilled',
   'SimulationFailed',
   'SimulationWithheld',
   'SimulationQuarantined',

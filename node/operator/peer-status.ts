@@ -2,6 +2,7 @@
 
 import { formatSome, shortPeer } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { lastingReason } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
@@ -19,6 +20,33 @@ export const isGone = ({
 
 /** Returns true if a server is running but not ready yet, and is still within its configured time to become ready. */
 export const isCatchingUp = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'ready'
+
+/** Returns true if a server is ready after its upgrade, but its minimum ready time is not over yet. */
+export const isStayingReady = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'minReady'
+
+/** A server that was killed when it was stopped for the upgrade to `version`. */
+export interface Kill {
+  peer: string
+  object: string
+  version: number
+  reason: string
+}
+
+/** Returns the kills that halt a roll-out until an operator retries the version. The kill for a replaced version halts nothing. */
+export function findKills({ peers, log }: Pick<Status, 'peers' | 'log'>): Kill[] {
+  const replaced = new Set(log.flatMap(({ replaces }) => replaces))
+  const isInForce = ({ version }: Kill): boolean =>
+    log.some((one) => one.version === version && !replaced.has(one.hash))
+  return peers
+    .filter((peer) => !isGone(peer))
+    .flatMap(({ peer, objects }) =>
+      Object.entries(objects).flatMap(([object, record]) => {
+        const kill = findKill(record)
+        return kill === undefined ? [] : [{ peer, object, ...kill }]
+      })
+    )
+    .filter(isInForce)
+}
 
 /** Returns true if an object is not serving although no upgrade has stopped it. Objects that are waiting on their schedule are excluded. */
 export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving' | 'why'>): boolean => {
@@ -63,13 +91,14 @@ export function readableObjects(
 ): Record<string, ObjectRecord> {
   return Object.fromEntries(
     Object.entries(objects).map(([object, record]) => {
+      const { crashes: _, ...shown } = record
       const { reason, failed } = record
       const prefix = `${object}: `
       const plain = (text: string): string => (text.startsWith(prefix) ? text.slice(prefix.length) : text)
       return [
         object,
         {
-          ...record,
+          ...(crashesOf(record) === undefined ? shown : record),
           reason: withTimeLeft(lastingReason(reason.replace(`: ${prefix}`, ': ')), now),
           failed: failed.map((one) => ({ ...one, reason: plain(one.reason) }))
         }

@@ -9,7 +9,7 @@ import type { PauseStatus, PeerStatus, Status } from './status.ts'
 /** The kinds of waits that `upstart hasten` cannot skip, or for which there is a better command. */
 const NOT_HASTENED = new Set([
   ...['pause', 'permit', 'turn', 'guard', 'notWhile', 'rolling', 'bundle', 'allow', 'manual', 'adoption'],
-  ...['check', 'ready', 'leader', 'beforeStop', 'finish', 'hook', 'unfinished', 'downgrade']
+  ...['check', 'ready', 'leader', 'beforeStop', 'finish', 'hook', 'minReady', 'killed', 'unfinished', 'downgrade']
 ])
 
 export const REPLACE_IT = 'inject a version that replaces it: upstart init --running'
@@ -17,6 +17,10 @@ export const REPLACE_IT = 'inject a version that replaces it: upstart init --run
 /** Returns the fix for an object that fails on one host when the peer there does not know the cause. */
 export const fixForHost = (object: string, peerName: string): string =>
   `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer`
+
+/** Returns the fix for a server that was killed at the stop for a version. The time limit that counts is that of the running version. */
+export const fixForKill = (version: number): string =>
+  `check that member's data, because it may have lost what it had not saved. The other members have the same "stop.within", so make them save their data before they stop, and raise the limit in the next version. To continue: upstart retry ${version}`
 
 /** A peer that others cannot reach, with cause and fix. */
 export interface Unreachable {
@@ -114,6 +118,7 @@ export function remediesOf(
   if (kind === 'manual' && faulty === undefined) remedies.push(`approve it: upstart approve ${target}`)
   if (kind === 'leader')
     remedies.push('to let the leader upgrade before a member that cannot upgrade: upstart hold MEMBER')
+  if (kind === 'killed') remedies.push(fixForKill(current))
   const serverFix = fixForServer(about)
   if (serverFix !== undefined) remedies.push(serverFix)
   if (kind === 'permit') {

@@ -297,6 +297,7 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
+  const { appliesMinReady } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -324,7 +325,8 @@ function peerStatus(
     finish: { ...finish },
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: adviseOn(fault).fix })),
-    ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll })
+    ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),
+    ...(appliesMinReady === undefined ? {} : { appliesMinReady })
   }
 }
 

@@ -116,6 +116,8 @@ export interface PeerStatus {
   listeners?: ReportedListener[]
   /** Whether `faults` and `listeners` are complete. Omitted if that peer or the reporting peer runs an earlier release. */
   reportsAll?: boolean
+  /** Whether the peer applies the minimum ready time of servers. Omitted if that peer or the reporting peer runs an earlier release. */
+  appliesMinReady?: boolean
   /**
    * The progress of `upstart finish` for each server: `agreed` (rollback is no longer possible) or `done`. Peers of earlier
    * releases omit this field.

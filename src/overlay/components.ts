@@ -38,6 +38,8 @@ export class Components {
   /** Returns why a peer that was told to leave the fleet must stay for now, or undefined if it may leave (SPEC O12). */
   obstacleToLeaving(): string | undefined {
     const unready = this.objects.all.find((object) => !object.busy && object.state.awaitsReady === true)
+    const held = unready?.server?.hold
+    if (held !== undefined) return `${unready!.state.object} ${held.sentence}`
     if (unready !== undefined)
       return `waits until ${unready.state.object} is ready after its upgrade; if it cannot become ready, undo or replace its version`
     const busy = this.objects.all.find((object) => object.busy)

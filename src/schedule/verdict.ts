@@ -21,9 +21,11 @@ type PeerWait = 'clock' | 'pause' | 'permit' | 'bundle' | 'turn' | 'adoption' | 
  * - `check`: It is preparing the version.
  * - `beforeStop`, `finish`: That hook has responded with "not yet", or is about to run.
  * - `hook`: One of those two hooks has failed.
+ * - `minReady`: It is ready after its upgrade, but has not been ready for long enough.
+ * - `killed`: Its previous version was killed at the stop, and an operator has not run `upstart retry` yet.
  * - `unfinished`: An operator has not run `upstart finish` yet.
  */
-type ServerWait = 'check' | 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'unfinished'
+type ServerWait = 'check' | 'ready' | 'leader' | 'beforeStop' | 'finish' | 'hook' | 'minReady' | 'killed' | 'unfinished'
 
 /** What a node is waiting for, both as data and as a sentence. */
 export interface Reason {

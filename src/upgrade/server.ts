@@ -11,6 +11,10 @@ export function findServer(upgrade: { schedule: Schedule } | undefined): ServerC
   return upgrade?.schedule.constraints.find((one) => one.kind === 'server')
 }
 
+export function hasAfterAbort(upgrade: { schedule: Schedule } | undefined): boolean {
+  return upgrade?.schedule.constraints.some((one) => one.kind === 'recipe' && one.uses.includes('afterAbort')) === true
+}
+
 /** Whether `pack` derives a constraint from a server's recipe. These constraints go wherever the recipe goes, such as into a rollback. */
 export const isOfRecipe = ({ kind }: Constraint): boolean => kind === 'server' || kind === 'recipe'
 

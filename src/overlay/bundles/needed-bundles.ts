@@ -36,7 +36,7 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
   // New peers install the newest version, so every peer stores it for them.
   add(log.chain.at(-1), OTHERS)
   for (const object of objects) {
-    const { current, futures, simulated } = object.state
+    const { current, futures, simulated, handedOver } = object.state
     const lineage = object.state.object
     const target = log.schema.at(lineage, pendingVersion(object.state))
     if (target !== undefined) for (const one of upgradePath(object, target, log)) add(one.entry, CURRENT_UPGRADE)
@@ -44,6 +44,8 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
     if (newest !== undefined) for (const one of upgradePath(object, newest, log)) add(one.entry, OTHERS)
     if (current === null) continue
     add(log.get(current.entry), OTHERS)
+    // The `afterAbort` hook is in the bundle of the version that was not installed.
+    if (handedOver !== undefined) add(log.get(handedOver.entry), OTHERS)
     for (const version of futures) add(log.get(simulated?.[version] ?? ''), OTHERS)
     const schema = log.schemaOf(current.entry)
     for (const one of bringingPast(schema.versions(lineage), object.pastOf(current.version))) add(one.entry, OTHERS)

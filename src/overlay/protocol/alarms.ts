@@ -22,6 +22,11 @@ const OWN_ALARMS = {
       'A version failed after it had run with network access and changed its state. If clients connect to it directly, that state may hold acknowledged writes, so the peer keeps it.',
     fix: 'Recover those writes from the directory that the alarm names, and then delete the directory. To prevent this situation, declare the program as a server.'
   },
+  ServerKilled: {
+    meaning:
+      'A server did not stop in time for a rollback or a corrected version, and was killed. It may have lost data that it had not saved. The roll-out continues, because it is a repair.',
+    fix: 'Check the data of that member, and raise `stop.within` in the next version.'
+  },
   ObjectFailing: {
     meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
     fix: '`upstart logs CLASS --data DIR` shows its last output. If the version is faulty, roll it back with `upstart undo`, or abort and replace it.'

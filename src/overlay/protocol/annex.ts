@@ -131,6 +131,10 @@ const fields = {
   countsTraffic: lenient(z.boolean()),
   /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
   rolledBack: lenient(byObjectSchema(versionSchema)),
+  /** For each object, the last version of a server that has stayed ready for its minimum time without a crash (SPEC X4). */
+  stayedReady: lenient(byObjectSchema(versionSchema)),
+  /** Whether the peer applies the minimum ready time of servers. Releases up to 0.2.0 do not, and lack this field. */
+  appliesMinReady: lenient(z.boolean()),
   finish: lenient(byObjectSchema(finishStepSchema)),
   /** The last released permit attempt of each group member whose own record shows a lower number (SPEC P15). */
   releasedAttempts: lenient(z.record(peerIdSchema, count))

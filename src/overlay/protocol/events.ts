@@ -117,6 +117,8 @@ export type HostCommand =
   | ({ command: 'leader' } & OfAttempt)
   /** Like `leader`, but runs the `beforeStop` hook. */
   | ({ command: 'hand-over' } & OfAttempt)
+  /** Runs the `afterAbort` hook of `version` against the running server, whose directory is that of `attempt`. Other commands do not wait for it. */
+  | ({ command: 'after-abort' } & OfAttempt)
   /** Runs the `finish` hook of the running server. Other commands do not wait for it. */
   | ({ command: 'finish' } & OfAttempt)
   /** Queues new calls, gives running calls up to `boundMs` to finish, and then stops the old object and closes its state. */
@@ -147,6 +149,11 @@ export type HostCommand =
   /** Deletes the state directories of all attempts except `keep`. */
   | { command: 'clean'; object: string; keep: number }
 export type HostCommandName = HostCommand['command']
+
+/** The commands that run a hook of a server. */
+export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'after-abort' | 'finish' }>
+const HOOK_COMMANDS: ReadonlySet<HostCommandName> = new Set(['leader', 'hand-over', 'after-abort', 'finish'])
+export const isHook = (command: HostCommand): command is HookCommand => HOOK_COMMANDS.has(command.command)
 
 /** How long a server has to stay ready after its upgrade: as the first member of its group, and otherwise (SPEC X4). */
 export interface MinReady {
@@ -230,6 +237,8 @@ export type Event =
       reason: string
       /** After `start`, the versions whose future SO has missed calls and still has state. */
       stale?: number[]
+      /** After `drain`, present if a server had to be killed. The value says why. */
+      killed?: string
     }
   /** The unvalidated return value of a custom schedule, or the reason why it failed. */
   | { type: 'schedule-answer'; question: number; value?: unknown; failure?: string }

@@ -76,6 +76,7 @@ export interface ObjectState {
    * withholding (L15).
    */
   discards?: number
+  /** A failure of the current version means that the previous server was killed at the stop (`rollout/server-kill.ts`). */
   failures: Failure[]
   /** The statistics of this peer's calls before the current version, or null if there were no calls (S24). */
   before?: Baseline | null
@@ -85,10 +86,19 @@ export interface ObjectState {
   progress: Progress
   /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault (L12). */
   progressOf?: string
-  /** A server was stopped for an upgrade and has not been ready since, so it keeps its permit (X4). */
+  /** A server was stopped for an upgrade and keeps its permit, usually because it has not been ready for long enough since (X4). */
   awaitsReady?: true
   /** Set together with `awaitsReady` after the commit. It means that the new version has never been ready on this peer. */
   isUnproven?: true
+  /** Set from the commit of a server until its minimum ready time is over. `crashed` means that it has exited in the meantime. */
+  minReady?: 'pending' | 'crashed'
+  /** The last version of a server that has stayed ready for its minimum time without a crash. */
+  stayedReady?: number
+  /**
+   * The version whose `beforeStop` hook has run against the current version and has not been reversed (X7). `isReported` means that
+   * the version has no `afterAbort` hook, and that the status says so.
+   */
+  handedOver?: { version: number; entry: string; isReported?: true }
   /** The hashes of the entries whose versions have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */
@@ -155,12 +165,16 @@ export function beginRollback(state: ObjectState, reason: string): ObjectState {
 /** Records that the target version has failed, and starts a rollback unless the object was still waiting (L5). */
 export function fail(state: ObjectState, reason: string, retries: number): ObjectState {
   const next = state.phase.name === 'waiting' ? enter(state, { name: 'idle' }) : beginRollback(state, reason)
+  return { ...next, failures: withFailure(state, reason, retries).failures, interruptions: 0, progress: {} }
+}
+
+/** Records a failure of the target version without changing the phase. */
+export function withFailure(state: ObjectState, reason: string, retries: number): ObjectState {
   if (!('entry' in state.phase))
     throw new Error(`${state.object} has no upgrade to mark as failed in the phase ${state.phase.name}`)
   const { target, entry } = state.phase
   const others = state.failures.filter((one) => one.entry !== entry)
-  const failures = [...others, { version: target, entry, reason, retries }].slice(-8)
-  return { ...next, failures, interruptions: 0, progress: {} }
+  return { ...state, failures: [...others, { version: target, entry, reason, retries }].slice(-8) }
 }
 
 /** Repeats an interrupted step in a new attempt. Returns undefined after too many interruptions (L20). */

@@ -5,6 +5,7 @@ import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { BEGUN } from './lifecycle.ts'
 import type { ObjectRecord, PeerRecord } from './record.ts'
+import { crashesOf } from './recorded-kill.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 
@@ -20,7 +21,7 @@ export function statusIn(
     const failure = found.failed.find((one) => one.version === entry.version)
     return failure === undefined ? { state: heard, reason: found.reason } : { state: 'failed', reason: failure.reason }
   }
-  if (found.crashes !== undefined)
+  if (crashesOf(found) !== undefined)
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version
   if (found.serving || goesOn) return { state: 'runs', reason: '' }

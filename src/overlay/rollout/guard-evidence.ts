@@ -23,11 +23,19 @@ import type { View } from '../gossip/view.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord } from '../protocol/record.ts'
+import { findKill } from '../protocol/recorded-kill.ts'
 import { type TrafficReport, trafficAt } from '../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../protocol/version-status.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
+
+/** A peer whose server was killed at the stop for a version. */
+export interface Kill {
+  readonly peer: string
+  readonly version: number
+  readonly reason: string
+}
 
 export class Guards {
   readonly #context: PeerContext
@@ -35,6 +43,8 @@ export class Guards {
   readonly #census: Census
   /** The cached evidence for each object. It is valid until the view or the statements change. */
   #counted: SmallMap<string, { entry: Entry; seen: number; evidence: Evidence }> | undefined
+  /** The cached kills of each server, which are valid until the view, the statements or the upgrade log change. */
+  #kills: SmallMap<string, { seen: number; kills: readonly Kill[] }> | undefined
 
   constructor(context: PeerContext, view: View, census: Census) {
     this.#context = context
@@ -74,6 +84,24 @@ export class Guards {
       return repaired === undefined || !(halt.spares(repaired) || (isServer && !repaired.isHealthy))
     })
     return held.length === 0 ? undefined : { ...halt, waiting: held.length }
+  }
+
+  /** Returns the other peers whose server was killed at the stop for a version that has not been retried or replaced (X4). */
+  kills(object: string): readonly Kill[] {
+    const { self, statements, log } = this.#context
+    const seen = this.#view.changes + statements.size + log.head.version
+    const known = this.#kills?.get(object)
+    if (known?.seen === seen) return known.kills
+    const kills = this.#view.all().flatMap(({ record, hasFailed }) => {
+      const own = hasFailed && record.peer !== self ? record.objects[object] : undefined
+      const kill = own && findKill(own)
+      const entry = kill && log.at(kill.version)
+      if (entry === undefined || log.schema.replaced.has(entry.hash) || isWrittenOff(record, statements)) return []
+      return [{ peer: record.peer, ...kill! }]
+    })
+    this.#kills ??= new SmallMap()
+    this.#kills.set(object, { seen, kills })
+    return kills
   }
 
   /** Returns the number of calls that a peer has served at the version, or Infinity if the peer has moved on to a later version. */

@@ -22,6 +22,7 @@ import {
   targetOf
 } from '../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
+import { CRASHES_FOR_KILL } from '../protocol/recorded-kill.ts'
 import type { TrafficReport } from '../protocol/traffic-report.ts'
 import type { AdoptedObject } from './adoptions.ts'
 import { CurrentObject, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
@@ -31,6 +32,7 @@ import type { ObjectTraffic } from './own-traffic.ts'
 import type { PermitWish } from './permits.ts'
 import type { Preparation, StateCopy } from './preparation.ts'
 import type { ObjectHost } from './rollout-components.ts'
+import { storedKill } from './server-kill.ts'
 import { ServerMember } from './server-member.ts'
 import type { ReadinessEvent } from './server-readiness.ts'
 import { chooseTarget, forbidden } from './target.ts'
@@ -235,9 +237,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#onWarm(event, now)
       case 'leader':
       case 'hand-over':
+      case 'after-abort':
       case 'finish':
         return this.#onHook(event, now)
       case 'drain':
+        this.server?.onDrained(event)
         return this.#onStep(event, 'draining', now, () => this.#beginTransform())
       case 'transform':
         return this.#onStep(event, 'transforming', now, () => this.#prove())
@@ -272,7 +276,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Returns this object's part of the peer's record. `SelfRecord` fills in `since`. */
   record(): ObjectRecord {
-    const { current, phase, failures, object } = this.state
+    const { current, phase, object } = this.state
+    // Until the commit, the kill of a server would look like a rollback.
+    const isConverting = phase.name === 'transforming' || phase.name === 'proving'
+    const failures = isConverting
+      ? this.state.failures.filter(({ entry }) => entry !== phase.entry)
+      : this.state.failures
     const version = current?.version ?? 0
     const said = this.#publishedReason
     const reason = typeof said === 'string' ? said : said.sentence
@@ -296,26 +305,28 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
       if (statement !== undefined) record.why.statement = statement
     }
-    const { crashes } = this.#current
+    const crashes = record.why?.kind === 'killed' ? CRASHES_FOR_KILL : this.#current.crashes
     if (crashes > 0) record.crashes = crashes
     const calls = this.traffic?.compared
     if (calls !== undefined) record.calls = calls
     return record
   }
 
-  /** If a server is not ready, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
+  /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
   get #publishedReason(): string | Reason {
-    const ofServer = this.busy || this.service === 'stopped' ? undefined : this.server?.reason
+    if (this.server === undefined || this.busy || this.service === 'stopped') return this.#reason
+    const { hold, reason: ofServer, isReady } = this.server
+    if (hold !== undefined) return hold
     if (ofServer === undefined) return this.#reason
-    if (this.server!.isReady) return this.reason === '' ? ofServer : this.#reason
+    if (isReady) return this.reason === '' ? ofServer : this.#reason
     return this.#why?.kind === 'downgrade' || this.#why?.kind === 'pause' ? this.#reason : ofServer
   }
 
   /** Called after the current version has changed or was loaded from disk. */
   #onVersion(now: number): void {
-    const { current, object, awaitsReady, rolledBack } = this.state
+    const { current, object, awaitsReady, rolledBack, handedOver } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
-    if (findServer(found?.upgrade) !== undefined || awaitsReady === true || rolledBack !== undefined)
+    if ((findServer(found?.upgrade) ?? awaitsReady ?? rolledBack ?? handedOver ?? storedKill(this.state)) !== undefined)
       this.server ??= new ServerMember(this)
     this.server?.onVersion(found, now)
   }
@@ -531,7 +542,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#current.stop()
     this.server?.onStopped('', now)
     // The next transition makes this durable.
-    if (this.server !== undefined && this.state.current !== null) this.state = { ...this.state, awaitsReady: true }
+    this.state = this.server?.withStop(this.state) ?? this.state
     if (isServing) {
       this.persistState(enter(this.state, { name: 'draining', target, entry, attempt }))
       this.#drain()

@@ -315,7 +315,10 @@ function permitView(
       if (hasLeft(record)) return 'has left'
       if (!context.isConnected(peer)) return PHRASES.unreachable
       const stopped = Object.values(record.objects).find((object) => !object.serving)
-      return stopped === undefined ? undefined : `does not serve (${stopped.phase})`
+      if (stopped !== undefined) return `does not serve (${stopped.phase})`
+      // A stranded member upgrades without a permit, so a permit alone would not protect its minimum ready time.
+      const isUnproven = Object.values(record.objects).some(({ why }) => why?.kind === 'minReady')
+      return isUnproven ? 'is within its minimum ready time' : undefined
     }
   }
 }

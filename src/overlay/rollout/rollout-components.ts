@@ -23,7 +23,7 @@ import { AdoptedClasses } from './adoptions.ts'
 import { Callees } from './callees.ts'
 import { CustomSchedules } from './custom-schedules.ts'
 import { Departure } from './departure.ts'
-import { Guards } from './guard-evidence.ts'
+import { Guards, type Kill } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
 import { OwnPermit } from './own-permit.ts'
 import { ObjectTraffic, storedHistories } from './own-traffic.ts'
@@ -179,6 +179,17 @@ export class ObjectHost {
   publishRollback(object: string, version: number): void {
     const { annex } = this.context
     this.context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
+  }
+
+  /** Publishes in this peer's annex that a version of a server has stayed ready, which shortens the wait of the other members. */
+  publishStayedReady(object: string, version: number): void {
+    const { annex } = this.context
+    this.context.annex = changedFields(annex, { stayedReady: { ...annex.stayedReady, [object]: version } })
+  }
+
+  /** Returns the kills on other peers that halt the roll-out of a server. */
+  kills(object: string): readonly Kill[] {
+    return this.#observing().guards.kills(object)
   }
 
   /** Reports in this peer's annex how far a server has got in carrying out `upstart finish`. */

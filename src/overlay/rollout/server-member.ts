@@ -2,8 +2,9 @@
  * The rules that an object follows when it is a server, or is about to become a server (SPEC X). `HostedObject` creates this
  * component only for these objects, and consults it at each step of an upgrade.
  *
- * The invariant is that a member keeps its permit from the time it stops until it is ready again. `awaitsReady` in the object's
- * state records this durably, so the phases of the upgrade can finish while the server is still catching up.
+ * The invariant is that a member keeps its permit from the time it stops until it has been ready again for its minimum ready
+ * time. `awaitsReady` in the object's state records this durably, so the phases of the upgrade can finish while the server is
+ * still catching up.
  */
 import { peersInReason } from '../../format.ts'
 import type { Reason, Wait } from '../../schedule/verdict.ts'
@@ -15,7 +16,10 @@ import type { FutureSosOwner } from './future-sos.ts'
 import type { FellowMember } from './rollout-components.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
+import { describeOwnKill, findKillHalt, withKill, withoutRetriedKill } from './server-kill.ts'
+import { describeMinReady, endMinReady } from './server-min-ready.ts'
 import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
+import { ServerReversal } from './server-reversal.ts'
 import { ServerTurn } from './server-turn.ts'
 
 /** The committed version, if it is a server. */
@@ -25,12 +29,14 @@ interface RunningServer {
 }
 
 export class ServerMember {
+  readonly reversal: ServerReversal
   readonly #owner: FutureSosOwner
   #running: RunningServer | undefined
   #turn: ServerTurn | undefined
 
   constructor(owner: FutureSosOwner) {
     this.#owner = owner
+    this.reversal = new ServerReversal(owner)
   }
 
   /** Called when the peer starts, and after each commit. */
@@ -38,6 +44,8 @@ export class ServerMember {
     const server = findServer(current?.upgrade)
     const { host, state } = this.#owner
     if (state.rolledBack !== undefined) host.publishRollback(state.object, state.rolledBack)
+    if (state.stayedReady !== undefined) host.publishStayedReady(state.object, state.stayedReady)
+    this.reversal.onStart()
     this.#turn = undefined
     this.#running =
       current === undefined || server === undefined
@@ -49,7 +57,7 @@ export class ServerMember {
   }
 
   /** Adds the server-specific fields to the state that a commit is about to store. */
-  withCommit(state: ObjectState): ObjectState {
+  withCommit({ handedOver: _, ...state }: ObjectState): ObjectState {
     const { version, entry } = state.current!
     const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
     const isRolledBack = this.#owner.state.current !== null && findDowngrade(committed.upgrade) !== undefined
@@ -57,8 +65,25 @@ export class ServerMember {
       ...state,
       restricted: listRestricted(this.#owner, committed),
       ...(isRolledBack ? { rolledBack: version } : {}),
-      ...(state.awaitsReady === true ? { isUnproven: true } : {})
+      ...(state.awaitsReady === true ? { isUnproven: true, minReady: 'pending' } : {})
     }
+  }
+
+  /** Adds the server-specific fields to the state in which the old version stops. */
+  withStop(state: ObjectState): ObjectState {
+    return state.current === null ? state : { ...this.reversal.withStop(state), awaitsReady: true }
+  }
+
+  /** Called when the old version has stopped for the upgrade. The next transition makes the result durable. */
+  onDrained({ killed }: Done): void {
+    if (killed !== undefined) this.#owner.updateState(withKill(this.#owner, killed), false)
+  }
+
+  /** Why a ready member holds up the roll-out of its version, or undefined if it does not. */
+  get hold(): Reason | undefined {
+    const owner = this.#owner
+    if (!this.isReady || owner.host.log.schema.replaced.has(owner.state.current!.entry)) return undefined
+    return describeOwnKill(owner) ?? (this.#running && describeMinReady(owner, this.#running.readiness))
   }
 
   /** Whether the object counts as up for the other members. */
@@ -72,23 +97,46 @@ export class ServerMember {
   }
 
   onProbed(event: ReadinessEvent, now: number): void {
-    if (event.version === this.#owner.state.current?.version) this.#running?.readiness.onProbed(event, now)
+    if (event.version !== this.#owner.state.current?.version) return
+    if (event.ready && !this.isReady) this.reversal.onReady()
+    this.#running?.readiness.onProbed(event, now)
   }
 
   /** @param fault why the server exited, or an empty string if the peer stopped it */
   onStopped(fault: string, now: number): void {
+    const { state } = this.#owner
+    if (fault !== '' && state.minReady === 'pending') this.#owner.persistState({ ...state, minReady: 'crashed' })
     this.#running?.readiness.onStopped(fault, now)
   }
 
-  /** Releases the permit once the member is ready, and advances `finish`. Returns the time of the next run. */
+  /** Releases the permit once that is due, and advances `afterAbort` and `finish`. Returns the time of the next run. */
   advance(now: number): number {
-    const { awaitsReady, isUnproven: _, ...state } = this.#owner.state
-    const isStaying = !BEGUN.has(state.phase.name)
-    if (awaitsReady === true && isStaying && this.isReady) this.#owner.persistState(state)
-    if (this.#running === undefined) return Number.POSITIVE_INFINITY
+    const isStaying = !BEGUN.has(this.#owner.state.phase.name)
+    this.#persistChange(withoutRetriedKill(this.#owner))
+    if (isStaying && this.isReady) this.#onReady(now)
+    const reversalAt = this.reversal.advance(now)
+    if (this.#running === undefined) return reversalAt
     const { readiness, finish } = this.#running
     const strandedAt = readiness.strandedAt > now ? readiness.strandedAt : Number.POSITIVE_INFINITY
-    return Math.min(strandedAt, finish.advance(this.isReady, isStaying, now))
+    return Math.min(strandedAt, reversalAt, finish.advance(this.isReady, isStaying, now))
+  }
+
+  #onReady(now: number): void {
+    const owner = this.#owner
+    const { stayedReady: before } = owner.state
+    this.#persistChange(endMinReady(owner, this.#running?.readiness, now))
+    const { awaitsReady, isUnproven, ...state } = owner.state
+    if (state.stayedReady !== before) owner.host.publishStayedReady(state.object, state.stayedReady!)
+    if (awaitsReady !== true) return
+    // After a kill, the permit also halts the members that run an earlier release and have no guard.
+    const isKept =
+      state.minReady !== undefined || (describeOwnKill(owner) !== undefined && this.#findMembersBehind().length > 0)
+    if (!isKept) owner.persistState(state)
+    else if (isUnproven === true) owner.persistState({ ...state, awaitsReady })
+  }
+
+  #persistChange(state: ObjectState): void {
+    if (state !== this.#owner.state) this.#owner.persistState(state)
   }
 
   /**
@@ -98,7 +146,9 @@ export class ServerMember {
    */
   isStranded(target: LineageVersion, now: number): boolean {
     if (this.#running === undefined || this.isReady || target.entry.manifest.replaces === undefined) return false
-    return this.#owner.state.awaitsReady === true || this.#running.readiness.strandedAt <= now
+    const { awaitsReady, isUnproven, minReady } = this.#owner.state
+    const hasBeenReady = awaitsReady !== true || (minReady !== undefined && isUnproven !== true)
+    return !hasBeenReady || this.#running.readiness.strandedAt <= now
   }
 
   /**
@@ -110,12 +160,15 @@ export class ServerMember {
     if (state.current === null) return undefined
     const forbidden = forbidDowngrade(this.#owner, target)
     if (forbidden !== undefined) return { kind: 'downgrade', sentence: `refuses the rollback: ${forbidden}` }
-    const unfinished = this.#running?.finish.obstacle()
+    if (this.reversal.isRunning)
+      return { kind: 'turn', sentence: 'waits for the "afterAbort" hook of the last attempt' }
+    const unfinished = findKillHalt(this.#owner, target) ?? this.#running?.finish.obstacle()
     if (unfinished !== undefined || this.isStranded(target, now)) return unfinished
     // If an attempt did not commit, the next attempt may reuse its permit. Waiting for the old version to become ready could
     // take forever.
     if (state.awaitsReady === true && (state.isUnproven === true || host.permit.mayResume(now) !== true))
       return { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
+    if (state.minReady !== undefined) return this.#obstacleWithinMinReady()
     const peers = this.#findMembersBehind()
     if (peers.length > 0) {
       const sentence = `waits for ${peersInReason(...peers)} to reach version ${state.current.version}, so that the cluster never mixes three versions`
@@ -124,6 +177,25 @@ export class ServerMember {
     if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined
     const sentence = 'its server has a leader, but this peer has no group; start every member with the same --group'
     return { kind: 'permit', sentence }
+  }
+
+  /**
+   * Within its minimum ready time, a member leaves only a version that has been replaced. It uses the permit that it still holds.
+   * Members may have gone down since that permit was granted, so they are counted again.
+   */
+  #obstacleWithinMinReady(): Reason | undefined {
+    const { host, state } = this.#owner
+    if (!host.log.schema.replaced.has(state.current!.entry))
+      return this.hold ?? { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
+    const isDown = ({ record, isConnected }: FellowMember): boolean =>
+      record === undefined || !isConnected || Object.values(record.objects).some(({ serving }) => !serving)
+    const peers = host.fellowMembers(state.object).flatMap((member) => (isDown(member) ? [member.peer] : []))
+    if (peers.length < host.permit.state.unavailable) return undefined
+    return {
+      kind: 'permit',
+      sentence: `holds its permit, but waits for ${peersInReason(...peers)} to serve again`,
+      peers
+    }
   }
 
   /**
@@ -155,8 +227,9 @@ export class ServerMember {
 
   /** @param isStopping whether `askHooks` started the hook */
   onHook(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
-    if (event.command !== 'finish') return this.#turn?.onDone(event, isStopping, now) ?? 'pending'
-    this.#running?.finish.onDone(event, now)
+    if (event.command === 'after-abort') this.reversal.onDone(event, now)
+    else if (event.command === 'finish') this.#running?.finish.onDone(event, now)
+    else return this.#turn?.onDone(event, isStopping, now) ?? 'pending'
     return 'pending'
   }
 
@@ -172,8 +245,11 @@ export class ServerMember {
         version: target.version,
         entry: target.entry.hash,
         server,
-        isReady: () => this.isReady,
-        run: (command) => owner.run(command)
+        blocksOthers: () => !this.isReady || owner.state.awaitsReady === true,
+        run: (command) => {
+          if (command.command === 'hand-over') this.reversal.onHandOver(target)
+          owner.run(command)
+        }
       })
     return this.#turn
   }

@@ -3,7 +3,7 @@
  * server serves only while it is ready, so the other members count a server that is running but not ready as down.
  */
 import type { Reason } from '../../schedule/verdict.ts'
-import type { EventOf } from '../protocol/events.ts'
+import type { EventOf, MinReady } from '../protocol/events.ts'
 
 /**
  * A member counts as down after its first failed probe, but it installs a rollback without a permit only after this long. The
@@ -14,6 +14,11 @@ const STRANDED_MS = 10_000
 export type ReadinessEvent = EventOf<'readiness'>
 
 export class ServerReadiness {
+  /** The minimum ready time of the version, which the host reads from the bundle. It is undefined if the version has none. */
+  minReady: MinReady | undefined
+  /** When the server last became ready, and for how long since then probes have confirmed that it is ready. */
+  readySince = 0
+  readyMs = 0
   #isReady = false
   #unreadySince: number
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
@@ -47,7 +52,10 @@ export class ServerReadiness {
     return { kind: 'ready', sentence }
   }
 
-  onProbed({ ready, overdue, reason }: ReadinessEvent, now: number): void {
+  onProbed({ ready, overdue, reason, minReady, readyMs = 0 }: ReadinessEvent, now: number): void {
+    if (ready && !this.#isReady) this.readySince = now
+    this.minReady = minReady
+    this.readyMs = readyMs
     if (this.#isReady && !ready) this.#unreadySince = now
     this.#isReady = ready
     this.#output = reason

@@ -39,7 +39,8 @@ export interface ServerTurnInit {
   version: number
   entry: string
   server: ServerConstraint
-  isReady(): boolean
+  /** Whether the other members cannot get a permit because of this member, which is down or still holds its last permit. */
+  blocksOthers(): boolean
   run(command: HookCommand): void
 }
 
@@ -89,10 +90,10 @@ export class ServerTurn {
    * versions, and a check that fails on any host halts the rollout before a member has stopped.
    */
   #awaitPreparations(now: number): Wait | undefined {
-    const { host, object, version, isReady } = this.#init
+    const { host, object, version, blocksOthers } = this.#init
     this.#preparedSince ??= now
     const leftMs = this.#preparedSince + PATIENCE_MS - now
-    if (leftMs <= 0 || !isReady()) return undefined
+    if (leftMs <= 0 || blocksOthers()) return undefined
     const members = host.fellowMembers(object)
     if (members.some(({ record }) => (record?.objects[object]?.version ?? 0) >= version)) return undefined
     const isPreparing = ({ record, isConnected }: FellowMember): boolean => {
@@ -156,9 +157,9 @@ export class ServerTurn {
 
   /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
-    const { host, object, server, isReady } = this.#init
-    // The other members cannot get a permit while this member is down, so it must not wait for them.
-    if (server.leader !== true || !isReady()) return []
+    const { host, object, server, blocksOthers } = this.#init
+    // A member must not wait for the members that it blocks.
+    if (server.leader !== true || blocksOthers()) return []
     const isPatient = now < (this.#deferringSince ?? now) + PATIENCE_MS
     return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
   }

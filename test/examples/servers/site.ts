@@ -249,6 +249,9 @@ export class Site {
     symlinkSync(ROOT, join(sources, 'node_modules/upstart-peer'))
     for (const [to, from] of Object.entries(this.system.files?.(this.programs) ?? {}))
       if (to.startsWith(part)) cpSync(from, join(sources, to), { dereference: true })
+    // The stories are about lost writes, and would only sit idle during the minimum ready time.
+    const recipe = join(sources, 'recipe.ts')
+    writeFileSync(recipe, readFileSync(recipe, 'utf8').replace('  ready:', "  minReady: '0s',\n  ready:"))
     const file = join(sources, part, 'upgrade.ts')
     writeFileSync(file, edit(readFileSync(file, 'utf8').replace(/version: \d+/, `version: ${version}`)))
     const parents = this.#packed.flatMap((parent) => ['--parent', parent])

@@ -48,6 +48,7 @@ while :; do sleep 3600 & wait; done
       command: ['./server.sh'],
       ready: `test "$(tail -1 data)" = ${version} && ! test -e $C/unready-$UPSTART_PEER -o -e $C/unready-${version}`,
       stop: { signal: 'SIGINT' },
+      minReady: '0s',
       ...recipe
     }
     const text = `import * as u from '${INDEX}'

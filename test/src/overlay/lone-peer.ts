@@ -139,7 +139,14 @@ export class LonePeer {
   /** Asserts that this is the oldest pending command, and completes it. */
   answer(
     command: HostCommandName,
-    outcome: { ok: boolean; again?: boolean; interrupted?: boolean; reason: string; stale?: number[] } = {
+    outcome: {
+      ok: boolean
+      again?: boolean
+      interrupted?: boolean
+      reason: string
+      stale?: number[]
+      killed?: string
+    } = {
       ok: true,
       reason: ''
     }

@@ -19,7 +19,36 @@ describe('the definition of a server (SPEC X1)', () => {
     assert.equal(upgrade.undo, undefined)
   })
 
+  it('gets the default minimum ready time, unless it sets one or both durations', () => {
+    const minReadyOf = (minReady: unknown) => {
+      const [program] = Object.values(define({ server: { ...server, minReady } }).programs)
+      return program?.role === 'server' ? program.minReady : undefined
+    }
+    assert.deepEqual([undefined, '0s', { first: '5m' }].map(minReadyOf), [
+      { first: '1m', others: '10s' },
+      { first: '0s', others: '0s' },
+      { first: '5m', others: '10s' }
+    ])
+  })
+
+  it('gets a further constraint only for the fields that release 0.2.0 must not ignore', () => {
+    const lastOf = (fields: object) =>
+      define({ server: { ...server, ...fields } }).classes[0]!.schedule.constraints.at(-1)
+    const ignorable = { minReady: '5m', ports: { 1: 2 }, halfClose: true, timeouts: {}, variables: {} }
+    assert.equal(lastOf(ignorable)?.kind, 'server')
+    const needed = { timeouts: { ready: '20s' }, variables: { A: '' }, beforeStop: 'drain', afterAbort: 'resume' }
+    assert.deepEqual(lastOf(needed), { kind: 'recipe', uses: ['timeouts', 'variables', 'afterAbort'] })
+  })
+
   for (const [what, fields, message] of [
+    ['a minimum ready time without a unit', { server: { ...server, minReady: 30 } }, /minReady.*like '30s'/],
+    ['a time limit for a hook that it lacks', { server: { ...server, timeouts: { alive: '5s' } } }, /no "alive" hook/],
+    ['a time limit for an unknown hook', { server: { ...server, timeouts: { redy: '5s' } } }, /redy/],
+    ['a variable that is not a string', { server: { ...server, variables: { PORT: 1 } } }, /must be a string/],
+    ['a variable that the peer sets', { server: { ...server, variables: { UPSTART_PEER: 'a' } } }, /the peer sets/],
+    ['an invalid variable name', { server: { ...server, variables: { 'A=B': 'a' } } }, /name of an environment/],
+    ['afterAbort but no beforeStop', { server: { ...server, afterAbort: 'true' } }, /reverses "beforeStop"/],
+    ['halfClose but no ports', { server: { ...server, halfClose: true } }, /applies to "ports"/],
     ['both kinds', { server, object: './a.ts' }, /exactly one/],
     ['neither kind', {}, /exactly one/],
     ['no ready hook', { server: { command: ['./db'] } }, /ready/],

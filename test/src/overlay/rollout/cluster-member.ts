@@ -1,7 +1,7 @@
 /** One real member of a cluster of three servers. The test plays its host and the other two members, which grant every permit. */
 import assert from 'node:assert/strict'
 import type { Annex } from '../../../../src/overlay/protocol/annex.ts'
-import type { HostCommandName } from '../../../../src/overlay/protocol/events.ts'
+import type { HostCommandName, MinReady } from '../../../../src/overlay/protocol/events.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { Constraint, Schedule, ServerConstraint } from '../../../../src/schedule/schedule.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
@@ -11,15 +11,17 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 export const [B, C] = ['peer-b', 'peer-c']
 const GROUP = 'cluster'
 
-type Recipe = Omit<ServerConstraint, 'kind'>
+type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
 /** `head` is the newest version that the member knows. It defaults to the newest one that exists. */
-type Fellow = Partial<ObjectRecord> & Pick<Annex, 'finish' | 'rolledBack'> & { head?: number }
+type Fellow = Partial<ObjectRecord> & Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady'> & { head?: number }
 
 export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
 
 export class ClusterMember extends LonePeer {
   readonly #fellows = new Map<string, Fellow>([B, C].map((peer) => [peer, { version: 1 }]))
   #counter = 0
+  /** The minimum ready time that the host reports with each probe. */
+  minReady: MinReady | undefined
 
   /** Version 1 is installed and ready on all members. */
   constructor() {
@@ -43,11 +45,12 @@ export class ClusterMember extends LonePeer {
   }
 
   /** Injects the next version. With `downgradeTo` it is a rollback. */
-  release(recipe: Recipe = {}, replaces?: Entry[], downgradeTo?: number): Entry {
+  release({ afterAbort, ...recipe }: Recipe = {}, replaces?: Entry[], downgradeTo?: number): Entry {
     const constraints: Constraint[] = [
       { kind: 'rolling', by: 'group', unavailable: 1 },
       { kind: 'server', ...recipe }
     ]
+    if (afterAbort === true) constraints.push({ kind: 'recipe', uses: ['afterAbort'] })
     if (downgradeTo !== undefined) constraints.push({ kind: 'downgrade', to: downgradeTo })
     const schedule: Schedule = { when: { kind: 'immediately' }, constraints }
     const entry = this.inject(schedule, replaces)
@@ -75,8 +78,17 @@ export class ClusterMember extends LonePeer {
     return entry
   }
 
-  probe(ready: boolean): void {
-    this.step({ type: 'readiness', object: OBJECT, version: this.shown.version, ready, overdue: false, reason: '' })
+  probe(ready: boolean, readyMs = 0): void {
+    const times = this.minReady === undefined ? {} : { minReady: this.minReady, readyMs }
+    this.step({
+      type: 'readiness',
+      object: OBJECT,
+      version: this.shown.version,
+      ready,
+      overdue: false,
+      reason: '',
+      ...times
+    })
     this.exchange()
   }
 
@@ -106,7 +118,7 @@ export class ClusterMember extends LonePeer {
 
   /** The other members send their records, with a grant if this member asks for one. */
   exchange(): void {
-    for (const [peer, { head: known, finish, rolledBack, ...said }] of this.#fellows) {
+    for (const [peer, { head: known, finish, rolledBack, stayedReady, ...said }] of this.#fellows) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
       const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: false, released: 0 }
@@ -122,7 +134,7 @@ export class ClusterMember extends LonePeer {
       this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
       const annex = this.world
         .authorityOf(() => undefined)
-        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack })
+        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady })
       const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
       this.step({ type: 'message', from: peer, message: delta })
     }

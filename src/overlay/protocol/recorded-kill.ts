@@ -1,0 +1,22 @@
+/** Reads the kill of a server from a record. Records cannot gain new fields, so a kill uses two existing fields (SPEC X4). */
+import type { ObjectRecord } from './record.ts'
+
+/**
+ * Returns the kill of a server at the stop for the version that it now runs, unless an operator has retried that version (SPEC X4).
+ * Any other failure concerns a version that the object does not run.
+ */
+export const findKill = ({
+  version,
+  failed
+}: Pick<ObjectRecord, 'version' | 'failed'>): ObjectRecord['failed'][number] | undefined =>
+  failed.find((one) => one.version === version)
+
+/**
+ * The value of `crashes` in a record whose reason is a kill. The guards of release 0.2.0 do not know about kills, and this field is
+ * the only way to halt them while the server serves. Later releases read the field through `crashesOf`.
+ */
+export const CRASHES_FOR_KILL = 2
+
+/** Returns the number of consecutive crashes, if the object is unstable. */
+export const crashesOf = ({ crashes, why }: Pick<ObjectRecord, 'crashes' | 'why'>): number | undefined =>
+  why?.kind === 'killed' ? undefined : crashes
