@@ -149,6 +149,7 @@ export const calmHost: HostOptions = {
     warm: [100, 300],
     leader: [10, 50],
     'hand-over': [10, 200],
+    'after-abort': [10, 200],
     finish: [10, 200],
     drain: [1, 50],
     transform: [10, 200],

@@ -3,12 +3,13 @@
  * A scenario describes what the operator does, which faults occur, and the environment of the peers (`environment.ts`).
  */
 
-import type { HostCommandName } from '../src/overlay/protocol/events.ts'
+import type { HostCommandName, MinReady } from '../src/overlay/protocol/events.ts'
 import type { PeerLimits } from '../src/overlay/protocol/peer-defaults.ts'
 import type { ScheduleContext } from '../src/schedule/custom-api.ts'
 import type { Condition, Schedule } from '../src/schedule/schedule.ts'
 import type { DailyWindow } from '../src/schedule/window.ts'
 import type { StatementBody } from '../src/statements/statement.ts'
+import type { Range } from './environment.ts'
 import {
   type Bandwidth,
   calmHost,
@@ -55,8 +56,11 @@ export interface Effort {
 export interface ServerVersion {
   leader?: boolean
   beforeStop?: boolean
+  afterAbort?: boolean
   finish?: boolean
   undo?: 'never' | 'while-mixed'
+  /** @default none, like a version that release 0.2.0 packed */
+  minReady?: MinReady
   /** @default the data stays in place */
   migrates?: boolean
   /** Whether the version is a rollback, which restores the code that ran before the versions it replaces. */
@@ -66,8 +70,10 @@ export interface ServerVersion {
    * - `unready`: the server never becomes ready.
    * - `exits`: the server exits soon after every start.
    * - `quorum`: no member is ready while a majority runs this version.
+   * - `crashes`: after every start, the server becomes ready and exits `crashesAfterMs` later.
    */
-  fault?: 'unready' | 'exits' | 'quorum'
+  fault?: 'unready' | 'exits' | 'quorum' | 'crashes'
+  crashesAfterMs?: Range
 }
 
 /** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */

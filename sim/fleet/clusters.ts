@@ -4,11 +4,12 @@
  * the cluster only through probes and hooks, so their knowledge always lags behind. A fleet without servers does not use this
  * module.
  */
+import type { HookCommand } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { Range, ServerOptions } from '../environment.ts'
 import { membersOf } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
-import type { HookCommand, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
+import type { HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
 import type { Machine } from '../machine/machine.ts'
 import { drawWithin } from '../numbers.ts'
 import type { Fault, ServerVersion } from '../scenario.ts'
@@ -37,6 +38,7 @@ interface Member {
   isProbed: boolean
   /** The number of readiness reports so far. A timer compares this count to find out whether the timer is stale. */
   reports: number
+  hasBeenReady?: true
 }
 
 interface Cluster {
@@ -149,7 +151,9 @@ export class Clusters implements HostClusters {
   /** Returns the members that can reach a majority. Machines that have departed permanently do not count toward the cluster's size. */
   #findQuorum({ machines, running }: Cluster): Member[] {
     const majority = Math.floor(machines.filter(({ departed }) => !departed).length / 2) + 1
-    const voters = [...running.values()].filter(({ recipe }) => (recipe?.fault ?? 'quorum') === 'quorum')
+    const voters = [...running.values()].filter(
+      ({ recipe }) => recipe?.fault !== 'unready' && recipe?.fault !== 'exits'
+    )
     if (voters.filter(({ recipe }) => recipe?.fault === 'quorum').length >= majority) return []
     const cells = Map.groupBy(voters, ({ machine }) => this.#cells?.[machine.index])
     return [...cells.values()].find((cell) => cell.length >= majority) ?? []
@@ -208,6 +212,24 @@ export class Clusters implements HostClusters {
     if (isReady) this.#fleet.checkers.onUp(member.machine, cluster.object)
     else this.#watchOverdue(cluster, member)
     this.#report(cluster, member, false)
+    if (isReady) this.#onReady(cluster, member)
+  }
+
+  /** Schedules the reports that the server has stayed ready, and the crash of a version that has this fault. */
+  #onReady(cluster: Cluster, member: Member): void {
+    const { reports, recipe, machine } = member
+    const { firstMs = 0, othersMs = 0 } = recipe?.minReady ?? {}
+    for (const readyMs of new Set([firstMs, othersMs].filter((ms) => ms > 0)))
+      this.#whileRunning(cluster, member, readyMs + drawWithin(this.#random, PROBE_MS), () => {
+        if (member.reports === reports && this.#isReady(cluster, member)) this.#report(cluster, member, false, readyMs)
+        // The probe finds the server unready, which interrupts the time.
+        else if (member.reports === reports) this.#probe(cluster, member)
+      })
+    if (recipe?.fault === 'crashes' && member.hasBeenReady !== true)
+      this.#whileRunning(cluster, member, drawWithin(this.#random, recipe.crashesAfterMs ?? EXIT_MS), () =>
+        machine.host.kill(cluster.object, true)
+      )
+    member.hasBeenReady = true
   }
 
   #watchOverdue(cluster: Cluster, member: Member): void {
@@ -217,9 +239,11 @@ export class Clusters implements HostClusters {
     })
   }
 
-  #report({ object }: Cluster, { machine, version, isReportedReady: ready }: Member, overdue: boolean): void {
+  #report({ object }: Cluster, member: Member, overdue: boolean, readyMs = 0): void {
+    const { machine, version, recipe, isReportedReady: ready } = member
+    const times = recipe?.minReady === undefined ? {} : { minReady: recipe.minReady, readyMs }
     const reason = ready ? '' : 'it has no leader, or has not caught up'
-    machine.onEvent({ type: 'readiness', object, version, ready, overdue, reason })
+    machine.onEvent({ type: 'readiness', object, version, ready, overdue, reason, ...times })
   }
 
   #whileRunning({ running }: Cluster, member: Member, delayMs: number, act: () => void): void {

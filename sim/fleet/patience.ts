@@ -54,14 +54,15 @@ const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : '
 
 /** Returns the time that the slowest peer needs to fetch the bundle and to run the transform function and the other host commands. */
 function installMs(
-  { effort, pieces, pieceBytes = 0 }: UpgradeAction,
+  { effort, pieces, pieceBytes = 0, server }: UpgradeAction,
   { bandwidth, faults, host, servers }: Scenario
 ): number {
   const slow = faults.reduce((most, one) => (one.what === 'slow' ? Math.max(most, one.factor) : most), 1)
   const usual = Object.values(host.durationsMs).reduce((sum, [, most]) => sum + most, 0)
   const own = Object.values(effort?.times ?? {}).reduce((sum, curve) => sum + curve.at(-1)![1], 0)
   const slowest = Math.min(...bandwidth.flatMap((one) => [one.upBytesPerMs, one.downBytesPerMs]))
-  return (usual + own) * slow + (servers?.catchUpMs[1] ?? 0) + (FETCHES * pieces * pieceBytes) / slowest
+  const readyMs = (servers?.catchUpMs[1] ?? 0) + Math.max(0, ...Object.values(server?.minReady ?? {}))
+  return (usual + own) * slow + readyMs + (FETCHES * pieces * pieceBytes) / slowest
 }
 
 function scheduleMs(upgrade: UpgradeAction, { startsAtMs, calls }: Scenario): number {

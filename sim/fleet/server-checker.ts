@@ -3,7 +3,7 @@
  * members have committed and what their hosts have reported, never on the internal state of the code under test. Each host
  * checks one more rule by itself: once a server has run on some state, that state is never discarded (M78).
  */
-import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
 import type { ServerChecks } from '../checks/checkers.ts'
@@ -26,6 +26,10 @@ interface Member {
   wasStranded: boolean
   /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
   ran: number[]
+  /** The version that the member has installed under a permit, until its host reports that it has stayed ready for long enough. */
+  unproven?: { version: number; entry: string } | undefined
+  /** The version whose `beforeStop` hook has started, until an upgrade is committed or its `afterAbort` hook has succeeded. */
+  drainedBy?: number | undefined
 }
 
 /** What the checker knows about one object in one group. */
@@ -33,6 +37,8 @@ interface History {
   /** The versions that all members have run at the same time, and the versions whose `finish` hook has started on any member. */
   readonly unmixed: Set<number>
   readonly finished: Set<number>
+  /** The versions that have stayed ready for their minimum time on some member. */
+  readonly proven: Set<number>
 }
 
 /** Returns whether nothing in the scenario could legitimately make a leader upgrade before another member. */
@@ -60,6 +66,9 @@ export class ServerChecker implements ServerChecks {
   /** Records what the peer knew when it decided to stop a server. */
   onStep(machine: ObservedMachine, event: Event | undefined, effects: readonly Effect[]): void {
     if (event?.type === 'readiness') this.#memberOf(machine, event.object).readyIn = event.ready ? machine.process : 0
+    if (event?.type === 'readiness' && event.ready) this.#onReady(machine, event)
+    if (event?.type === 'done' && event.command === 'after-abort' && event.ok)
+      this.#memberOf(machine, event.object).drainedBy = undefined
     if (event?.type === 'died') this.#memberOf(machine, event.object).readyIn = 0
     if (event?.type !== 'done' || !['warm', 'leader', 'hand-over'].includes(event.command)) return
     const puts = effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : []))
@@ -70,6 +79,29 @@ export class ServerChecker implements ServerChecks {
     const isServer = this.#clusters.recipeOf(state.current.version) !== undefined
     member.wasStranded = isServer && isReplacing && member.readyIn !== machine.process
     member.readyIn = 0
+  }
+
+  #onReady(machine: ObservedMachine, { object, version, minReady, readyMs = 0 }: EventOf<'readiness'>): void {
+    const member = this.#memberOf(machine, object)
+    const { proven } = this.#historyOf(machine, object)
+    const { firstMs = 0, othersMs = 0 } = minReady ?? {}
+    if (readyMs >= firstMs) proven.add(version)
+    if (member.unproven?.version !== version) return
+    const isLater = proven.has(version) || this.#downgradeOf(member.unproven.entry) !== undefined
+    if (readyMs >= (isLater ? Math.min(firstMs, othersMs) : firstMs)) member.unproven = undefined
+  }
+
+  /** Checks that a member that is within its minimum ready time counts as down when another member stops (M15). */
+  #checkMinReady(machine: Machine, object: string): void {
+    const { world, scenario, checkers } = this.#fleet
+    if (machine.group < 0 || !this.neededPermit(machine, object) || this.#restoredGroups.has(machine.group)) return
+    const waiting = this.#clusterMembers(machine).filter((one) => {
+      const { unproven } = this.#memberOf(one, object)
+      if (one === machine || unproven === undefined || this.#isDismissed(one)) return false
+      return !world.entries.some(({ manifest }) => manifest.replaces?.includes(unproven.entry))
+    })
+    if (waiting.length >= scenario.unavailable)
+      checkers.violation('M15', machine, `${object} stops, although ${waiting[0]!.id} is within its minimum ready time`)
   }
 
   /**
@@ -98,6 +130,9 @@ export class ServerChecker implements ServerChecks {
         machine,
         `${object} is downgraded to version ${older}, although ${forbidden}`
       )
+    const hasMinReady = this.#clusters.recipeOf(version)?.minReady !== undefined
+    member.unproven = hasMinReady && member.ran.length > 0 && !member.wasStranded ? { version, entry } : undefined
+    member.drainedBy = undefined
     member.ran = [...member.ran.filter((one) => one <= older), version]
     if (this.#clusterMembers(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
       this.#historyOf(machine, object).unmixed.add(version)
@@ -122,6 +157,8 @@ export class ServerChecker implements ServerChecks {
   onCommand(node: number, command: HostCommand): void {
     const machine = this.#fleet.machines[node]!
     if (command.command === 'finish') this.#onFinish(machine, command.object, command.version)
+    if (command.command === 'hand-over') this.#memberOf(machine, command.object).drainedBy = command.version
+    if (command.command === 'drain') this.#checkMinReady(machine, command.object)
     // A hand-over transfers leadership, so the check of the upgrade order treats it as if the leader had stopped.
     if (this.#isUndisturbed && (command.command === 'hand-over' || command.command === 'drain'))
       this.#checkOrder(machine, command.object)
@@ -157,7 +194,9 @@ export class ServerChecker implements ServerChecks {
 
   #checkOrder(machine: Machine, object: string): void {
     const { world, checkers } = this.#fleet
-    const { phase } = storedObject(machine, object)!
+    const { phase, minReady } = storedObject(machine, object)!
+    // A member that still holds its permit takes a replacing version first, even if it is the leader.
+    if (minReady !== undefined) return
     if (!('entry' in phase) || (this.#clusters.leadsForMs(machine, object) ?? 0) < STABLE_MS) return
     const { version, manifest } = world.entryOf(phase.entry)!
     const isPlain = ['immediately', 'lock'].includes(manifest.classes[0]!.schedule.when.kind)
@@ -179,6 +218,9 @@ export class ServerChecker implements ServerChecks {
     if (current == null || !this.isServer(current.version)) return undefined
     const reason = machine.objects[object]?.reason ?? ''
     if (!this.#clusters.isReady(machine, object) || awaitsReady === true) return `${object} is not ready: ${reason}`
+    const { drainedBy = 0 } = this.#memberOf(machine, object)
+    if (this.#clusters.recipeOf(drainedBy)?.afterAbort === true && !this.#restoredGroups.has(machine.group))
+      return `${object} is still drained by the "beforeStop" hook of version ${drainedBy}`
     const isDue = this.#clusters.recipeOf(current.version)!.finish === true && this.#isFinishStated(current.entry)
     return isDue && finished !== current.entry ? `${object} has not finished: ${reason}` : undefined
   }
@@ -208,7 +250,9 @@ export class ServerChecker implements ServerChecks {
     const { why, target } = machine.objects[object]!
     if (why === undefined || !(AWAITS_COHORT.has(why.kind) || why.kind === 'guard')) return false
     const isBlocking = (one: Machine, name: string): boolean =>
-      (storedObject(one, name)?.current?.version ?? 0) < target || !this.#clusters.isReady(one, name)
+      (storedObject(one, name)?.current?.version ?? 0) < target ||
+      !this.#clusters.isReady(one, name) ||
+      this.#clusters.recipeOf(one.host.servedVersion(name))?.fault === 'crashes'
     return why.peers.some((peer) => {
       const awaited = this.#fleet.machines[indexOfPeer(peer)]
       if (awaited === undefined || !Object.keys(awaited.objects).some((name) => isBlocking(awaited, name))) return false
@@ -260,7 +304,8 @@ export class ServerChecker implements ServerChecks {
 
   #historyOf({ group, id }: ObservedMachine, object: string): History {
     const key = `${group < 0 ? id : group} ${object}`
-    if (!this.#histories.has(key)) this.#histories.set(key, { unmixed: new Set(), finished: new Set() })
+    if (!this.#histories.has(key))
+      this.#histories.set(key, { unmixed: new Set(), finished: new Set(), proven: new Set() })
     return this.#histories.get(key)!
   }
 }

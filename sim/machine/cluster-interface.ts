@@ -1,8 +1,6 @@
 /** The interface between a simulated host and the clusters that its servers belong to (`sim/fleet/clusters.ts`). */
-import type { HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { HookCommand } from '../../src/overlay/protocol/events.ts'
 import type { ServerVersion } from '../scenario.ts'
-
-export type HookCommand = Extract<HostCommand, { command: 'leader' | 'hand-over' | 'finish' }>
 
 export interface HookOutcome {
   /** The reason for the failure, or an empty string if the hook succeeded. */

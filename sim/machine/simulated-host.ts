@@ -5,13 +5,19 @@
  */
 
 import { type CallSample, CallWindow } from '../../src/overlay/protocol/call-sample.ts'
-import type { Event, HostCommand, HostCommandName } from '../../src/overlay/protocol/events.ts'
+import {
+  type Event,
+  type HookCommand,
+  type HostCommand,
+  type HostCommandName,
+  isHook
+} from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import { LEAST_BASELINE_CALLS } from '../../src/schedule/traffic-comparison.ts'
 import type { HostOptions } from '../environment.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
-import type { HookCommand, HostClusters } from './cluster-interface.ts'
+import type { HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
 import { Contents, countVersions, lost, type ServedVersions, versionAt } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
@@ -71,8 +77,6 @@ const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm',
  */
 const WRITES_IN_WINDOW = 128
 
-const isHook = (command: HostCommand): command is HookCommand =>
-  command.command === 'leader' || command.command === 'hand-over' || command.command === 'finish'
 const isInPlace = (command: HostCommand): boolean => 'inPlace' in command
 const attemptOf = (command: HostCommand): number => ('attempt' in command ? command.attempt : 0)
 const versionOf = (command: HostCommand): number => ('version' in command ? command.version : 0)
@@ -297,6 +301,10 @@ export class SimulatedHost {
       case 'hand-over':
       case 'finish':
         return this.#beginHook(hosted, command)
+      case 'after-abort':
+        return [...hosted.inFlight].some((one) => one.command.command === 'hand-over' && !one.cancelled)
+          ? 'the hook that it reverses is still running'
+          : undefined
     }
   }
 
@@ -507,6 +515,7 @@ export class SimulatedHost {
       case 'warm':
       case 'leader':
       case 'hand-over':
+      case 'after-abort':
       case 'finish':
       case 'abandon':
       case 'clean':

@@ -386,6 +386,7 @@ export class SigningWorld {
     const hooks = (['leader', 'beforeStop', 'finish'] as const).filter((hook) => server[hook] === true)
     const undo = server.undo === undefined ? {} : { undo: server.undo }
     const added: Constraint[] = [{ kind: 'server', ...Object.fromEntries(hooks.map((hook) => [hook, true])), ...undo }]
+    if (server.afterAbort === true) added.push({ kind: 'recipe', uses: ['afterAbort'] })
     const isKept = (entry: Entry): boolean =>
       !replaces.includes(entry) && !this.entries.some(({ manifest }) => manifest.replaces?.includes(entry.hash))
     const older = server.downgrades === true ? this.entries.findLast(isKept) : undefined

@@ -9,6 +9,12 @@ import { type Action, isUpgrade, type Scenario, type ServerVersion, type Upgrade
 import { withActions } from './parts.ts'
 import { drawScenario, type RandomScenario } from './scenario.ts'
 
+/**
+ * Only seeds from this number on have minimum ready times, late crashes and `afterAbort`. Fresh seeds are above it. The seeds below
+ * it keep their scenarios, because some of them are regression tests.
+ */
+export const FIRST_SEED_WITH_MIN_READY = 799_300_000
+
 /** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawServerScenario(seed: number, peers?: number): RandomScenario {
   const random = new Generator(seed, 61)
@@ -24,6 +30,7 @@ export function drawServerScenario(seed: number, peers?: number): RandomScenario
   if (repair !== undefined && random.chance(0.4))
     addReplacement(random, actions, random.pick([repair.replaces!, actions.indexOf(repair)]))
   makeServers(random, actions)
+  if (seed >= FIRST_SEED_WITH_MIN_READY) addMinReady(random, actions)
   addStatements(random, actions, untilMs)
   const powerCuts = isCalm ? 0 : random.pick([0, 0, 0.01, 0.05])
   return {
@@ -88,6 +95,27 @@ function makeServers(random: Generator, actions: Action[]): void {
       past: false,
       server
     }
+  }
+}
+
+/** Gives most versions a minimum ready time, and lets some of the replaced versions crash after they have been ready. */
+function addMinReady(random: Generator, actions: Action[]): void {
+  const upgrades = actions.filter(isUpgrade)
+  const replaced = new Set(upgrades.flatMap((one) => one.replaces ?? []))
+  const afterAbort = random.chance(0.6)
+  for (const [index, action] of actions.entries()) {
+    if (!isUpgrade(action) || action.server === undefined) continue
+    const { server } = action
+    if (afterAbort && server.beforeStop === true) server.afterAbort = true
+    const [firstMs, othersMs] = [random.pick([0, 5000, 60_000, 60_000]), random.pick([0, 1000, 10_000, 10_000])]
+    if (random.chance(0.85)) server.minReady = { firstMs, othersMs }
+    if (!replaced.has(index) || action.broken !== undefined || !random.chance(0.4)) continue
+    server.fault = 'crashes'
+    server.crashesAfterMs = random.pick<Range>([
+      [100, 3000],
+      [5000, 55_000],
+      [30_000, 120_000]
+    ])
   }
 }
 

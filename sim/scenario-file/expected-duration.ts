@@ -66,7 +66,9 @@ function longestOf(one: UpgradeAction, { startsAtMs, groupSize, unavailable }: S
     ...schedulesOf(one).map((schedule) => lastOf(combinedCondition(schedule), startsAtMs + one.atMs))
   )
   const [, slowMs] = one.effort?.times?.transform?.findLast(([share]) => share < 1) ?? [0, 0]
-  return waitMs + Math.max(1, groupSize / Math.min(unavailable, groupSize || 1)) * slowMs
+  const { firstMs = 0, othersMs = 0 } = (groupSize > 1 && one.server?.minReady) || {}
+  const turns = Math.max(1, groupSize / Math.min(unavailable, groupSize || 1))
+  return waitMs + turns * slowMs + firstMs + (turns - 1) * othersMs
 }
 
 /** Returns the milliseconds until the last peer may start if nothing fails, or Infinity if that requires an operator. */

@@ -133,7 +133,14 @@ export const upgradeSchema = fields({
     finish: z.boolean().default(false),
     undo: z.enum(['never', 'while-mixed']).optional(),
     downgrades: z.boolean().default(false),
-    fault: z.enum(['unready', 'exits', 'quorum']).optional()
+    minReady: z
+      .union(
+        [duration, fields({ first: duration.optional(), others: duration.optional() })],
+        'expected a duration such as 30s, or { first: 5m, others: 30s }'
+      )
+      .optional(),
+    fault: z.enum(['unready', 'exits', 'quorum']).optional(),
+    crashesAfter: range.optional()
   }).optional()
 }).refine(({ broken, fails }) => !broken || fails === undefined, {
   path: ['broken'],

@@ -1,4 +1,7 @@
 /** Compiles the server settings of a scenario file (SPEC M28). */
+import type { MinReady } from '../../src/overlay/protocol/events.ts'
+import { parseDuration } from '../../src/schedule/duration.ts'
+import { DEFAULT_MIN_READY } from '../../src/upgrade/server-recipe.ts'
 import type { Scenario, ServerVersion } from '../scenario.ts'
 import { FieldError, type FieldPath } from './issues.ts'
 import type { Document, DocumentUpgrade } from './schema.ts'
@@ -30,12 +33,31 @@ export function serverOf(
       [...path, 'file'],
       'a packed upgrade cannot be simulated as a server; describe it under "server"'
     )
-  const { undo, fault, finish = false, downgrades = false } = server ?? {}
+  const { undo, fault, crashesAfter, minReady, finish = false, downgrades = false } = server ?? {}
   if (downgrades && replaces === undefined)
     throw new FieldError(
       [...path, 'server', 'downgrades'],
       'a downgrade needs "replaces"; set it to the version that you want to roll back'
     )
+  if (fault !== undefined && crashesAfter !== undefined)
+    throw new FieldError(
+      [...path, 'server', 'crashesAfter'],
+      '"fault" and "crashesAfter" cannot be combined; remove one of the two fields'
+    )
+  const crash = crashesAfter && { fault: 'crashes' as const, crashesAfterMs: crashesAfter }
   const recipe = { leader: true, beforeStop: true, finish, downgrades, migrates: transform !== undefined }
-  return { server: { ...recipe, ...(undo && { undo }), ...(fault && { fault }) }, future: false, past: false }
+  return {
+    server: { ...recipe, minReady: minReadyOf(minReady), ...(undo && { undo }), ...(fault && { fault }), ...crash },
+    future: false,
+    past: false
+  }
+}
+
+/** Applies the defaults that `pack` gives a recipe. */
+function minReadyOf(written: NonNullable<DocumentUpgrade['server']>['minReady']): MinReady {
+  const { first, others } = typeof written === 'number' ? { first: written, others: written } : (written ?? {})
+  return {
+    firstMs: first ?? parseDuration(DEFAULT_MIN_READY.first)!,
+    othersMs: others ?? parseDuration(DEFAULT_MIN_READY.others)!
+  }
 }

@@ -107,7 +107,12 @@ const SERVER_DEFECTS: typeof DEFECTS = [
   ],
   ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
   ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],
-  ['the leader of the servers does not wait', 'if (server.leader !== true || !isReady()) return []', 'return []']
+  ['the leader of the servers does not wait', 'if (server.leader !== true || blocksOthers()) return []', 'return []'],
+  [
+    'a server releases its permit at the first successful probe',
+    'readiness.readyMs < requiredMs(owner, readiness)',
+    'false'
+  ]
 ]
 
 export interface CoreMutant extends Mutant {
