@@ -31,7 +31,7 @@ import type {
 } from '../host-protocol/host.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
-import { type Log, RateLimit, throttled } from '../host-protocol/log-throttle.ts'
+import { type Log, RateLimit, type ThrottledLog, throttled } from '../host-protocol/log-throttle.ts'
 import { readRootMark } from '../host-protocol/root-mark.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { CallLane } from './call-lane.ts'
@@ -318,8 +318,8 @@ export class ProcessHost implements ServerHost {
     await this.#requestOnce(await this.#start(['probe'], places, () => undefined, {}), 'probe', module)
   }
 
-  async endSurvivors(): Promise<number> {
-    return await endSurvivors(this.#settings.directory, this.#settings.stateDirectory)
+  async endSurvivors(waiting?: (text: string) => void): Promise<number> {
+    return await endSurvivors(this.#settings.directory, this.#settings.stateDirectory, waiting)
   }
 
   async close(): Promise<void> {
@@ -331,17 +331,22 @@ export class ProcessHost implements ServerHost {
   }
 
   /** Returns a logger that writes hosted code's output to the peer's log and, with a higher rate limit, to the object's log file. */
-  #logOf(object: string, by: string, log: Log): Log {
+  #logOf(object: string, by: string, log: Log): ThrottledLog {
     const limited = throttled(log)
     if (this.#settings.outputDirectory === undefined) return limited
     const keep = throttled(
       (text, fields) => this.#keep(object, by, text, fields),
       new RateLimit(KEPT_PER_SECOND, KEPT_AT_ONCE)
     )
-    return (message, fields) => {
+    const both: Log = (message, fields) => {
       keep(message, fields)
       limited(message, fields)
     }
+    const flush = (): void => {
+      keep.flush()
+      limited.flush()
+    }
+    return Object.assign(both, { flush })
   }
 
   /** Writes a message from the host itself to the object's log file. */
