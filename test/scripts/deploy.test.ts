@@ -85,6 +85,7 @@ describe('the deployment files (SPEC J6)', () => {
 
     it('J6: permits the system calls without which some databases do not start', () => {
       for (const call of ['mincore', 'seccomp']) assert.ok(only('SystemCallFilter').split(' ').includes(call), call)
+      assert.equal(only('SystemCallErrorNumber'), 'ENOSYS', 'programs fall back to older calls on this error')
     })
 
     it('J6: is accepted by systemd', function () {
