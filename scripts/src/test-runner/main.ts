@@ -7,6 +7,7 @@ import { existsSync } from 'node:fs'
 import { relative, resolve } from 'node:path'
 import { freshSeed } from '../../../sim/random/scenario.ts'
 import { batchesOf, searchExclusion } from './batches.ts'
+import { describeChangedSources } from './changed-sources.ts'
 import { durationsOf, recordDurations, type Suite } from './durations.ts'
 import { type LastRun, readLastRun, storeLastRun } from './last-run.ts'
 import { type Phase, phasesOf } from './phases.ts'
@@ -156,6 +157,8 @@ for (const { file, failures } of results) if (failures !== '') console.log(`\nFa
 for (const { text } of [...types, style]) process.stdout.write(text)
 if (sourceErrors > 0) console.log(`${typeErrors} type errors, ${style.count} style errors`)
 if (untested !== undefined) console.log(untested)
+const changed = failed > 0 ? describeChangedSources(performance.timeOrigin) : undefined
+if (changed !== undefined) console.log(changed)
 if (seed !== undefined && failed > 0) console.log(seedLine)
 if (failedFiles.length > 0) console.log('To repeat the files that failed: scripts/test --failed')
 // After a run in which only the type checker or the linter failed, `--failed` has no tests to run.

@@ -91,6 +91,14 @@ describe('the options of scripts/test', () => {
     assert.match(required.output, /confinement tests did not run/)
   })
 
+  it('a failed run names a source that changed while it ran @long', () => {
+    mkdirSync(join(directory, 'src'))
+    write('bad.test.ts', `throw new Error('as it must')`)
+    assert.doesNotMatch(run(['test/bad.test.ts']).output, /changed during this run/)
+    write('bad.test.ts', `process.getBuiltinModule('fs').writeFileSync('src/a.ts', ''); throw new Error('as it must')`)
+    assert.match(run(['test/bad.test.ts']).output, /src\/a\.ts changed during this run/)
+  })
+
   it('a skipped confinement test means that the sandbox was not tested', async () => {
     const result = { ...emptyResult('test/node/host/sandbox.test.ts'), skipped: ['a title'] }
     assert.notEqual(await findUntestedSandbox([result]), undefined)
