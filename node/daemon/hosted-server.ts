@@ -13,6 +13,7 @@ import type { StagedFiles } from '../runtime/server/server-files.ts'
 import { HeldPorts, type HeldPortsInit } from '../server/held-ports.ts'
 import { openInspection, type ServerChannel, type ServerVersion } from '../server/server-channel.ts'
 import { ServerProcess } from '../server/server-process.ts'
+import { variablesOf } from '../server/start-checks.ts'
 import { type BundlePath, currentLink } from './chain-plan.ts'
 import type { Running } from './object-service.ts'
 import { ServerAttempt } from './server-attempt.ts'
@@ -106,7 +107,7 @@ export class HostedServer {
   async #runAfterAbort(version: number, old: Running): Promise<HookResult> {
     const channel = await this.#openHooks(version, old, undefined)
     try {
-      return await channel.run('afterAbort')
+      return await channel.run('afterAbort', variablesOf(old.process))
     } finally {
       await channel.hosted.kill('its hook has finished')
     }

@@ -11,6 +11,7 @@ import type { HookResult } from '../runtime/server/hook.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { ServerChannel } from '../server/server-channel.ts'
 import type { ServerProcess } from '../server/server-process.ts'
+import { checkNextStart, checkRestart, variablesOf } from '../server/start-checks.ts'
 import type { Running } from './object-service.ts'
 import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
 
@@ -56,13 +57,16 @@ export class ServerAttempt implements Attempt {
 
   async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
     await this.#prepare(old)
-    return (await this.#migration?.warm(old, versions, future)) ?? 0
+    const leftMs = (await this.#migration?.warm(old, versions, future)) ?? 0
+    if (old !== undefined) await checkNextStart(this.process)
+    return leftMs
   }
 
   async #prepare(old: Running | undefined): Promise<void> {
     const obstacle = old === undefined ? undefined : await this.#init.checkPorts(old)
     // The host is at fault, not the version, so the core tries again later.
     if (obstacle !== undefined) throw new NotStarted(obstacle)
+    if (old !== undefined && this.#migration !== undefined) await checkRestart(old.process)
     const staged = await this.#stageInPlace()
     if (old !== undefined && this.#init.openHooks !== undefined) await this.#openHooks(old, staged)
   }
@@ -97,7 +101,7 @@ export class ServerAttempt implements Attempt {
   /** Runs a hook of the new version against the running old version. */
   async runHook(old: Running, name: HookName): Promise<HookResult> {
     const channel = await this.#openHooks(old, await this.#stageInPlace())
-    return await channel.run(name)
+    return await channel.run(name, variablesOf(old.process))
   }
 
   async copyLast(): Promise<void> {
