@@ -211,6 +211,15 @@ export const waitOption = (usual = '30m', description = 'maximum time to wait'):
 export const intervalOption = (description = 'polling interval'): Option =>
   durationOption('--interval <time>', description, '1s')
 
+/** The variable also applies to the commands that run `wait` as a step, such as `deploy`. */
+export const settleOption = (): Option =>
+  new Option(
+    '--settle <duration>',
+    'how long an outcome must last if a command in transit or another crash could still change it (default: 15s)'
+  )
+    .argParser(milliseconds)
+    .env('UPSTART_SETTLE')
+
 /** Returns the refusal for two mutually exclusive options. */
 export const conflict = (problem: string): Refusal => new Refusal('Usage', problem, { fix: 'pass only one of them' })
 

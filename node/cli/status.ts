@@ -19,7 +19,7 @@ import {
   toUnreachable,
   withConnection
 } from './connection.ts'
-import { intervalOption, readRoot, waitOption, wholeNumber, withFleet } from './options.ts'
+import { intervalOption, readRoot, settleOption, waitOption, wholeNumber, withFleet } from './options.ts'
 import { statusText } from './status-text.ts'
 import type { WaitOptions } from './wait.ts'
 
@@ -170,6 +170,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     )
       .addOption(waitOption())
       .addOption(intervalOption())
+      .addOption(settleOption())
       .option(
         '--peers <n>',
         'wait until this many peers are connected, instead of waiting for an upgrade',

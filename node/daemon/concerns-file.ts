@@ -10,7 +10,6 @@ import { obstacle } from '../os/system-errors.ts'
 import { ReportFile, readReport } from './report-file.ts'
 
 const FILE = 'concerns.json'
-const UPDATE_MS = 10_000
 
 export type ExaminedObject = Pick<
   ObjectStatus,
@@ -23,7 +22,7 @@ export interface ConcernsReport extends Pick<Status, 'peer' | 'concerns' | 'unob
 }
 
 /** Updates the file periodically. Returns a function that stops the updates. */
-export function keepConcernsFile(data: string, log: Logger, status: () => Status): () => void {
+export function keepConcernsFile(data: string, log: Logger, intervalMs: number, status: () => Status): () => void {
   const warning = `${FILE} cannot be written, so "upstart doctor --data" cannot check the objects or the fleet`
   const file = new ReportFile<ConcernsReport>({
     path: join(data, FILE),
@@ -35,7 +34,7 @@ export function keepConcernsFile(data: string, log: Logger, status: () => Status
     const report = buildReport(status())
     void file.update(() => report)
   }
-  const stop = repeat(UPDATE_MS, update)
+  const stop = repeat(intervalMs, update)
   update()
   return () => {
     stop()

@@ -195,8 +195,8 @@ class Daemon implements StartedPeer {
     settings.start()
     joining.start(options.joinTimeoutMs)
     adoptions.start()
-    annex.start()
-    this.#stopTasks.push(keepConcernsFile(options.data, options.log, () => this.status()))
+    annex.start(options.reportIntervalMs)
+    this.#stopTasks.push(keepConcernsFile(options.data, options.log, options.reportIntervalMs, () => this.status()))
   }
 
   /** Waits for `upstart return`. Until then, a peer that has left does not communicate with its fleet. */

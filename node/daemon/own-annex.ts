@@ -31,7 +31,6 @@ const RESTARTS = 'restarts'
 
 const HOUR_MS = 3_600_000
 const DAY_HOURS = 24
-const POLL_MS = 10_000
 const MIB = 2 ** 20
 const FULL_BYTES = 8 * MIB
 /** Even the upgrade of a small state may need this much free space. */
@@ -152,7 +151,7 @@ export class OwnAnnex {
     return [NAME, { ...(name === undefined ? {} : { name }), ...(formerName === undefined ? {} : { formerName }) }]
   }
 
-  /** Adds a source of faults, which is polled every 10 s. Each kind of fault has a row in `operator/fault-kinds.ts`. */
+  /** Adds a source of faults, which is polled in every report interval. Each kind of fault has a row in `operator/fault-kinds.ts`. */
   addSource(source: () => readonly Fault[]): void {
     this.#sources.push(source)
   }
@@ -202,8 +201,8 @@ export class OwnAnnex {
     return Math.floor(this.#init.now() / HOUR_MS)
   }
 
-  start(): void {
-    this.#endPolls = repeat(POLL_MS, () => this.publishChanges())
+  start(intervalMs: number): void {
+    this.#endPolls = repeat(intervalMs, () => this.publishChanges())
     this.publishChanges()
   }
 

@@ -43,8 +43,6 @@ export interface SettingsMonitorInit {
   now(): number
 }
 
-const POLL_MS = 10_000
-
 /** Returns the name by which the user knows a setting: a flag, an environment variable, a line in a file, or a `createPeer` option. */
 export function sourceOf(sources: Sources | undefined, field: FieldName): string {
   // The daemon always records at least where its root setting came from. If there are no sources, the peer must be embedded,
@@ -79,7 +77,7 @@ export class SettingsMonitor {
   /** Called when the peer starts to take part in its fleet. */
   start(): void {
     this.#ticket?.watch()
-    this.#endTicks = repeat(POLL_MS, () => {
+    this.#endTicks = repeat(this.#init.options.reportIntervalMs, () => {
       this.#init.bootstrap.tick()
       this.problems()
     })

@@ -178,6 +178,7 @@ export class LiveFleet {
       bootstrap?: string[]
       drainMs?: number
       keepMs?: number
+      reportIntervalMs?: number
       ticket?: string
       http?: string
       uploadLimitKib?: number

@@ -212,6 +212,13 @@ describe('wait', () => {
       assert.equal((await answer([before, before, retried, statusOf([{}, {}], failed(2))], '2')).code, 0)
     })
 
+    it('C35: --settle sets how long an outcome must last', async () => {
+      const before = statusOf([{}, {}], { version: 1, ...failed(2) })
+      const statuses = [before, before, statusOf([{}, {}], failed(2))]
+      assert.equal((await answer(statuses, '2')).code, 0)
+      assert.equal((await answer(statuses, '2', '--settle', '1ms')).code, 3)
+    })
+
     it('C35: a wrong hash is refused, and so is a fleet without an upgrade', async () => {
       assert.equal((await answer([statusOf([{}], {})], 'deadbeef')).code, 2)
       const empty = statusOf([], {})

@@ -33,6 +33,13 @@ describe('configuration of a daemon', () => {
     return await requested([...args, '--config', path])
   }
 
+  it('C50: --report-interval can shorten the interval of reports, but cannot lengthen it', async () => {
+    assert.equal((await read()).reportIntervalMs, 10_000)
+    assert.equal((await read('--report-interval', '500ms')).reportIntervalMs, 500)
+    for (const wrong of ['0', '11s', 'often'])
+      await assert.rejects(read(`--report-interval=${wrong}`), { name: 'Usage', message: /--report-interval: / }, wrong)
+  })
+
   it('D29: --drain limits how long running calls may continue, in milliseconds', async () => {
     assert.equal((await read()).drainMs, 10_000)
     assert.equal((await read('--drain', '250')).drainMs, 250)
