@@ -14,7 +14,7 @@ import type { Observers } from '../../../src/spec/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { missingPermissions, type Needs } from '../../../src/upgrade/permissions.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
@@ -333,7 +333,8 @@ class ObjectRehearsal {
     const tf = from === 0 ? undefined : await transformPlan({ old: schema, new: schema }, object, versions, path)
     if (findServer(upgrade) !== undefined) {
       const [log, begin] = [this.#say.bind(this), this.#begin.bind(this)]
-      const init = { host, link: links.at(-1)!, needs, migration: tf, copy, fresh, log, begin }
+      const isRollback = findDowngrade(upgrade) !== undefined
+      const init = { host, link: links.at(-1)!, needs, isRollback, migration: tf, copy, fresh, log, begin }
       this.state = await rehearseServer(init, result)
       return
     }

@@ -28,6 +28,7 @@ export interface ServerRehearsalInit {
   host: ProcessHost
   link: LinkPlan
   needs: Needs | undefined
+  isRollback: boolean
   /** The migration to run, or undefined for a first version. */
   migration: Omit<TransformPlan, 'object' | 'peer' | 'group' | 'oldDirectory' | 'newDirectory'> | undefined
   /** The copy of the state, and a path for the new state. */
@@ -63,7 +64,7 @@ export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'b
  * that step.
  */
 export async function rehearseServer(init: ServerRehearsalInit, result: Measured): Promise<string> {
-  const { host, link, migration, copy, fresh, log, begin } = init
+  const { host, link, isRollback, migration, copy, fresh, log, begin } = init
   const { object } = result
   const migrated = migration?.module != null
   const server: RehearsedServer = { migrated, checked: false, untried: ['command'] }
@@ -81,7 +82,7 @@ export async function rehearseServer(init: ServerRehearsalInit, result: Measured
   const { network: _, ...needs } = init.needs ?? {}
   const { className, version, module } = link
   const described = { ...IDENTITY, host, object, className, version, module: module!, attemptDirectory, needs, log }
-  const checkMs = await checkAndInstall(described, server, begin)
+  const checkMs = await checkAndInstall({ ...described, isRollback }, server, begin)
   result.newStateBytes = await sizeOf(attemptDirectory)
   // Without a migration, nothing is copied, and a peer runs the check while the old version is still serving.
   if (migrated) result.startMs = checkMs
