@@ -9,7 +9,6 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
-  renameSync,
   rmSync,
   statSync,
   writeFileSync
@@ -20,9 +19,11 @@ import { buffer } from 'node:stream/consumers'
 import { pack } from 'tar-stream'
 import { mirror } from '../../../../node/files/mirror.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
-import { noteDeletions, RECORD } from '../../../../node/library/program/installation-record.ts'
+import { RECORD } from '../../../../node/library/program/installation-record.ts'
 import { missingFiles } from '../../../../node/relocation/export/server-files.ts'
 import { makeView, ServerFiles, type ServerFilesOptions } from '../../../../node/runtime/server/server-files.ts'
+import { Transform } from '../../../../node/runtime/transform.ts'
+import { filesOf, ObjectState } from '../../../../node/sqlite/object-state.ts'
 import { serverProgramSchema } from '../../../../src/upgrade/server-recipe.ts'
 import { until } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -205,15 +206,21 @@ describe('the files of a server (SPEC X3)', () => {
 
   for (const copied of [['data'], ['data', RECORD]])
     it(`a deleted file stays deleted after a migration that copies ${copied.join(' and ')}`, async () => {
+      const [oldDirectory, newDirectory] = [join(root, 'old'), join(root, 'new')]
+      directory = filesOf(oldDirectory, 'object')
+      mkdirSync(directory, { recursive: true })
+      new ObjectState(oldDirectory).close()
       await ship({ bin: '1', lib: 'same', marker: 'init' })
       write('marker', null)
       write('data', 'writes')
-      const old = join(root, 'old')
-      renameSync(directory, old)
-      const recordDeletions = noteDeletions(old)
-      for (const path of copied) cpSync(join(old, path), join(directory, path))
-      write('conf', 'generated')
-      recordDeletions(directory)
+      const versions = { from: 1, to: 2, skipped: [], carried: [], futures: [] }
+      const plan = { object: 'A', peer: 'me', group: null, module: null, oldDirectory, newDirectory, ...versions }
+      const outward = { log: () => undefined, progress: () => undefined }
+      await new Transform(plan, outward, ({ old, new: next }) => {
+        for (const path of copied) cpSync(join(old.directory, path), join(next.directory, path))
+        writeFileSync(join(next.directory, 'conf'), 'generated')
+      }).run(0)
+      directory = filesOf(newDirectory, 'object')
       await ship({ bin: '2', lib: 'same', marker: 'init', conf: 'shipped' })
       assert.deepEqual(['bin', 'lib', 'marker', 'conf'].map(contentsOf), ['2', 'same', null, 'generated'])
     })
