@@ -4,7 +4,7 @@
  * `status` and the metrics all use these counts, so they always agree on what is a failure.
  */
 import { CallError, type CallErrorName } from '../../src/errors.ts'
-import { type CallCounter, isCancellation } from '../calls/call-counter.ts'
+import { ABANDONED_CONNECTION, type CallCounter, isCancellation } from '../calls/call-counter.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 
 /** Identifies the process that serves an object. */
@@ -82,6 +82,7 @@ export class ServedCalls {
         totals.lastCallMs = now()
         // A request that ends after the next version has started says nothing about that version.
         if (this.#attempts.get(object) === attempt) metrics.onCallEnded(object, attempt, error, durationMs)
+        if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
         totals.calls += 1
         if (isFault(error)) totals.failed += 1

@@ -171,6 +171,12 @@ export const FIGURES: readonly Figure[] = [
     read: ofServed(({ failed }, labels) => [[labels, failed]])
   },
   {
+    name: 'upstart_abandoned_connections_total',
+    help: 'Connections to `ports` that were reset, because their clients closed them while they were waiting for the server',
+    labels: SERVED_LABELS,
+    read: ofServed(({ abandoned = 0 }, labels) => [[labels, abandoned]])
+  },
+  {
     name: 'upstart_served_duration_seconds',
     help: 'Duration of served calls; for an HTTP request, the time from the last byte of the request to the response headers',
     labels: SERVED_LABELS,

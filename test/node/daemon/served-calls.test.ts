@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ABANDONED_MS } from '../../../node/calls/call-counter.ts'
+import { ABANDONED_CONNECTION, ABANDONED_MS } from '../../../node/calls/call-counter.ts'
 import { HANG_MS, RequestWatch } from '../../../node/calls/request-watch.ts'
 import { ObjectService, type Running } from '../../../node/daemon/object-service.ts'
 import { PassedRequests } from '../../../node/daemon/passed-requests.ts'
@@ -71,6 +71,12 @@ describe('counts of served calls (SPEC Y25)', () => {
     leaveAt(HANG_MS)
     assert.deepEqual(outcomes(), ['Cancelled', 'DeadlineExceeded', 'Cancelled'])
     assert.partialDeepStrictEqual(served.counts(), [{ calls: 1, failed: 1 }])
+  })
+
+  it('Y25 a held connection that its client has closed is counted separately, and is not a failure', () => {
+    const counter = served.counterOf('A', { attempt: 1, version: 1 }, 1)
+    for (const error of [ABANDONED_CONNECTION, ABANDONED_CONNECTION, CANCELLED]) counter.count(error)
+    assert.partialDeepStrictEqual(served.counts(), [{ calls: 0, failed: 0, abandoned: 2 }])
   })
 
   it('Y25 calls at a version far behind have counts and a p99 of their own', () => {
