@@ -17,7 +17,7 @@ describe('the addresses of the peer compared with those of an adopted server (SP
   ]
   for (const [service, listed, advised] of CASES)
     it(`a service on :: for ${service}, and a peer on ${listed.join(' and ') || 'loopback'}`, async function () {
-      if (typeof (await probePort(0, '::1')) !== 'number') this.skip()
+      if (typeof (await probePort(0, '::1')) !== 'number') this.skip() // lacks: IPv6
       const port = await freePort()
       await using server = createServer().listen({ host: '::', port, ipv6Only: service === 'IPv6 only' })
       await once(server, 'listening')

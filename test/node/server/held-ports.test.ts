@@ -310,7 +310,7 @@ describe('the ports of a server (SPEC X10)', () => {
   ]
   for (const [addresses, reached] of FAMILIES)
     it(`listening on ${addresses.join(' and ')} accepts clients at ${reached.join(', ')}`, async function () {
-      if (typeof (await probePort(0, '::1')) !== 'number') this.skip()
+      if (typeof (await probePort(0, '::1')) !== 'number') this.skip() // lacks: IPv6
       await open({ addresses })
       assert.equal(await ports.reopen(), undefined)
       const accepting: string[] = []
