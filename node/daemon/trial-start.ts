@@ -16,7 +16,7 @@ import { openFilesBelow } from '../os/open-files.ts'
 import { copyOf, trialCopyOf, trialOf } from '../relocation/adoption/adoption-directory.ts'
 import type { Trial } from '../relocation/adoption/peer-requests.ts'
 import { ServerProcess } from '../server/server-process.ts'
-import { findOldPath } from './old-data-paths.ts'
+import { findOldPath } from './old-path-search.ts'
 
 export interface TrialInit {
   /** The data directory of the peer. */
