@@ -12,7 +12,8 @@ export const PROGRAM_ADDRESS = Symbol.for('upstart-peer.program-address')
 
 /**
  * The static method with which a class starts its program while the old version is still serving. The method receives the
- * object's context, but the state is not ready until the object starts.
+ * object's context, but the state is not ready until the object starts. A migration that is a program has the method too, without
+ * an argument, and only looks for its program there.
  */
 export const START_EARLY = Symbol.for('upstart-peer.start-early')
 

@@ -43,7 +43,8 @@ export function findObstacle(name: string, lookup: Lookup, depth = 0): string | 
 export const explainUnrunnable = (name: string, cwd: string, path: string): string | undefined =>
   findObstacle(name, { path, locate: (file) => [resolve(cwd, file)], mayAppear: () => false })
 
-function findObstacleIn(file: string, lookup: Lookup, depth: number): string | undefined {
+/** Like `findObstacle`, for a file that exists and will be executable. */
+export function findObstacleIn(file: string, lookup: Lookup, depth = 0): string | undefined {
   const head = readPart(file, 0, HEAD_BYTES)
   if (hasCrlfShebang(head)) return `which ${CRLF_PROBLEM}; ${CRLF_FIX}`
   for (const interpreter of interpretersOf(file, head)) {

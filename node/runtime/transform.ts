@@ -6,6 +6,7 @@
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
+import { START_EARLY } from '../../src/http-method.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
@@ -72,6 +73,8 @@ export class Transform {
 
   static async warm(plan: TransformPlan, outward: TransformOutward): Promise<Transform> {
     const code = plan.module === null ? null : ((await importDefault(plan.module)) as TransformFunction)
+    const early = code as { [START_EARLY]?(): void } | null
+    early?.[START_EARLY]?.()
     return new Transform(plan, outward, code)
   }
 

@@ -121,8 +121,14 @@ export class ServerProcess implements ObjectProcess {
    * @throws Error if its environment file or one of its programs is missing
    */
   async verifyStart(): Promise<void> {
-    const start = this.#launchedAt !== undefined ? 'restart' : ((await this.#prepared) ?? 'after-migration')
-    if ((this.#init.needs?.files ?? []).length === 0) return await this.#channel.verify(start)
+    const isStaged = this.#launchedAt === undefined && this.#prepared !== undefined
+    // Staging includes the check, and plans the installation again if the server's files have changed.
+    const start = isStaged
+      ? await this.#channel.stage()
+      : this.#launchedAt === undefined
+        ? 'after-migration'
+        : 'restart'
+    if ((this.#init.needs?.files ?? []).length === 0) return isStaged ? undefined : await this.#channel.verify(start)
     // A sandbox keeps showing a file of the host that has since been replaced or removed, so only a new sandbox can tell.
     const fresh = await ServerChannel.open(this.#init, 'check')
     try {

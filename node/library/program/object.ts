@@ -16,6 +16,7 @@ import { NotStarted } from '../../host-protocol/host.ts'
 import type { ServiceAddress } from '../../http1/service-address.ts'
 import { HttpTunnels, type Step } from '../../http1/tunnel.ts'
 import { probePort } from '../../os/listening-ports.ts'
+import { checkEarly } from './early-check.ts'
 import { hostVariables } from './host-variables.ts'
 import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
@@ -56,6 +57,7 @@ export function objectOf(
   let early: ProgramObject | undefined
   class ProgramOfClass extends ProgramObject {
     static async [START_EARLY](context: ObjectContext): Promise<void> {
+      checkEarly(program, bundle)
       if (!program.early) return
       early = new ProgramOfClass(context)
       await early.launch()

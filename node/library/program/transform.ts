@@ -6,9 +6,11 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { onCode } from '../../../src/error-codes.ts'
+import { START_EARLY } from '../../../src/http-method.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import type { LinkState, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { removeFile } from '../../files/removed-trees.ts'
+import { checkEarly } from './early-check.ts'
 import { hostVariables } from './host-variables.ts'
 import type { Installer } from './installation.ts'
 import { fromJson, toJson } from './json-values.ts'
@@ -18,12 +20,9 @@ import { endBy, ProgramProcess } from './process.ts'
 const ENTRIES = 'upstart-entries.json'
 const PROGRESS = /^progress (\d*\.?\d+)$/
 
-export function transformOf(
-  { command, files, environment }: TransformProgram,
-  bundle: string,
-  installer?: Installer
-): TransformFunction {
-  return async (context: TransformContext) => {
+export function transformOf(program: TransformProgram, bundle: string, installer?: Installer): TransformFunction {
+  const { command, files, environment } = program
+  const transform = async (context: TransformContext): Promise<void> => {
     const said = (line: string, stream: 'stdout' | 'stderr'): void => {
       const fraction = Number(stream === 'stdout' ? PROGRESS.exec(line.trim())?.[1] : Number.NaN)
       if (fraction >= 0 && fraction <= 1) context.progress(fraction)
@@ -44,6 +43,7 @@ export function transformOf(
     if (code !== 0) throw new Error(reason)
     for (const written of [next, past, ...skipped.map((one) => one.past)]) await readEntries(written)
   }
+  return Object.assign(transform, { [START_EARLY]: () => checkEarly(program, bundle) })
 }
 
 function environmentOf({ from, to, peer, group, old, future, past, new: next, skipped }: TransformContext) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readOutcome } from '../../../node/cli/wait.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
@@ -123,6 +123,23 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     const objects = join(fleet.directory, 'p0/objects/Toy')
     await cluster.until('the old data is removed', () => readdirSync(objects).length === 1)
     assert.equal(readFileSync(join(objects, readdirSync(objects)[0]!, 'files/object/data'), 'utf8'), 'one\none\n3\n')
+  })
+
+  it('X2: an upgrade does not stop a server unless a version can start afterwards', async () => {
+    await cluster.start(1)
+    // The hook removes the program after the first search for it, as if that happened while the member waited for its turn.
+    const tool = join(fleet.directory, 'tool')
+    writeFileSync(tool, '#!/bin/sh\n', { mode: 0o755 })
+    await cluster.inject(2, { command: [tool], check: `rm ${tool}` })
+    await cluster.until('it has failed', () => cluster.records[0]!.failed.length === 1)
+    assert.match(cluster.records[0]!.failed[0]!.reason, /tool, which is missing/)
+    const script = join(dataOf('p0'), '../server.sh')
+    writeFileSync(`${script}.new`, '#!/no/such/interpreter\n', { mode: 0o755 })
+    renameSync(`${script}.new`, script)
+    const migration = `{ command: ['true'] }`
+    await cluster.inject(3, {}, `transform: ${migration}, ways: { 1: ${migration} }`, 'replaces: [2],')
+    await cluster.until('it is postponed', () => /could not start again/.test(cluster.records[0]!.reason))
+    assert.deepEqual(cluster.journal('stop 1'), [])
   })
 
   it('a peer that stops gives its server the signal of its author', async () => {

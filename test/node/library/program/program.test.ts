@@ -174,8 +174,20 @@ describe('programs as objects', function () {
     await assert.rejects(start({ command: ['node', './server.ts', 'fail'] }), /code 4: there is no way to start/)
   })
 
-  it('Y3 a missing executable is reported', async () => {
-    await assert.rejects(start({ command: ['no-such-program'] }), /no-such-program .*missing/)
+  it('Y3 a missing executable is reported before the old version would stop', async () => {
+    const link = await linkOf(place, { command: ['no-such-program'], methods: METHODS })
+    await assert.rejects(host.warm(place.plan(1, link), world), /no-such-program, which is missing/)
+  })
+
+  it('Y6 the missing interpreter of a migration is reported before the old version would stop', async () => {
+    const bundle = join(place.directory, 'bundle')
+    await mkdir(bundle)
+    await writeFile(join(bundle, 'migrate'), '#!/usr/bin/env no-such-language\n')
+    const module = join(bundle, 'transform.js')
+    const programs = { './transform.js': { role: 'transform' as const, command: ['./migrate'], files: [] } }
+    for (const [path, bytes] of await buildModules(bundle, ['./transform.js'], 'copied', programs))
+      await writeFile(join(bundle, path), bytes)
+    await assert.rejects(host.warmTransform({ ...place.transform(null, 1, 2), module }), /no-such-language/)
   })
 
   for (const sandbox of ['none', 'auto'] as const)

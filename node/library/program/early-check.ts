@@ -1,0 +1,24 @@
+/** Looks for the program of an object or a migration, and for its interpreter, while the old version is still serving (SPEC Y2). */
+import { isAbsolute, join } from 'node:path'
+import type { TransformProgram } from '../../../src/upgrade/program.ts'
+import { findObstacle, findObstacleIn, type Lookup } from '../../os/program-lookup.ts'
+import { findNeededPrograms } from '../../os/shell-line.ts'
+import { hostVariables } from './host-variables.ts'
+import { PATH } from './process.ts'
+
+/**
+ * Files in an archive are not examined, because they are unpacked only when the program starts.
+ * @throws Error if the program certainly cannot start on this host
+ */
+export function checkEarly({ command, files, environment }: TransformProgram, bundle: string): void {
+  const lookup: Lookup = {
+    path: hostVariables(environment)['PATH'] ?? PATH,
+    locate: (path) => (isAbsolute(path) ? [path] : []),
+    mayAppear: (path) => !isAbsolute(path) || path.startsWith('/tmp/')
+  }
+  for (const { name } of findNeededPrograms(command)) {
+    const isBundled = name.includes('/') && files.includes(join(name))
+    const obstacle = isBundled ? findObstacleIn(join(bundle, name), lookup) : findObstacle(name, lookup)
+    if (obstacle !== undefined) throw new Error(`the command runs ${name}, ${obstacle}`)
+  }
+}
