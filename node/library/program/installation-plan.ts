@@ -130,7 +130,8 @@ export function planInstallation(archive: UnpackedArchive, directory: string): I
   const { unpacked, sha256, trees, programs = [] } = archive
   const before = readInstalled(directory)
   const { files, directories } = listShipped(unpacked, new Set(trees))
-  const plan = noChanges()
+  const position = before.history.indexOf(sha256)
+  const plan = { ...noChanges(), isReturn: position >= 0 && position < before.history.length - 1 }
   const obstacles = new Set([...directories.keys()].filter((path) => isObstacle(directory, path, before)))
   const dropped = new Map([...before.dropped].filter(([path]) => !files.has(path)))
   for (const path of new Set([...files.keys(), ...before.files.keys()])) {
@@ -153,7 +154,6 @@ export function planInstallation(archive: UnpackedArchive, directory: string): I
     plan.savedIn = join(SAVED, String(number))
 
   for (const tree of trees) files.set(tree, `link ${symlinkTarget(unpacked, tree, directory)}`)
-  const position = before.history.indexOf(sha256)
   const history = [...(position < 0 ? before.history : before.history.slice(0, position)), sha256].slice(-MAX_HISTORY)
   const gone = [...before.directories].filter(([path]) => isMissing(directory, path))
   const after = toRecord({ archive: sha256, files, directories: new Map([...gone, ...directories]), dropped, history })
@@ -161,7 +161,7 @@ export function planInstallation(archive: UnpackedArchive, directory: string): I
     ...toRecord({ ...before, archive: '', dropped: new Map([...before.dropped, ...dropped]) }),
     ...{ pending: after.files, replacing: before.archive, saving: plan.saved }
   }
-  return { ...plan, isReturn: position >= 0 && position < before.history.length - 1, records: { during, after } }
+  return { ...plan, records: { during, after } }
 }
 
 interface FileFacts {
@@ -180,7 +180,10 @@ function findRule(path: string, { found, wanted, before, isProgram }: FileFacts)
   const shipped = old === undefined ? added : wanted === undefined ? 'dropped' : old === wanted ? 'same' : 'changed'
   const done =
     found === (old ?? null) ? 'untouched' : found === null ? 'deleted' : old === undefined ? 'created' : 'changed'
-  const rule = RULES[shipped][done]!
+  const usual = RULES[shipped][done]!
+  // Earlier releases forgot a file once it was no longer shipped. The service's file may therefore be its live data, which began
+  // as the file that a rollback now brings back.
+  const rule: Rule = before.isEarlier && shipped === 'added' && done === 'created' ? { ...usual, ...LEAVE } : usual
   if (!isProgram || wanted === undefined || rule.action !== 'leave') return rule
   return found === null ? MISSING_PROGRAM : OTHER_PROGRAM
 }
@@ -219,8 +222,9 @@ function planDirectories(
     const status = parentsOf(path).some((one) => obstacles.has(one)) ? undefined : statusOf(join(directory, path))
     if (status !== undefined && !obstacles.has(path)) {
       const [old, found] = [before.directories.get(path) ?? null, status.mode & 0o7777]
-      // If the old permissions are unknown, the service may have restricted them on purpose, so they are never widened.
-      const next = old === null ? found & (mode | UNSTORED_MODES) : old === mode ? found : mode
+      // The service may have restricted the permissions on purpose, and may refuse to start with wider ones. They are therefore
+      // never widened by a rollback, or if the old permissions are unknown.
+      const next = old === mode ? found : old === null || plan.isReturn ? found & (mode | UNSTORED_MODES) : mode
       if (next !== found && status.isDirectory()) plan.directories.set(path, next)
     } else if (!needed.has(path)) plan[status === undefined ? 'deleted' : 'kept'].push(path)
     else {

@@ -44,6 +44,8 @@ export interface Installed {
   directories: Map<string, number | null>
   dropped: Map<string, string>
   history: string[]
+  /** Whether an earlier release wrote the record, in which case `dropped` is unknown. @default false */
+  isEarlier?: boolean
 }
 
 export function readRecord(directory: string): InstallationRecord {
@@ -81,15 +83,23 @@ export function readInstalled(directory: string): Installed {
     for (const path of record.saving ?? []) if (isMissing(directory, path)) dropped.delete(path)
     for (const [path, what] of pending) if (fingerprint(join(directory, path)) === what) files.set(path, what)
   }
-  return { archive, files, directories, dropped, history: record.history ?? (archive === '' ? [] : [archive]) }
+  const history = record.history ?? (archive === '' ? [] : [archive])
+  return { archive, files, directories, dropped, history, isEarlier: record.history === undefined }
 }
 
-export const toRecord = ({ archive, files, directories, dropped, history }: Installed): InstallationRecord => ({
+export const toRecord = ({
+  archive,
+  files,
+  directories,
+  dropped,
+  history,
+  isEarlier
+}: Installed): InstallationRecord => ({
   sha256: archive,
   files: Object.fromEntries(files),
   directories: Object.fromEntries(directories),
   dropped: Object.fromEntries(dropped),
-  history
+  ...(isEarlier === true ? {} : { history })
 })
 
 /**
@@ -105,7 +115,7 @@ export function noteDeletions(from: string): (to: string) => void {
   const shipped = [...old.files.keys(), ...old.directories.keys(), ...old.dropped.keys()]
   const deleted = new Set(shipped.filter((path) => isMissing(from, path)))
   return (to) => {
-    if (deleted.size === 0 && isMissing(to, RECORD)) return
+    if (deleted.size === 0 && old.history.length === 0 && isMissing(to, RECORD)) return
     const copied = readInstalled(to)
     const merge = <T>(before: Map<string, T>, after: Map<string, T>) =>
       new Map([

@@ -19,7 +19,7 @@ import { buffer } from 'node:stream/consumers'
 import { pack } from 'tar-stream'
 import { mirror } from '../../../../node/files/mirror.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
-import { RECORD } from '../../../../node/library/program/installation-record.ts'
+import { noteDeletions, RECORD } from '../../../../node/library/program/installation-record.ts'
 import { missingFiles } from '../../../../node/relocation/export/server-files.ts'
 import { makeView, ServerFiles, type ServerFilesOptions } from '../../../../node/runtime/server/server-files.ts'
 import { Transform } from '../../../../node/runtime/transform.ts'
@@ -78,6 +78,11 @@ describe('the files of a server (SPEC X3)', () => {
     await next.stage()
     await next.install()
   }
+  const installProgram = async (files: typeof before) => {
+    logged = await installerOf(await archive(files), root).installIn(directory, join(root, 'unpacked'))
+    // The files are synced in the background, which must be over before the next version replaces them.
+    await until('the files are synced', () => existsSync(join(root, 'unpacked/complete')))
+  }
   const ROLLBACK = { isRollback: true }
 
   const [UNTOUCHED, CONFLICT] = ['untouched', 'conflict']
@@ -130,11 +135,6 @@ describe('the files of a server (SPEC X3)', () => {
         logged.map((line) => line.endsWith(': file')),
         isReported ? [true] : []
       )
-    }
-    const installProgram = async (files: typeof before) => {
-      logged = await installerOf(await archive(files), root).installIn(directory, join(root, 'unpacked'))
-      // The files are synced in the background, which must be over before the next version replaces them.
-      await until('the files are synced', () => existsSync(join(root, 'unpacked/complete')))
     }
     it(`${title}: upgrade of a server`, () => check(ship, upgrade))
     it(`${title}: rollback of a server`, () => check((files) => ship(files, ROLLBACK), rollback, saves))
@@ -235,6 +235,36 @@ describe('the files of a server (SPEC X3)', () => {
     assert.deepEqual(modes(), ['750', '700', '755'])
     await ship(first, ROLLBACK)
     assert.deepEqual(modes(), ['700', '700', '755'])
+  })
+
+  it('a rollback does not widen the permissions of a directory that the server has restricted', async () => {
+    await ship({ 'data/': '755' })
+    chmodSync(join(directory, 'data'), 0o700)
+    await ship({ 'data/': '700' })
+    await ship({ 'data/': '755' }, ROLLBACK)
+    assert.equal(modeOf('data'), '700')
+  })
+
+  it('a rollback leaves live data in place that began as a shipped file, if release 0.2.0 has forgotten the file', async () => {
+    const digest = (text: string) => createHash('sha256').update(text).digest('hex')
+    write('bin', '2')
+    write('data.db', 'live')
+    write(RECORD, JSON.stringify({ sha256: digest('archive'), files: { bin: digest('2') } }))
+    await assert.rejects(ship({ bin: '3', 'data.db': 'other' }), /data\.db/)
+    await ship({ bin: '1', 'data.db': 'seed' }, ROLLBACK)
+    assert.deepEqual(['bin', 'data.db'].map(read), ['1', 'live'])
+  })
+
+  it('a program recognizes its rollback after a migration that copied only the data', async () => {
+    await installProgram({ conf: '1' })
+    const recordDeletions = noteDeletions(directory)
+    directory = join(root, 'migrated')
+    mkdirSync(directory)
+    recordDeletions(directory)
+    await installProgram({ conf: '2' })
+    write('conf', 'rewritten')
+    await installProgram({ conf: '1' })
+    assert.deepEqual(['conf', '.upstart-saved/1/conf'].map(read), ['1', 'rewritten'])
   })
 
   it('a file in the place of a directory, or the reverse, blocks an upgrade but not a rollback', async () => {
