@@ -78,7 +78,7 @@ describe('the files of a server (SPEC X3)', () => {
     await next.stage()
     await next.install()
   }
-  const installProgram = async (files: typeof before) => {
+  const installProgram = async (files: Record<string, string | null>) => {
     logged = await installerOf(await archive(files), root).installIn(directory, join(root, 'unpacked'))
     // The files are synced in the background, which must be over before the next version replaces them.
     await until('the files are synced', () => existsSync(join(root, 'unpacked/complete')))
