@@ -4,7 +4,7 @@ import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { removeDirectory } from '../../../harness/removal.ts'
-import { playPacked, releasedRuntimes } from './packed-histories.ts'
+import { playPacked } from './packed-histories.ts'
 
 describe('histories of packed forms', function () {
   this.timeout(120_000)
@@ -16,15 +16,14 @@ describe('histories of packed forms', function () {
 
   it('all versions behave like one sequential object across rollbacks and reintroduced versions @long', async () => {
     const given = ['form', 'undo', 'again', 'undo', 'again'] as const
-    assert.ok((await playPacked(join(directory, 'again'), { seed: 1, histories: 2, given })) > 0)
+    assert.ok((await playPacked(directory, { seed: 1, histories: 2, given })) > 0)
   })
 
   it('all versions behave like one sequential object across a hand-written change of keys, on peers of release a584021c @long', async () => {
-    const runtimes = await releasedRuntimes(directory, '0.1.0-a584021c')
-    await playPacked(join(directory, 'released'), {
+    await playPacked(directory, {
       seed: 2,
       histories: 2,
-      runtimes,
+      on: ['0.1.0-a584021c'],
       given: ['form', 'by hand', 'undo', 'form']
     })
   })

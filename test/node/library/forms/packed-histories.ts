@@ -1,10 +1,12 @@
 /** Runs random histories on packed versions, including forms, rollbacks, reintroduced versions and a hand-written version. */
 import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, mkdtempSync } from 'node:fs'
 import { mkdir, symlink } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Generator } from '../../../../src/prng.ts'
-import { releasesBefore } from '../../../harness/frozen-release.ts'
+import { releases, releasesBefore } from '../../../harness/frozen-release.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
 import { packVersions, rollbackOf } from './packed-versions.ts'
@@ -89,18 +91,22 @@ function subjectOf(node: PackedNode, { steps, byHand }: Lineage, others: Generat
   }
 }
 
+const THIS_RELEASE = 'this release'
+
 export interface PlayInit {
   seed: number
   /** The number of histories to run on the same versions. */
   histories: number
-  /** @default the runtimes of this release */
-  runtimes?: Runtimes | undefined
+  /** The releases whose runtimes take turns to run the histories. @default only this release */
+  on?: readonly string[]
   /** The kind of each version after the first. @default chosen at random */
   given?: readonly Step['how'][]
 }
 
 /** Runs the histories, and returns the number of upgrades in which the state was converted while the object was serving. */
-export async function playPacked(directory: string, { seed, histories, runtimes, given }: PlayInit): Promise<number> {
+export async function playPacked(shared: string, init: PlayInit): Promise<number> {
+  const { seed, histories, on = [THIS_RELEASE], given } = init
+  const directory = join(shared, `seed-${seed}`)
   let convertedAhead = 0
   const draw = new Generator(seed)
   const lineage = randomLineage(draw, given)
@@ -108,10 +114,13 @@ export async function playPacked(directory: string, { seed, histories, runtimes,
   const same = new Map(steps.flatMap(({ version, type }) => (version === type ? [] : [[version, type] as const])))
   const files = await packedVersions(directory, lineage)
   for (let history = 1; history <= histories; history++) {
+    const release = on[(history - 1) % on.length]!
+    const runtimes = release === THIS_RELEASE ? undefined : await releasedRuntimes(shared, release)
     const node = await PackedNode.start(join(directory, `node${history}`), 'Rows', files, runtimes)
     // The oldest releases convert the state only after the object has stopped.
-    const subject = subjectOf(node, lineage, runtimes === undefined ? new Generator(seed + history) : undefined)
-    const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}`
+    const convertsAhead = !releasesBefore('0.2.0-b996f7db').includes(release)
+    const subject = subjectOf(node, lineage, convertsAhead ? new Generator(seed + history) : undefined)
+    const title = `seed ${seed} (${steps.map(({ how }) => how).join(', ')}), history ${history}, on ${release}`
     try {
       await playHistory(draw, subject, { title, plan, same, marking: byHand?.version, steps: 60 })
     } finally {
@@ -120,4 +129,22 @@ export async function playPacked(directory: string, { seed, histories, runtimes,
     }
   }
   return convertedAhead
+}
+
+/**
+ * Defines a test for each seed. Each test packs its versions once, and the runtimes of all releases take turns to run its
+ * histories, so another release does not add to the cost.
+ */
+export function testPackedHistories(seeds: readonly number[], histories: number): void {
+  let directory: string
+  before(() => {
+    directory = mkdtempSync(join(tmpdir(), 'upstart-histories-'))
+  })
+  after(() => removeDirectory(directory))
+  const all = [THIS_RELEASE, ...releases]
+  for (const seed of seeds) {
+    // The seed also selects the first runtime, so that a few seeds with a few histories still cover every runtime.
+    const on = all.map((_, at) => all[(seed + at) % all.length]!)
+    it(`seed ${seed}`, () => playPacked(directory, { seed, histories, on }))
+  }
 }
