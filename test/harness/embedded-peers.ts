@@ -3,7 +3,7 @@
  * benchmark with many peers. Through a `Worker`, these functions start, inspect and stop peers in another process.
  */
 import { join } from 'node:path'
-import { pino } from 'pino'
+import { type Logger, pino } from 'pino'
 import { configurationSchema } from '../../node/config/settings.ts'
 import { type RunningPeer, startPeer } from '../../node/daemon/daemon.ts'
 import { InlineHost } from './inline-host.ts'
@@ -13,10 +13,11 @@ import './threads.ts'
 /** @param configuration the same settings as for `upstart-peer`, except for the root */
 export async function startHere(
   configuration: Readonly<Record<string, unknown>>,
-  rootBytes: Uint8Array
+  rootBytes: Uint8Array,
+  log: Logger = pino({ level: 'silent' })
 ): Promise<RunningPeer> {
   const parsed = configurationSchema.parse({ http: 'off', ...configuration, root: 'given as bytes' })
-  return await startPeer({ ...parsed, rootBytes, log: pino({ level: 'silent' }), host: new InlineHost() })
+  return await startPeer({ ...parsed, rootBytes, log, host: new InlineHost() })
 }
 
 /** A snapshot of one peer. */

@@ -8,6 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { type IncomingMessage, request } from 'node:http'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { pino } from 'pino'
 import { memberOf } from '../../../node/calls/router.ts'
 import { type Client, createClient, type RunningPeer, type Value } from '../../../node/index.ts'
 import { openStore } from '../../../node/store/store.ts'
@@ -15,42 +16,75 @@ import { type Place, peerId, startPeer, upstart } from '../../../scripts/src/rel
 import { simulate } from '../../../sim/cli/command-line.ts'
 import type * as Embedding from '../../fixtures/releases/0.1.0-779d497/programs/embedding.ts'
 import type * as Memory from '../../fixtures/releases/0.1.0-a584021c/programs/memory.ts'
-import type { Daemon } from '../../harness/daemons.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
-import { assertFields, exportSources, FrozenRelease, releases } from '../../harness/frozen-release.ts'
+import { assertFields, exportSources, FrozenRelease, releases, releasesSince } from '../../harness/frozen-release.ts'
 import { inProcess } from '../cli/in-process.ts'
 
 const STATEMENTS = 'abort approve exclude forget hasten leave pause resume retire retry revoke roster'.split(' ')
 const SIGN = ['--sign', 'operator']
 const NAMES = ['p1', 'p2', 'p3'] as const
+const CLASSES = ['KV', 'Stock', 'Places']
 type Name = (typeof NAMES)[number]
+
+interface Member {
+  readonly peer: string
+  readonly addresses: string[]
+  stop(): Promise<void>
+}
 
 /** The three remaining peers of the stored fleet. Each can run either release. */
 class StoredPeers {
   readonly release: FrozenRelease
   /** The running peers. */
-  readonly peers = new Map<Name, Daemon>()
+  readonly peers = new Map<Name, Member>()
   readonly live: LiveFleet
+  /** The log lines of each peer that was started. */
+  readonly logs: string[][] = []
+  readonly #isEmbedded: boolean
   #client: Client | undefined
 
-  constructor(release: FrozenRelease) {
+  /** @param isEmbedded whether the peers of the current release and their objects run in this process, which is much cheaper */
+  constructor(release: FrozenRelease, isEmbedded: boolean) {
     this.release = release
     this.live = LiveFleet.in(release.old.directory)
+    this.#isEmbedded = isEmbedded
   }
 
   async start(place: Place, name: Name): Promise<void> {
+    const bootstrap = [...this.peers.values()].map(({ addresses }) => addresses[0]!)
+    const isHere = this.#isEmbedded && place === this.release.present
+    this.peers.set(name, await (isHere ? this.#embed(name, bootstrap) : this.#spawn(place, name, bootstrap)))
+  }
+
+  async #spawn(place: Place, name: Name, bootstrap: string[]): Promise<Member> {
     const flags = ['--root', 'root.json', '--group', 'shop', '--ticket', `${name}.ticket`, '--label', `zone=${name}`]
-    for (const { addresses } of this.peers.values()) flags.push('--bootstrap', addresses[0]!)
-    const classes = ['KV', 'Stock', 'Places'].flatMap((one) => ['--class', one])
-    this.peers.set(name, await startPeer(this.live.processes, place, name, ...flags, ...classes))
+    flags.push(...bootstrap.flatMap((one) => ['--bootstrap', one]), ...CLASSES.flatMap((one) => ['--class', one]))
+    const daemon = await startPeer(this.live.processes, place, name, ...flags)
+    this.logs.push(daemon.stderr)
+    const stop = async (): Promise<void> => {
+      await this.live.processes.stop(daemon, 'SIGTERM')
+      assert.equal(daemon.process.exitCode, 0)
+    }
+    return { peer: daemon.peer, addresses: daemon.addresses, stop }
+  }
+
+  async #embed(name: Name, bootstrap: string[]): Promise<Member> {
+    const { release } = this
+    const lines: string[] = []
+    this.logs.push(lines)
+    const files = { data: release.file(name), ticket: release.file(`${name}.ticket`) }
+    const settings = { ...files, group: 'shop', labels: { zone: name }, classes: CLASSES, sandbox: 'none', bootstrap }
+    const log = pino({}, { write: (line: string) => void lines.push(line) })
+    const peer = await startHere(settings, readFileSync(release.file('root.json')), log)
+    this.live.peers.push(peer)
+    return { peer: peer.id, addresses: peer.addresses(), stop: () => peer.close() }
   }
 
   async end(name: Name): Promise<void> {
     const peer = this.peers.get(name)!
     this.peers.delete(name)
-    await this.live.processes.stop(peer, 'SIGTERM')
-    assert.equal(peer.process.exitCode, 0)
+    await peer.stop()
   }
 
   id(name: Name): string {
@@ -79,7 +113,7 @@ class StoredPeers {
 
   /** Returns the log lines in which a peer accused another peer of breaking a rule and disconnected it. */
   blames(): string[] {
-    return this.live.daemons.flatMap(({ stderr }) => stderr.filter((line) => line.includes('broke a rule')))
+    return this.logs.flat().filter((line) => line.includes('broke a rule'))
   }
 
   /** @param name the peer to call. By default, any peer is called. */
@@ -97,8 +131,23 @@ class StoredPeers {
   }
 }
 
+const simulations = new Map<string, unknown>()
+
+/** Runs a scenario file, and returns its JSON output. Several releases have the same file, which runs only once. */
+async function simulated(file: string): Promise<unknown> {
+  const scenario = readFileSync(file, 'utf8')
+  if (!simulations.has(scenario)) {
+    const said: string[] = []
+    const say = (text: string) => void said.push(text)
+    const code = await simulate([file, '--json'], { out: say, error: say, screen: process.stderr, environment: {} })
+    assert.equal(code, 0, said.join())
+    simulations.set(scenario, JSON.parse(said.join('')))
+  }
+  return simulations.get(scenario)
+}
+
 /** The releases that support rollbacks, saved histories and in-memory classes. */
-const later = releases.filter((name) => name !== '0.1.0-779d497')
+const later = releasesSince('0.1.0-a584021c')
 
 it('every frozen release is tested', () => {
   const frozen = readdirSync(join(import.meta.dirname, '../../fixtures/releases'))
@@ -107,7 +156,7 @@ it('every frozen release is tested', () => {
 
 for (const name of releases) {
   // The quick suite only opens the fleet of the newest release.
-  describe(`beside release ${name} (SPEC J3, D7; real processes)${name === releases.at(-1) ? '' : ' @long'}`, function () {
+  describe(`beside release ${name} (SPEC J3, D7; real peers)${name === releases.at(-1) ? '' : ' @long'}`, function () {
     this.timeout(120_000)
     this.bail(true)
     const environment = {
@@ -129,7 +178,8 @@ for (const name of releases) {
 
     before(async () => {
       release = new FrozenRelease(name, environment)
-      fleet = new StoredPeers(release)
+      // Peers of the earlier release are always processes. Peers of this release are processes next to the newest release.
+      fleet = new StoredPeers(release, name !== releases.at(-1))
       hooks = exportSources()
       Object.assign(process.env, environment)
       permits = NAMES.map((one) => {
@@ -160,15 +210,7 @@ for (const name of releases) {
     it('J3: schedules keep their meaning, and a simulator scenario runs @long', async () => {
       const { default: defined } = await import(join(release.programs, 'schedules.ts'))
       assert.deepEqual(JSON.parse(JSON.stringify(defined)), release.schedules)
-      const said: string[] = []
-      const say = (text: string) => void said.push(text)
-      const args = [join(release.programs, 'scenario.yaml'), '--json']
-      assert.equal(
-        await simulate(args, { out: say, error: say, screen: process.stderr, environment: {} }),
-        0,
-        said.join()
-      )
-      assertFields(JSON.parse(said.join('')), release.answer('sim'), 'sim')
+      assertFields(await simulated(join(release.programs, 'scenario.yaml')), release.answer('sim'), 'sim')
     })
 
     it('D7: a data directory from the middle of an upgrade opens intact', async () => {
@@ -245,8 +287,11 @@ for (const name of releases) {
       await upstart(release.old, 'hold', fleet.id('p3'), ...SIGN, ...fleet.at('p1'))
       for (const one of NAMES) await fleet.call('Stock@3', 'add', ['ink'], one)
       const signers = ['--sign', 'bob', '--sign', 'carol', '--parent', 'v3.upgrade']
-      const packed = await release.upstart('pack', join(release.programs, 'v4'), '-o', 'next.upgrade', ...signers)
-      assert.deepEqual(packed.checked.classes, ['Inventory'])
+      // The check is the most expensive step, and all releases have the same specification, so it runs only once.
+      const isChecked = name === releases.at(-1)
+      const flags = ['-o', 'next.upgrade', ...signers, ...(isChecked ? [] : ['--no-check'])]
+      const packed = await release.upstart('pack', join(release.programs, 'v4'), ...flags)
+      if (isChecked) assert.deepEqual(packed.checked.classes, ['Inventory'])
       await upstart(release.old, 'inject', 'next.upgrade', ...fleet.at('p1'))
       await fleet.serving('Stock', 4, 4, 3)
       await until('notes are upgraded', () => {
@@ -294,7 +339,7 @@ for (const name of releases) {
     })
 
     it('J3: no peer has mistaken another for a forger @long', () => {
-      assert.ok(fleet.live.daemons.every(({ stderr }) => stderr.length > 0))
+      assert.ok(fleet.logs.every((lines) => lines.length > 0))
       assert.deepEqual(fleet.blames(), [])
     })
   })
