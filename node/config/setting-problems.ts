@@ -41,7 +41,8 @@ export interface SettingProblemsInit {
   now(): number
 }
 
-const FILE = 'problems.json'
+export const problemsFile = (directory: string): string => join(directory, 'problems.json')
+
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 /** A problem is logged when it reaches each of these ages, and once an hour after that. */
@@ -125,12 +126,12 @@ export class SettingProblems {
 
 /** Writes the problems file, or removes it if there are no problems. Only the process that owns the directory may call this. */
 function write(directory: string, problems: readonly SettingProblem[], log: Logger): void {
-  const file = join(directory, FILE)
+  const file = problemsFile(directory)
   try {
     if (problems.length === 0) return removeFile(file)
     writeAtomically(file, `${JSON.stringify({ problems }, null, 2)}\n`, { mode: 0o600, isDurable: false })
   } catch (error) {
-    // Only `doctor` reads this file, so failing to write it, for example on a full disk, must not stop the peer.
+    // Commands read this file only to explain a failure, so failing to write it, for example on a full disk, must not stop the peer.
     log.warn({ reason: obstacle(error) }, `${file} cannot be written; "upstart doctor --data" may be outdated`)
   }
 }
@@ -145,7 +146,7 @@ export function recordRefusal(directory: string, { name, problem, fix = '' }: Re
 /** Reads the problems that the peer in this directory last recorded. */
 export function readProblems(directory: string): SettingProblem[] {
   return unlessMissing(
-    () => (JSON.parse(readFileSync(join(directory, FILE), 'utf8')) as { problems: SettingProblem[] }).problems,
+    () => (JSON.parse(readFileSync(problemsFile(directory), 'utf8')) as { problems: SettingProblem[] }).problems,
     []
   )
 }

@@ -3,11 +3,11 @@
  * service or hands them back.
  */
 
-import { createServer } from 'node:net'
+import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { hasCode } from '../../src/error-codes.ts'
+import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../src/errors.ts'
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -20,6 +20,7 @@ import type { Configuration } from '../config/settings.ts'
 import { makeDirectories } from '../files/directories.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import type * as Journal from '../relocation/adoption/journal.ts'
+import type * as Requests from '../relocation/adoption/peer-requests.ts'
 import type { Request, ServerView, View } from '../relocation/adoption/peer-requests.ts'
 import type { EventLoop } from './event-loop.ts'
 import type { LocalListeners } from './local-listeners.ts'
@@ -70,6 +71,8 @@ export class AdoptionRequests {
   /** When the last request arrived (initially, when polling started), in milliseconds. */
   #askedAt = 0
   readonly #trials = new Map<string, TrialStart>()
+  /** For each class, the unexpected error that currently keeps the peer from responding to its request. */
+  readonly #faults = new Map<string, string>()
   /** Loaded on demand. It stays undefined if the peer adopts no class. */
   #journal: typeof Journal | undefined
 
@@ -97,7 +100,7 @@ export class AdoptionRequests {
     const { directoryOf } = await import('../relocation/adoption/adoption-directory.ts')
     this.#journal = await import('../relocation/adoption/journal.ts')
     for (const name of core.adoptions.keys()) makeDirectories(directoryOf(data, name), 0o700)
-    await this.#answer()
+    await this.#answer(await import('../relocation/adoption/peer-requests.ts'))
   }
 
   close(): void {
@@ -110,6 +113,16 @@ export class AdoptionRequests {
     for (const [name, adoption] of this.#init.core.adoptions) {
       const problem = this.#findProblem(name, adoption)
       if (problem !== undefined) yield { source: '--adopt', value: name, ...problem }
+    }
+    for (const [name, fault] of this.#faults) {
+      const cause = `the peer cannot handle the command's request: ${fault}`
+      yield {
+        source: 'upstart adopt',
+        value: name,
+        grade: 'bad',
+        cause,
+        fix: 'correct that error, then run the command again'
+      }
     }
   }
 
@@ -131,20 +144,24 @@ export class AdoptionRequests {
     return { grade: 'poor', cause: `the class is waiting for the data of the service on this host${last}`, fix }
   }
 
-  async #answer(): Promise<void> {
+  async #answer(requests: typeof Requests): Promise<void> {
     const { core, data, log } = this.#init
-    const { answerRequest, POLL_MS } = await import('../relocation/adoption/peer-requests.ts')
-    try {
-      for (const name of core.adoptions.keys())
-        if (await answerRequest(data, name, (request) => this.#execute(name, request)))
+    for (const name of core.adoptions.keys())
+      try {
+        if (await requests.answerRequest(data, name, (request) => this.#execute(name, request)))
           this.#askedAt = performance.now()
-    } catch (error) {
-      log.error({ error }, 'could not handle a request from "upstart adopt"')
-    }
+        this.#faults.delete(name)
+      } catch (error) {
+        if (this.#isClosed) return
+        // The request is retried at every poll, so each error is logged only once.
+        const fault = errorMessage(error)
+        if (fault !== this.#faults.get(name)) log.error({ error }, 'could not handle a request from "upstart adopt"')
+        this.#faults.set(name, fault)
+      }
     if (this.#isClosed) return
     this.#endPreparations()
-    const pauseMs = performance.now() < this.#askedAt + ACTIVE_MS ? POLL_MS : IDLE_POLL_MS
-    this.#timer = setTimeout(() => void this.#answer(), pauseMs).unref()
+    const pauseMs = performance.now() < this.#askedAt + ACTIVE_MS ? requests.POLL_MS : IDLE_POLL_MS
+    this.#timer = setTimeout(() => void this.#answer(requests), pauseMs).unref()
   }
 
   /**
@@ -259,14 +276,15 @@ export class AdoptionRequests {
     const proxies = this.#init.listeners.proxiesOf(name).map(({ place }) => ({ place, flag: 'proxy' }))
     for (const { place, flag } of [...proxies, ...held]) {
       const server = createServer()
+      let others: Server[]
       try {
-        await openPort(server, place, flag)
+        others = await openPort(server, place, flag)
       } catch (error) {
         if (!(error instanceof Refusal)) throw error
         if (error.code === 'AddressInUse') continue
         throw isForbidden(error) && 'port' in place ? lowPort(place.port) : error
       }
-      await new Promise((resolve) => server.close(resolve))
+      await Promise.all([server, ...others].map((one) => new Promise((resolve) => one.close(resolve))))
     }
   }
 

@@ -5,9 +5,11 @@
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
+import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
 import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
 import type { Adoption } from '../../../src/overlay/rollout/adoptions.ts'
+import { causeOf, type Problem, problemsFile } from '../../config/setting-problems.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.ts'
 
@@ -115,6 +117,9 @@ type Answer = { id: string } & ({ view: View } | { refusal: string })
 export const POLL_MS = 10
 /** The response timeout is long, because a supervisor may still be starting the peer. */
 const ANSWER_MS = 20_000
+/** A longer gap between two polls means that the command itself did not run, for example because its host was suspended. */
+const MAX_GAP_MS = 1_000
+const MAX_QUOTED_PROBLEMS = 3
 
 const requestFile = (data: string, name: string): string => join(directoryOf(data, name), 'request.json')
 const answerFile = (data: string, name: string): string => join(directoryOf(data, name), 'answer.json')
@@ -132,6 +137,17 @@ function received<T>(file: string): T | undefined {
   }
 }
 
+/** Creates the error for a peer that does not respond. It quotes the problems that the peer recorded last, which often say why. */
+function unresponsive(data: string): Refusal {
+  const { problems = [] } = asPeer(data, (at) => received<{ problems?: Problem[] }>(problemsFile(at))) ?? {}
+  // The problems of `--adopt` only describe the adoption that is in progress.
+  const causes = problems.filter(({ grade, source }) => grade === 'bad' && source !== '--adopt').map(causeOf)
+  const reported = causes.length === 0 ? '' : ` (it last reported: ${causes.slice(0, MAX_QUOTED_PROBLEMS).join('. ')})`
+  return new Refusal('Unreachable', `the peer of ${data} is not responding${reported}`, {
+    fix: 'start the peer, then run the command again'
+  })
+}
+
 /** Sends a request and waits for the response. @throws Refusal `Usage` if the peer refuses, or `Unreachable` if it does not respond */
 export async function askPeer(
   data: string,
@@ -141,21 +157,25 @@ export async function askPeer(
 ): Promise<View> {
   const id = randomUUID()
   asPeer(data, (at) => writeJson(requestFile(at, name), { ...request, id }, false))
-  for (const end = performance.now() + answerMs; performance.now() < end; await pause(POLL_MS)) {
+  for (let waitedMs = 0; ; ) {
     const answer = asPeer(data, (at) => received<Answer>(answerFile(at, name)))
-    if (answer?.id !== id) continue
-    if ('refusal' in answer) throw receivedRefusal('Usage', answer.refusal)
-    return answer.view
+    if (answer?.id === id) {
+      if ('refusal' in answer) throw receivedRefusal('Usage', answer.refusal)
+      return answer.view
+    }
+    if (waitedMs >= answerMs) break
+    const polledAt = performance.now()
+    await pause(POLL_MS)
+    waitedMs += Math.min(performance.now() - polledAt, MAX_GAP_MS)
   }
   asPeer(data, (at) => removeFile(requestFile(at, name)))
-  throw new Refusal('Unreachable', `the peer of ${data} is not responding`, {
-    fix: 'start the peer, then run the command again'
-  })
+  throw unresponsive(data)
 }
 
 /**
  * Handles the pending request on the peer's side, and returns false if there is none. Neither file is deleted, so a peer that
- * is killed before responding handles the request after its restart.
+ * is killed or stopped before responding handles the request after its restart.
+ * @throws any error of `answer` that is not a refusal of the request. The request then stays pending.
  */
 export async function answerRequest(
   data: string,
@@ -169,7 +189,8 @@ export async function answerRequest(
   const answered: Answer = await answer(request).then(
     (view) => ({ id, view }),
     (error: unknown) => {
-      if (error instanceof Refusal) return { id, refusal: error.message }
+      // A peer that is stopping fails with `Unreachable`, which says nothing about the request.
+      if (error instanceof Refusal && !hasCode(error, 'Unreachable')) return { id, refusal: error.message }
       throw error
     }
   )

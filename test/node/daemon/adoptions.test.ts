@@ -9,10 +9,12 @@ import { AdoptionRequests, type AdoptionRequestsInit } from '../../../node/daemo
 import { TrialStart } from '../../../node/daemon/trial-start.ts'
 import { markOfProcess, withMark } from '../../../node/host/process-mark.ts'
 import type { ObjectProcess } from '../../../node/host-protocol/host.ts'
+import { isPortTaken } from '../../../node/os/listening-ports.ts'
 import { copyOf, directoryOf } from '../../../node/relocation/adoption/adoption-directory.ts'
 import { askPeer } from '../../../node/relocation/adoption/peer-requests.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { until } from '../../harness/fleet.ts'
+import { freePort } from '../../harness/free-port.ts'
 
 describe('Z3: how a peer answers adoption requests', () => {
   let data: string
@@ -22,8 +24,15 @@ describe('Z3: how a peer answers adoption requests', () => {
   })
   afterEach(() => rmSync(data, { recursive: true, force: true }))
 
-  it('a starting peer answers once it has loaded its objects', async () => {
-    const objects = new Map<string, object>()
+  const objects = new Map<string, object>()
+  let adoptions: AdoptionRequests
+  afterEach(() => {
+    adoptions.close()
+    objects.clear()
+  })
+
+  /** Starts the peer's side, up to the moment at which the core boots. */
+  function start(parts: object = {}): void {
     const core = {
       id: 'a',
       objects,
@@ -32,26 +41,57 @@ describe('Z3: how a peer answers adoption requests', () => {
       log: new UpgradeLog('fleet')
     }
     const others = {
+      objects: { isBusy: () => false, filesOf: () => 'files' },
       listeners: { isChanging: false, proxiesOf: () => [] },
       returning: new Map(),
       loop: {},
       sandbox: { bwrap: null },
-      log: { error: assert.fail }
+      log: { error: assert.fail, info: () => undefined }
     }
-    const hosting = { isBusy: () => false, filesOf: () => 'files' }
-    const adoptions = new AdoptionRequests({
-      core,
-      data,
-      objects: hosting,
-      ...others
-    } as unknown as AdoptionRequestsInit)
+    adoptions = new AdoptionRequests({ core, data, ...others, ...parts } as unknown as AdoptionRequestsInit)
     adoptions.start()
-    const asked = askPeer(data, 'Notes', { order: 'look' })
-    await delay(100)
+  }
+
+  function boot(): void {
     objects.set('Notes', { state: { current: { version: 1, attempt: 1 } } })
     adoptions.onSettled()
+  }
+
+  it('a starting peer answers once it has loaded its objects', async () => {
+    start()
+    const asked = askPeer(data, 'Notes', { order: 'look' })
+    await delay(100)
+    boot()
     assert.equal((await asked).version, 1)
-    adoptions.close()
+  })
+
+  it('an unexpected error is logged once and reported as a problem, until a retry succeeds', async () => {
+    let failures = 0
+    const logged: unknown[] = []
+    const reported = () => [...adoptions.problems()].filter(({ cause }) => cause.includes('too many open files'))
+    let isBroken = true
+    const isBusy = (): boolean => {
+      if (!isBroken) return false
+      failures += 1
+      throw new Error('too many open files')
+    }
+    start({ objects: { isBusy, filesOf: () => 'files' }, log: { error: (line: unknown) => logged.push(line) } })
+    boot()
+    const asked = askPeer(data, 'Notes', { order: 'look' })
+    await until('the request is retried', () => failures >= 3)
+    assert.deepEqual([logged.length, reported().map(({ grade }) => grade)], [1, ['bad']])
+    isBroken = false
+    assert.equal((await asked).version, 1)
+    assert.deepEqual(reported(), [])
+  })
+
+  it('the check of a listener on localhost leaves its port free for both IP versions', async () => {
+    const port = await freePort()
+    const proxies = [{ value: '', place: { host: 'localhost', port }, obstacle: '' }]
+    start({ listeners: { isChanging: false, proxiesOf: () => proxies } })
+    boot()
+    await askPeer(data, 'Notes', { order: 'check' })
+    assert.equal(await isPortTaken(port), false)
   })
 })
 

@@ -3,6 +3,8 @@ import { once } from 'node:events'
 import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Client } from '../../../node/client.ts'
+import { directoryOf } from '../../../node/relocation/adoption/adoption-directory.ts'
+import { askPeer } from '../../../node/relocation/adoption/peer-requests.ts'
 import { freePort } from '../../harness/daemons.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
@@ -55,5 +57,16 @@ describe('a peer whose program is replaced (real peer)', function () {
     await fleet.processes.restart(daemon)
     await serves(2)
     assert.deepEqual((await objectOf(client))!.failed, [])
+
+    // This time nobody asks for the status, and nothing restarts the peer. A command that waits for the peer names the cause.
+    const data = join(fleet.directory, 'p0')
+    await until('only the new process is left', () => readdirSync(join(data, 'host/processes')).length === 1)
+    writeFileSync(file, "throw new Error('another release')")
+    const exited = once(daemon.process, 'exit')
+    process.kill(Number.parseInt(readdirSync(join(data, 'host/processes'))[0]!, 10), 'SIGKILL')
+    await exited
+    mkdirSync(directoryOf(data, 'IntSet'), { recursive: true })
+    const message = /is not responding .*files of upstart-peer were replaced/
+    await assert.rejects(askPeer(data, 'IntSet', { order: 'look' }, 0), { name: 'Unreachable', message })
   })
 })

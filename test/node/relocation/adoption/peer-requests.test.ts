@@ -3,8 +3,15 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { directoryOf } from '../../../../node/relocation/adoption/adoption-directory.ts'
-import { answerRequest, askPeer, type Request, type View } from '../../../../node/relocation/adoption/peer-requests.ts'
+import {
+  answerRequest,
+  askPeer,
+  POLL_MS,
+  type Request,
+  type View
+} from '../../../../node/relocation/adoption/peer-requests.ts'
 import { Refusal } from '../../../../src/errors.ts'
 
 describe('Z3: requests to a peer', () => {
@@ -36,6 +43,28 @@ describe('Z3: requests to a peer', () => {
     await answered()
     assert.equal((await next).reason, '2')
     assert.deepEqual(orders, ['release', 'look'])
+  })
+
+  it('a peer that is stopping leaves the request to its next process', async () => {
+    const asked = askPeer(data, 'Notes', { order: 'cancel' })
+    const stopping = () => Promise.reject(new Refusal('Unreachable', 'this peer is stopping'))
+    await assert.rejects(answerRequest(data, 'Notes', stopping), { name: 'Unreachable' })
+    assert.equal(await answerRequest(data, 'Notes', async () => view('restarted')), true)
+    assert.equal((await asked).reason, 'restarted')
+  })
+
+  it('the time for which the command itself was suspended does not count against the peer', async () => {
+    const asked = askPeer(data, 'Notes', { order: 'look' })
+    const { now } = performance
+    // To the command, a suspension of its host is a jump of the clock between two polls.
+    performance.now = () => now.call(performance) + 60_000
+    try {
+      await delay(3 * POLL_MS)
+    } finally {
+      performance.now = now
+    }
+    assert.equal(await answerRequest(data, 'Notes', async () => view('resumed')), true)
+    assert.equal((await asked).reason, 'resumed')
   })
 
   it('a refusal arrives as a refusal, and an unanswered request is withdrawn', async () => {
