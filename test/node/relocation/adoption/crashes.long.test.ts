@@ -8,8 +8,6 @@ describe('Z6: after a kill at any step, running the command again completes or u
   let host: Host
   before(async () => {
     host = await Host.begin('files')
-    // Each note is a file that every later test copies. Without a pause, a slow run would produce ever more data to copy.
-    host.writer.pauseMs = 50
   })
   after(async () => await host.end())
 

@@ -10,6 +10,7 @@ import type { Client } from '../../../../node/index.ts'
 import { findJournalDirectory, type Journal, readJournal } from '../../../../node/relocation/adoption/journal.ts'
 import type { DaemonInit } from '../../../harness/daemons.ts'
 import { type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
+import { freePort } from '../../../harness/free-port.ts'
 import { NOTES, NotesService, NotesWriter, notes } from '../../../harness/notes-service.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 
@@ -17,6 +18,8 @@ const PRESENT = fileURLToPath(new URL('../../../..', import.meta.url))
 const PROGRAM = 'node/bin/upstart-peer.js'
 /** A hook command that kills its parent process, `upstart adopt`. */
 const KILL = 'kill -9 $PPID'
+/** Each note is a file that every later command copies. Without a pause, the writer would also take a whole CPU core. */
+const WRITER_PAUSE_MS = 50
 
 /** Returns the options that start a peer as another user. Only root can use them. */
 function ownedBy(user: number, directory: string) {
@@ -54,6 +57,7 @@ export class Host {
     this.peer = peer
     this.client = client
     this.writer = new NotesWriter(service.port)
+    this.writer.pauseMs = WRITER_PAUSE_MS
   }
 
   /**
@@ -66,11 +70,11 @@ export class Host {
     release = PRESENT
   ): Promise<Host> {
     const fleet = await LiveFleet.create()
-    const port = 18_000 + Math.floor(Math.random() * 2_000)
+    const port = await freePort()
     if (serviceUser !== undefined) chmodSync(fleet.directory, 0o755)
     const service = new NotesService(join(fleet.directory, 'service'), port, kind, serviceUser)
     await service.start()
-    const listen = ['--listen', `/ip4/127.0.0.1/tcp/${port + 2_000}`, '--log-level', 'info,objects=debug']
+    const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--log-level', 'info,objects=debug']
     const adopting = ['--adopt', 'Notes', '--proxy', `Notes@1=127.0.0.1:${port}`]
     const other = user === undefined ? {} : ownedBy(user, fleet.directory)
     const init = { flags: [...listen, ...adopting], ...other }
@@ -102,8 +106,9 @@ export class Host {
     const command = [join(this.#release, 'node/bin/upstart.js'), '--json', 'adopt', 'Notes', '--data', data, ...args]
     const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'ignore'] })
     const said = text(child.stdout)
-    const ended = once(child, 'exit').then(async () => JSON.parse((await said) || '{}') as Record<string, any>)
-    return { child, ended }
+    const output = once(child, 'exit').then(async () => JSON.parse((await said) || '{}') as Record<string, any>)
+    // If the peer crashes, the test fails with the peer's log, and not with a command that got no response.
+    return { child, ended: this.fleet.processes.guard(output) }
   }
 
   /** Switches the command, but not the peer, to the current release. */
@@ -147,7 +152,7 @@ export class Host {
     const seen = this.peer.stderr.length
     const { ended } = this.start(...args)
     const isBegun = (line: string): boolean => line.includes(`"command":"${command}"`)
-    await until(`the peer is to ${command}`, () => this.peer.stderr.slice(seen).some(isBegun), 60_000)
+    await this.#untilDuring(ended, `the peer is to ${command}`, () => this.peer.stderr.slice(seen).some(isBegun))
     await this.fleet.processes.stop(this.peer)
     await this.fleet.processes.restart(this.peer)
     return await ended
@@ -156,10 +161,22 @@ export class Host {
   /** Kills every process of the host at the given step, and then restarts those that would start at boot. */
   async losePowerAt(step: Journal['step'], args: string[]): Promise<void> {
     const { child, ended } = this.start(...args)
-    await until(`the command is ${step}`, () => this.step === step, 60_000)
+    await this.#untilDuring(ended, `the command is ${step}`, () => this.step === step)
     child.kill('SIGKILL')
     await Promise.all([ended, this.fleet.processes.stop(this.peer), this.service.end('SIGKILL')])
     await Promise.all([this.service.boot(), this.fleet.processes.restart(this.peer)])
+  }
+
+  /** Waits for a step of a running command. If the command fails before that step, its error is reported at once. */
+  async #untilDuring(ended: Promise<Record<string, any>>, what: string, isReached: () => boolean): Promise<void> {
+    let failure: unknown
+    ended.then(
+      ({ error }) => (failure = error && new Error(`${what}: the command failed first: ${JSON.stringify(error)}`)),
+      (error: unknown) => (failure = error)
+    )
+    const explain = () => this.peer.stderr.slice(-20)
+    await until(what, () => isReached() || failure !== undefined, 120_000, explain)
+    if (!isReached()) throw failure
   }
 
   /** Undoes the adoption, and checks that the service runs again with every acknowledged note. */
@@ -197,6 +214,7 @@ export class Host {
 
   /** Checks that an adoption and its undo lose nothing while a client writes continuously. */
   async checkRoundTrip(whenAdopted: () => void = () => undefined): Promise<void> {
+    this.writer.pauseMs = 0
     await this.writer.more()
     const adopted = await this.adopt(...this.service.flags)
     assert.equal(adopted['state'], 'adopted', JSON.stringify(adopted))
@@ -206,6 +224,7 @@ export class Host {
     const [there, pauseMs] = [this.writer.longestWaitMs, Math.round(adopted['pauseMs'])]
     this.writer.longestWaitMs = 0
     await this.checkReturn()
+    this.writer.pauseMs = WRITER_PAUSE_MS
     const waited = [there, this.writer.longestWaitMs].map((ms) => `${Math.round(ms)} ms`)
     const { length } = this.writer.acknowledged
     console.log(
