@@ -234,8 +234,6 @@ class Daemon implements StartedPeer {
 
   /** Shuts down, so that the service manager restarts the peer from the newly installed files. */
   #onReplaced(reason: string): void {
-    // Record the problem now. If nothing restarts the peer, only that record tells local commands why the peer is gone.
-    this.#parts.settings.problems()
     this.#fail(new Refusal('Replaced', `${reason}, and an object has to start`, { fix: 'start the peer again' }))
   }
 

@@ -39,6 +39,8 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   const settings = new SettingsMonitor({ ...below, bootstrap, joining })
   for (const check of checks) settings.add(check)
   settings.add(() => release.problems())
+  // The peer is about to exit. If nothing restarts it, only the recorded problem tells local commands why it is gone.
+  upcalls.on('replaced', () => void settings.problems())
   const fullDisk: Problem = {
     source: sourceOf(options.sources, 'data'),
     value: directory,
