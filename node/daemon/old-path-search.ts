@@ -23,8 +23,13 @@ export interface OldPathSearch {
 const SETTINGS_FILE = /\.(conf|config|cnf|cfg|ini|ya?ml|toml|json|properties|xml|sh)$/
 const COMMENT = /^\s*(#|;|\/\/|<!--|%)/
 const SEPARATORS = /[\s"'`=:,;<>()[\]{}|&]+/
+/** Matches a variable or a command substitution at the start of a path. The rest of such a path only looks absolute. */
+const EXPANSION = /(\$\{[^{}]{0,200}\}|\$\([^()]{0,200}\)|\$\w{1,200})["']{0,2}(?=\/)/g
 const MAX_FILES = 32
 const MAX_BYTES = 1024 * 1024
+
+/** A path that starts with a variable, such as `$UPSTART_STATE/db.conf`, is taken to be relative to the server's directory. */
+const splitWords = (text: string): Set<string> => new Set(text.replaceAll(EXPANSION, '.').split(SEPARATORS))
 
 /** Describes the first reference to an old location, or returns undefined if there is none. Settings files are followed by name. */
 export async function findOldPath({ recipe, paths, directories, granted }: OldPathSearch): Promise<string | undefined> {
@@ -35,7 +40,7 @@ export async function findOldPath({ recipe, paths, directories, granted }: OldPa
   ])
   // The loop also visits the files that it adds.
   for (const [source, text] of texts)
-    for (const word of new Set(text.split(SEPARATORS))) {
+    for (const word of splitWords(text)) {
       const path = isAbsolute(word) ? resolve(word) : undefined
       if (path !== undefined && !isGranted(path) && paths.some((one) => isWithin(path, one)))
         return `${source} refers to ${path}`

@@ -40,8 +40,14 @@ const findInsider = (leader: number): number | undefined => familyOf(leader).sli
  * Yields the files and the empty directories that a process has created at or below `top`. Mounts of host paths, the
  * directories that lead to them, and symlinks are skipped.
  * @param entered the mounts to search in addition to the root file system
+ * @param skipped the paths that are not searched
  */
-function* createdEntries(pid: number, top: string, entered: readonly string[]): Iterable<[string, isFile: boolean]> {
+function* createdEntries(
+  pid: number,
+  top: string,
+  entered: readonly string[],
+  skipped: readonly string[] = []
+): Iterable<[string, isFile: boolean]> {
   const lines = readProcessFile(pid, 'mountinfo', 'utf8').split('\n')
   const points = lines.map((line) => unescapeMountField(line.split(' ')[4] ?? ''))
   const directories = ['/']
@@ -52,7 +58,7 @@ function* createdEntries(pid: number, top: string, entered: readonly string[]): 
       if (left-- === 0) return
       isEmpty = false
       const path = join(directory, entry.name)
-      if (points.includes(path) && !entered.includes(path)) continue
+      if (skipped.includes(path) || (points.includes(path) && !entered.includes(path))) continue
       if (entry.isDirectory()) directories.push(path)
       else if (entry.isFile() && isWithin(path, top)) yield [path, true]
     }
@@ -125,9 +131,7 @@ export class RootWatch {
     if (pid === undefined || status === null) return undefined
     const usage = `${status.ffree}:${status.bfree}`
     if (usage === this.#usage) return this.#found
-    const files = [...createdEntries(pid, '/', [])].flatMap(([path, isFile]) =>
-      isFile && !EXPECTED.some((one) => isWithin(path, one)) ? path : []
-    )
+    const files = [...createdEntries(pid, '/', [], EXPECTED)].flatMap(([path, isFile]) => (isFile ? path : []))
     this.#found =
       files.length === 0 ? undefined : { object: this.#object, pid, paths: files.sort().slice(0, MAX_PATHS) }
     this.#usage = usage

@@ -31,6 +31,14 @@ describe("X15: the search for the old data path in a server's settings", () => {
     assert.equal(await find({ command: ['./start.sh'] }), undefined, 'a file that the server cannot read')
   })
 
+  it('takes a path that starts with a variable to be relative', async () => {
+    writeFileSync(at('files/db.conf'), 'dir /var/lib/db')
+    for (const start of ['$PWD', '"$PWD"', `\${UPSTART_STATE}`, '$(pwd)']) {
+      assert.equal(await find({ command: `db --dir ${start}/var/lib/db` }), undefined, start)
+      assert.equal(await find({ command: `db -c ${start}/db.conf` }), './db.conf refers to /var/lib/db', start)
+    }
+  })
+
   it('ignores comments, source code, similar paths and granted files', async () => {
     writeFileSync(at('files/db.conf'), '# dir /var/lib/db\ndir . # not /var/lib/db\nlog /var/lib/db2 ./var/lib/db')
     writeFileSync(at('files/db.js'), "const dir = process.argv[2] ?? '/var/lib/db'")
