@@ -55,7 +55,7 @@ describe('host, files in the sandbox', function () {
       pid: shell.pid!,
       run: async (script) => {
         shell.stdin.write(`echo $( (${script}) 2>&1 )\n`)
-        return (await lines.next()).value
+        return (await lines.next()).value ?? assert.fail('the shell has exited')
       }
     }
   }
