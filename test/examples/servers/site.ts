@@ -26,6 +26,7 @@ const ROOT = resolve(import.meta.dirname, '../../..')
 /** The user "nobody" may be unable to reach the clone, so the hosts also see it here. */
 const SHARED_ROOT = '/run/upstart-peer'
 const NOBODY = 65534
+const PEER_PORT = 4001
 const BOUND_MS = 300_000
 const execute = promisify(execFile)
 
@@ -171,7 +172,7 @@ export class Site {
             '--group',
             'cluster',
             '--listen',
-            `/ip4/${address}/tcp/4001`,
+            `/ip4/${address}/tcp/${PEER_PORT}`,
             '--no-mdns'
           ],
           ...this.members.flatMap(({ daemon }) => (daemon === undefined ? [] : ['--bootstrap', daemon.addresses[0]!])),
@@ -227,12 +228,21 @@ export class Site {
     return daemon.stderr.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line))
   }
 
-  /** Cuts a member off from the other members, or joins it again. The client still reaches it. */
+  /**
+   * Cuts a member off from the other members, or joins it again. The client still reaches it. The packets of the servers are
+   * dropped silently. The connections of the peers are reset, because a peer needs half a minute to notice silence.
+   */
   split(member: Member, isSplit: boolean): void {
     const others = this.members.filter((one) => one !== member).map(({ address }) => address)
     const rules = `table ip split {
-      chain arriving { type filter hook input priority 0; ip saddr { ${others} } drop; }
-      chain leaving { type filter hook output priority 0; ip daddr { ${others} } drop; }
+      chain cut {
+        tcp flags rst accept
+        tcp sport ${PEER_PORT} reject with tcp reset
+        tcp dport ${PEER_PORT} reject with tcp reset
+        drop
+      }
+      chain arriving { type filter hook input priority 0; ip saddr { ${others} } jump cut; }
+      chain leaving { type filter hook output priority 0; ip daddr { ${others} } jump cut; }
     }`
     member.host.filter(isSplit ? rules : 'delete table ip split')
   }
