@@ -10,7 +10,7 @@ import { explains, findCase } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
 import { type HostProblem, hostProblemsOf } from './host-problems.ts'
 import { exclusionCommand, findKills, isGone, namesIn } from './peer-status.ts'
-import { fixForKill } from './remedies.ts'
+import { fixForKill, REPLACE_IT } from './remedies.ts'
 import type { Concern, ConcernKind, Grade, PeerStatus } from './status.ts'
 import { findExpiringTickets } from './ticket-concerns.ts'
 import { findVersionConcerns } from './version-concerns.ts'
@@ -68,7 +68,10 @@ function findKillConcerns(status: Known): Found[] {
     const { object, version, reason } = some[0]!
     const peers = some.map(({ peer }) => peer)
     const text = `${object} was killed on ${namesIn(status, peers)} when it was stopped for version ${version}, so the roll-out is halted`
-    return { kind: 'halt', grade: 'bad', text, cause: reason, fix: fixForKill(version), peers, object, version }
+    // An aborted version cannot be retried.
+    const isAborted = status.log.some((one) => one.version === version && one.aborted)
+    const fix = fixForKill(version, isAborted ? REPLACE_IT : undefined)
+    return { kind: 'halt', grade: 'bad', text, cause: reason, fix, peers, object, version }
   })
 }
 

@@ -41,7 +41,9 @@ export function findKills({ peers, log }: Pick<Status, 'peers' | 'log'>): Kill[]
     .filter((peer) => !isGone(peer))
     .flatMap(({ peer, objects }) =>
       Object.entries(objects).flatMap(([object, record]) => {
-        const kill = findKill(record)
+        const servers = log.find(({ version }) => version === record.version)?.servers ?? []
+        const isOfServer = record.why?.kind === 'killed' || servers.some((one) => one.object === object)
+        const kill = isOfServer ? findKill(record) : undefined
         return kill === undefined ? [] : [{ peer, object, ...kill }]
       })
     )

@@ -19,8 +19,8 @@ export const fixForHost = (object: string, peerName: string): string =>
   `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer`
 
 /** Returns the fix for a server that was killed at the stop for a version. The time limit that counts is that of the running version. */
-export const fixForKill = (version: number): string =>
-  `check that member's data, because it may have lost what it had not saved. The other members have the same "stop.within", so make them save their data before they stop, and raise the limit in the next version. To continue: upstart retry ${version}`
+export const fixForKill = (version: number, next = `run: upstart retry ${version}`): string =>
+  `check that member's data, because it may have lost what it had not saved. The other members have the same "stop.within", so make them save their data before they stop, and raise the limit in the next version. To continue, ${next}`
 
 /** A peer that others cannot reach, with cause and fix. */
 export interface Unreachable {

@@ -174,7 +174,10 @@ export function withFailure(state: ObjectState, reason: string, retries: number)
     throw new Error(`${state.object} has no upgrade to mark as failed in the phase ${state.phase.name}`)
   const { target, entry } = state.phase
   const others = state.failures.filter((one) => one.entry !== entry)
-  return { ...state, failures: [...others, { version: target, entry, reason, retries }].slice(-8) }
+  // Within one attempt, an earlier failure is the kill of the old server, which the operator must still learn about.
+  const kill = state.phase.name === 'waiting' ? undefined : state.failures.find((one) => one.entry === entry)
+  const reasons = kill === undefined ? reason : `${kill.reason}; then: ${reason}`.slice(0, 300)
+  return { ...state, failures: [...others, { version: target, entry, reason: reasons, retries }].slice(-8) }
 }
 
 /** Repeats an interrupted step in a new attempt. Returns undefined after too many interruptions (L20). */

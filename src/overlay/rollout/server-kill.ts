@@ -11,7 +11,7 @@ import type { Reason } from '../../schedule/verdict.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { type Failure, type ObjectState, withFailure } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
-import { failureOf } from './target.ts'
+import { failureOf, forbidden } from './target.ts'
 
 type Owner = Pick<FutureSosOwner, 'state' | 'host'>
 
@@ -36,10 +36,10 @@ export function withoutRetriedKill({ state, host }: Owner): ObjectState {
   return { ...state, failures: state.failures.filter((one) => one !== kill) }
 }
 
-/** Says that this member's own kill halts the roll-out, or returns undefined if there is no such kill. */
+/** Says that this member's own kill halts the roll-out, or returns undefined if there is no kill or the roll-out has ended anyway. */
 export function describeOwnKill({ state, host }: Owner): Reason | undefined {
   const kill = storedKill(state)
-  if (kill === undefined || host.log.schema.replaced.has(kill.entry)) return undefined
+  if (kill === undefined || forbidden(host, kill.entry) !== undefined) return undefined
   return { kind: 'killed', sentence: `halts the roll-out until "upstart retry ${kill.version}": ${kill.reason}` }
 }
 

@@ -17,7 +17,7 @@ import type { FellowMember } from './rollout-components.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
 import { describeOwnKill, findKillHalt, withKill, withoutRetriedKill } from './server-kill.ts'
-import { describeMinReady, endMinReady } from './server-min-ready.ts'
+import { describeMinReady, endMinReady, type MinReadyOwner } from './server-min-ready.ts'
 import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
 import { ServerReversal } from './server-reversal.ts'
 import { ServerTurn } from './server-turn.ts'
@@ -30,11 +30,11 @@ interface RunningServer {
 
 export class ServerMember {
   readonly reversal: ServerReversal
-  readonly #owner: FutureSosOwner
+  readonly #owner: FutureSosOwner & MinReadyOwner
   #running: RunningServer | undefined
   #turn: ServerTurn | undefined
 
-  constructor(owner: FutureSosOwner) {
+  constructor(owner: FutureSosOwner & MinReadyOwner) {
     this.#owner = owner
     this.reversal = new ServerReversal(owner)
   }
@@ -188,12 +188,14 @@ export class ServerMember {
     if (!host.log.schema.replaced.has(state.current!.entry))
       return this.hold ?? { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const isDown = ({ record, isConnected }: FellowMember): boolean =>
-      record === undefined || !isConnected || Object.values(record.objects).some(({ serving }) => !serving)
+      record === undefined ||
+      !isConnected ||
+      Object.values(record.objects).some(({ serving, why }) => !serving || why?.kind === 'minReady')
     const peers = host.fellowMembers(state.object).flatMap((member) => (isDown(member) ? [member.peer] : []))
     if (peers.length < host.permit.state.unavailable) return undefined
     return {
       kind: 'permit',
-      sentence: `holds its permit, but waits for ${peersInReason(...peers)} to serve again`,
+      sentence: `holds its permit, but waits for ${peersInReason(...peers)} to be ready for long enough`,
       peers
     }
   }

@@ -11,10 +11,13 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { ServerReadiness } from './server-readiness.ts'
 
-type Owner = Pick<FutureSosOwner, 'state' | 'host'>
+export interface MinReadyOwner extends Pick<FutureSosOwner, 'state' | 'host'> {
+  /** Whether the schedule of the next version lets other peers go first, such as canaries. */
+  readonly awaitsOthers: boolean
+}
 
 /** Returns the minimum ready time of the version that a ready member has just installed, in milliseconds. */
-function requiredMs({ state, host }: Owner, { minReady }: ServerReadiness): number {
+function requiredMs({ state, host }: MinReadyOwner, { minReady }: ServerReadiness): number {
   if (minReady === undefined || host.context.group === null) return 0
   const fellows = host.fellowMembers(state.object)
   if (fellows.length === 0) return 0
@@ -26,7 +29,7 @@ function requiredMs({ state, host }: Owner, { minReady }: ServerReadiness): numb
 }
 
 /** Returns the state of a ready member without `minReady` if the member need not wait any longer, and otherwise the same state. */
-export function endMinReady(owner: Owner, readiness: ServerReadiness | undefined, now: number): ObjectState {
+export function endMinReady(owner: MinReadyOwner, readiness: ServerReadiness | undefined, now: number): ObjectState {
   const { minReady, ...state } = owner.state
   if (minReady === undefined) return owner.state
   if (readiness?.minReady === undefined) return state
@@ -38,13 +41,15 @@ export function endMinReady(owner: Owner, readiness: ServerReadiness | undefined
  * A member that is waiting cannot ask for a new permit, and a version that keeps crashing never ends the wait. Once that version
  * is replaced, the member therefore keeps waiting only if it can install the replacement under the permit that it holds.
  */
-function mustGiveWay({ state, host }: Owner, now: number): boolean {
+function mustGiveWay({ state, host, awaitsOthers }: MinReadyOwner, now: number): boolean {
   if (!host.log.schema.replaced.has(state.current!.entry)) return false
+  // The peers that go first may need this permit.
+  if (awaitsOthers) return true
   return host.departure.isRequested || !host.permit.state.holding || host.permit.mayResume(now) === false
 }
 
 /** Says what a ready member is waiting for, or returns undefined if it is not within its minimum ready time. */
-export function describeMinReady(owner: Owner, readiness: ServerReadiness): Reason | undefined {
+export function describeMinReady(owner: MinReadyOwner, readiness: ServerReadiness): Reason | undefined {
   if (owner.state.minReady === undefined) return undefined
   const ms = requiredMs(owner, readiness)
   const duration = ms < 3_600_000 ? exactDuration(ms) : formatDuration(ms)

@@ -42,6 +42,24 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     assert.equal(member.peer.objects.get(OBJECT)!.state.failures[0]?.reason, KILLED.killed)
   })
 
+  it('X4: a later failure of the upgrade does not hide the kill', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.prepare()
+    member.answer('warm')
+    member.answer('drain', KILLED)
+    member.answer('transform', { ok: false, reason: 'unclean data' })
+    assert.match(member.shown.failed[0]!.reason, /did not stop in time; then: unclean data/)
+  })
+
+  it('X4: after an abort, the member keeps no permit and does not ask for a retry', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    installWithKill(member)
+    member.state({ what: 'abort', target: entry.hash })
+    assert.deepEqual([member.shown.why, member.holdsPermit], [undefined, false])
+  })
+
   it('X4: the record halts the guards of release 0.2.0 with a count of crashes, which this release ignores', () => {
     const member = new ClusterMember()
     const entry = member.release()

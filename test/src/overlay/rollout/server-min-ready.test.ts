@@ -122,8 +122,18 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
     member.release({}, [entry])
     member.assertWaits('permit', [B])
     assert.equal(member.holdsPermit, true)
+    member.fellows({ version: 3, why: { kind: 'minReady', peers: [] } }, [B])
+    member.assertWaits('permit', [B])
     member.fellows({}, [B])
     assert.deepEqual(member.pending, ['copy'])
+  })
+
+  it('X4: it releases that permit if the replacement has to start on other peers', () => {
+    const { member, entry } = upgraded()
+    const when = { kind: 'signalled', of: 'group', share: 1_000_000 } as const
+    member.inject({ when, constraints: [{ kind: 'server' }] }, [entry])
+    member.probe(true)
+    assert.deepEqual([member.shown.why?.kind, member.holdsPermit], ['signalled', false])
   })
 
   it('X5: a member that loses its quorum within the time is stranded like any other', () => {
