@@ -2,6 +2,7 @@
  * Concerns about a version that fails on some peers (SPEC C41, C53). The fix depends on where the fault most likely lies: a rollback
  * of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
+import { findPhrase } from '../../src/earlier-releases.ts'
 import { formatCount } from '../../src/format.ts'
 import { explains } from './fleet-health.ts'
 import type { Found, Known } from './found-concern.ts'
@@ -41,13 +42,18 @@ function faultConcern(status: Known, lineage: LineageHealth, health: VersionHeal
   const everywhere = run === 1 ? 'the only peer that runs it' : `all ${run} peers that run it`
   const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
   const halted = haltOf(status, object, version) === undefined ? '' : ', and its roll-out is halted'
+  const setting = findPhrase(worst.reason, 'timeoutSetting')
+  const slow =
+    setting === undefined
+      ? ''
+      : `if the hook needs more time, ship a version with a higher "${setting}" in its recipe; otherwise, `
   return [
     {
       kind: 'version',
       grade: MILD.has(worst.symptom) ? 'poor' : 'bad',
       text: `${className} ${version} has a fault on ${where}${halted}`,
       cause: `${nameIn(status, worst.peer)} ${worst.reason}`,
-      fix: chooseFix(status, lineage, health, worst.peer),
+      fix: `${slow}${chooseFix(status, lineage, health, worst.peer)}`,
       peers: cases.map(({ peer }) => peer),
       object,
       version,
