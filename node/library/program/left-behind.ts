@@ -5,7 +5,7 @@
 import { constants } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 import { unlessCode } from '../../../src/error-codes.ts'
-import { familyOf, isEnding, nameOf, readProcessFile, signal, statusOf } from '../../os/processes.ts'
+import { familyOf, isEnding, nameOf, readProcessFile, readProcessLink, signal, statusOf } from '../../os/processes.ts'
 import { isAtLimit } from '../../os/system-errors.ts'
 
 const [FIRST_PAUSE_MS, LONGEST_PAUSE_MS] = [1, 20]
@@ -14,6 +14,8 @@ const [FIRST_PAUSE_MS, LONGEST_PAUSE_MS] = [1, 20]
 export class LeftBehind {
   /** The start time of each tracked process. */
   readonly #started = new Map<number, string>()
+  /** The processes that are to get the stop signal. */
+  readonly #due = new Set<number>()
   readonly #findOrphans: () => number[]
 
   /** @param findOrphans returns the command's processes whose parents have exited, such as daemons */
@@ -44,7 +46,7 @@ export class LeftBehind {
 
   /** Signals the processes that are newly left behind, and returns all running processes. */
   #signalNew(name: NodeJS.Signals, signalled: Set<number>): number[] {
-    const isFirst = signalled.size === 0
+    const isFirst = this.#due.size === 0
     for (const [pid, started] of this.#started)
       if (statusOf(pid)?.started !== started || isEnding(pid)) this.#started.delete(pid)
     if (isFirst || this.#started.size === 0) this.#add(this.#findOrphans())
@@ -52,7 +54,9 @@ export class LeftBehind {
     const running = [...this.#started.keys()]
     for (const pid of running) {
       // A process that is stopping may start a child to save its data. That child is not disturbed while its parent is running.
-      if (signalled.has(pid) || (!isFirst && this.#started.has(statusOf(pid)?.parent ?? 0))) continue
+      if (isFirst || !this.#started.has(statusOf(pid)?.parent ?? 0)) this.#due.add(pid)
+      // In `server | tee log`, the server would die of SIGPIPE before it has saved if `tee` stopped first.
+      if (signalled.has(pid) || !this.#due.has(pid) || readsFromAnother(pid, running)) continue
       // A shell makes its background jobs ignore SIGINT and SIGQUIT.
       send(pid, ignores(pid, name) ? 'SIGTERM' : name)
       signalled.add(pid)
@@ -76,6 +80,13 @@ function unlessAtLimit<Result>(read: () => Result): Result | undefined {
     if (isAtLimit(error)) return undefined
     throw error
   }
+}
+
+/** Whether the input of a process is a pipe that has the output of one of the other processes. */
+function readsFromAnother(pid: number, all: readonly number[]): boolean {
+  const input = readProcessLink(pid, 'fd/0')
+  const writes = (other: number): boolean => ['fd/1', 'fd/2'].some((fd) => readProcessLink(other, fd) === input)
+  return input.startsWith('pipe:') && all.some((other) => other !== pid && writes(other))
 }
 
 function ignores(pid: number, name: NodeJS.Signals): boolean {

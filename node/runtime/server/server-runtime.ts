@@ -171,11 +171,13 @@ export class ServerRuntime {
     const path = this.#environment(directory, hostVariables(recipe.environment))['PATH']!
     // A missing hook does not keep an installed server from starting.
     if (start === 'restart') return checkPrograms(recipe, ['command'], { ...NO_FILES, directory, path })
-    if (start !== 'after-migration') return checkPrograms(recipe, ALL_COMMANDS, { ...start, directory, path })
+    // A hook that the restored version could do without must not block a rollback.
+    const fields = this.#plan.isRollback === true ? (['command', 'ready'] as const) : ALL_COMMANDS
+    if (start !== 'after-migration') return checkPrograms(recipe, fields, { ...start, directory, path })
     const place = join(tmpdir(), 'verified')
     try {
       const unpacked = recipe.packed === undefined ? null : await unpackDurably(bundle, recipe.packed, place)
-      checkPrograms(recipe, ALL_COMMANDS, { ...NO_FILES, unpacked, directory: null, path })
+      checkPrograms(recipe, fields, { ...NO_FILES, unpacked, directory: null, path })
     } finally {
       await removeTree(place)
     }

@@ -85,6 +85,12 @@ describe("a user's command", () => {
       assert.deepEqual([exit.cause, killed, journal()], ['stopped', [], 'saved\n'])
     })
 
+    it('X2 a server keeps the reader of its output until it has stopped', async () => {
+      serve(`trap 'sleep 0.2; echo saving; echo saved > journal; exit' TERM`)
+      const [command] = await start('./server 2>&1 | tee log')
+      assert.deepEqual([(await command.stop('SIGTERM', NEVER_MS)).killed, journal()], [[], 'saved\n'])
+    })
+
     it('X2 a main process that stops its own children is not disturbed', async () => {
       serve(`trap 'echo disturbed >> journal' TERM; trap 'echo asked >> journal; exit' USR1`)
       const [command] = await start(`trap 'sleep 0.2; kill -USR1 $!; wait; exit' TERM; ./server & wait`)
