@@ -15,7 +15,7 @@ import { type Daemon, Daemons, freePort } from '../../harness/daemons.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
 
-const NAMES = ['web-1', 'web-2', 'web-3']
+export const NAMES = ['web-1', 'web-2', 'web-3']
 const REQUEST_EVERY_MS = 80
 /** Clients wait this long unless a test makes them impatient, so that a busy machine causes no failures. */
 export const PATIENCE_MS = 60_000
@@ -129,6 +129,7 @@ export class ShopHosts {
       inside: ['unshare', '--mount', 'sh', '-c', `mount --bind ${etc} ${this.etc} && exec "$@"`, 'sh'],
       flags: [
         ...['--name', name, '--label', `name=${name}`, '--sandbox', 'bwrap', '--config', this.#at(`${name}.yaml`)],
+        ...['--report-interval', '500ms'],
         ...['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--http', `127.0.0.1:${await freePort()}`]
       ]
     })
@@ -177,6 +178,13 @@ export class ShopHosts {
     return this.#client!.status()
   }
 
+  /** Returns the status that the dashboard of a host gets, or null if the first peer cannot reach that host. */
+  async statusAt({ daemon }: Host): Promise<Status | null> {
+    const { peers } = await this.status()
+    if (peers.some(({ peer, missed }) => peer === daemon.peer && missed)) return null
+    return (await (await fetch(new URL('/api/status', daemon.http))).json()) as Status
+  }
+
   /** Changes the configuration file, which a running peer reads again. */
   configure(host: Host, change: Partial<Host['settings']>): void {
     host.settings = { ...host.settings, ...change }
@@ -197,7 +205,8 @@ export class ShopHosts {
     mkdirSync(source)
     writeFileSync(join(source, 'server.py'), serviceSource(this.etc, defect))
     const when = canary === undefined ? 'immediately()' : `canary({ where: { name: '${canary.name}' }, soak: '1h' })`
-    const limits = 'failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true, slowerThanBaseline: true'
+    // On a busy machine a good version can be slow too, and its roll-out must not halt.
+    const limits = `failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true${defect === 'slow' ? ', slowerThanBaseline: true' : ''}`
     const schedule = `past: 'subtype', schedule: { when: ${when}, constraints: [guard({ ${limits} })] },`
     writeFileSync(
       join(source, 'upgrade.ts'),
