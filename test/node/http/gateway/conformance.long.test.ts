@@ -22,7 +22,7 @@ describe('conformance of the proxy between real peers', function () {
   afterEach(() => assert.deepEqual(objectPids(), pids, 'no input from a client may end a process'))
 
   // A body of this length takes several calls.
-  describeConformance({ portOf: (path) => mirror.ports[path], streams: 150, invalidStep: 1, longBytes: 1_200_000 })
+  describeConformance({ portOf: (path) => mirror.ports[path], streams: 40, invalidStep: 1, longBytes: 1_200_000 })
 
   it('Y27 a --gateway listener survives damaged streams, too', async () => {
     const random = new Generator(1)

@@ -16,6 +16,8 @@ export interface ConformanceInit {
   portOf(path: Path): number
   /** How many random streams each test draws. */
   streams: number
+  /** The seed of the first random stream. @default 1 */
+  firstSeed?: number
   /** Each path gets every nth of the invalid requests, each path other ones. */
   invalidStep: number
   /** The length of a long body. */
@@ -89,8 +91,12 @@ async function countOf(port: number, stream: string): Promise<number> {
   return seenIn(await client.receive()).number
 }
 
-async function forSeeds(count: number, run: (random: Generator, seed: number) => Promise<void>): Promise<void> {
-  for (let seed = 1; seed <= count; seed++)
+async function forSeeds(
+  count: number,
+  first: number,
+  run: (random: Generator, seed: number) => Promise<void>
+): Promise<void> {
+  for (let seed = first; seed < first + count; seed++)
     await run(new Generator(seed), seed).catch((error: Error) => {
       error.message = `seed ${seed}: ${error.message}`
       throw error
@@ -132,14 +138,14 @@ async function statusesOf(port: number, pieces: readonly string[]): Promise<numb
 }
 
 function describePath(path: Path, init: ConformanceInit): void {
-  const { portOf, streams, longBytes, invalidStep } = init
+  const { portOf, streams, firstSeed = 1, longBytes, invalidStep } = init
   const invalid = INVALID.filter((_, index) => (index + PATHS.indexOf(path)) % invalidStep === 0)
 
   it('Y26 valid requests and their responses arrive unchanged, in order, and once', () =>
-    forSeeds(streams, (random) => runValidStream(random, path, init)))
+    forSeeds(streams, firstSeed, (random) => runValidStream(random, path, init)))
 
   it('Y26 an invalid request is refused, and neither it nor a later one reaches the service', () =>
-    forSeeds(invalid.length, async (random, seed) => {
+    forSeeds(invalid.length, 1, async (random, seed) => {
       const [what, status, bytes] = invalid[seed - 1]!
       const stream = randomUUID()
       const valid = `GET / HTTP/1.1\r\n${HOST}X-Stream: ${stream}\r\n\r\n`
@@ -210,7 +216,7 @@ function describePath(path: Path, init: ConformanceInit): void {
   })
 
   it('Y27 clients that disconnect at any point leave the others undisturbed', async () => {
-    await forSeeds(streams, async (random) => {
+    await forSeeds(streams, firstSeed, async (random) => {
       const draw = () => drawExchange(random, { stream: 'cut', longBytes, isLast: false }).bytes
       const pieces = split(random, draw() + draw())
       using client = new Client(portOf(path))
@@ -226,7 +232,7 @@ export function describeConformance(init: ConformanceInit): void {
   for (const path of PATHS) describe(path, () => describePath(path, init))
 
   it('Y27 all paths give the same responses to damaged streams', () =>
-    forSeeds(2 * init.streams, async (random) => {
+    forSeeds(2 * init.streams, init.firstSeed ?? 1, async (random) => {
       const draw = () => drawExchange(random, { stream: 'damaged', longBytes: 50, isLast: false }, false).bytes
       const pieces = split(random, damage(random, draw() + draw() + draw()))
       const [direct, ...others] = await Promise.all(PATHS.map((path) => statusesOf(init.portOf(path), pieces)))
