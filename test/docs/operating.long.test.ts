@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ContextFleet } from '../node/cli/context-fleet.ts'
 import { shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
@@ -9,19 +10,17 @@ const PAGE = 'docs/operating.md'
 /** These commands show a state that the fleet reaches after a while, so they are retried until their output matches. */
 const AWAITED = /^upstart (status|explain|call \w+ get)\b/
 
+const readPage = (): Promise<string> => readFile(join(import.meta.dirname, '../..', PAGE), 'utf8')
+
 describe('commands for operators', function () {
   this.timeout(400_000)
   let reader: Reader
-  let page: string
 
-  before(async () => {
-    page = await readFile(join(import.meta.dirname, '../..', PAGE), 'utf8')
-  })
   afterEach(() => reader.close())
 
-  async function run(command: string, expectedCode = 0): Promise<string> {
+  async function run(command: string): Promise<string> {
     const { code, text } = await shell(command, reader.directory, reader.environment)
-    assert.equal(code, expectedCode, `${command}\n${text}`)
+    assert.equal(code, 0, `${command}\n${text}`)
     return text
   }
 
@@ -30,7 +29,7 @@ describe('commands for operators', function () {
     await reader.follow()
     const { pid } = JSON.parse(await readFile(join(reader.directory, '.upstart/shop-3.process'), 'utf8'))
     process.kill(pid, 'SIGKILL')
-    await run(/^ {4}(upstart exclude shop-3 .*)$/m.exec(page)![1]!)
+    await run(/^ {4}(upstart exclude shop-3 .*)$/m.exec(await readPage())![1]!)
     assert.equal(JSON.parse(await run('upstart explain shop-3 --json')).gone, true)
   })
 
@@ -38,20 +37,36 @@ describe('commands for operators', function () {
     reader = await Reader.begin('docs/deploying.md', { awaited: AWAITED, ports: ['4104'] })
     assert.notEqual((await reader.follow()).length, 0)
   })
+})
 
-  it('the commands for an incident pause a fleet and roll it back', async () => {
-    reader = await Reader.begin(PAGE, { awaited: AWAITED, ports: [] })
-    await run('upstart fleet new shop --local 1')
-    for (const options of ['--class Cart', '--running']) {
-      await run(`upstart init shop ${options}`)
-      await run('upstart deploy shop')
-    }
-    const [pause, , undo] = [...page.matchAll(/^\| .+ \| `(upstart (?:pause|abort|undo)\b[^`]*)` \| /gm)]
-    await run(pause![1]!)
-    await run(undo![1]!)
+describe('commands for an incident', function () {
+  this.timeout(400_000)
+  let fleet: ContextFleet
+  before(async () => {
+    fleet = await ContextFleet.create()
+  })
+  after(() => fleet.close())
+
+  it('pause a fleet and roll it back', async () => {
+    await fleet.start('shop-1')
+    for (const line of [
+      'roster --group shop',
+      'init shop --class Cart',
+      'pack shop/v1 --no-check -o v1.upgrade --sign .upstart/release',
+      'inject v1.upgrade',
+      'wait 1',
+      'init shop --parent v1.upgrade',
+      'pack shop/v2 --parent v1.upgrade --no-check -o v2.upgrade --sign .upstart/release',
+      'inject v2.upgrade',
+      'wait 2'
+    ])
+      await fleet.upstart(line)
+    const [pause, , undo] = [...(await readPage()).matchAll(/^\| .+ \| `upstart ((?:pause|abort|undo)\b[^`]*)` \| /gm)]
+    await fleet.upstart(pause![1]!)
+    await fleet.upstart(undo![1]!)
     // The rollback waits until the pause is lifted.
-    await run('upstart wait 3 --for 1m', 5)
-    await run('upstart resume')
-    await run('upstart wait 3 --for 2m')
+    await fleet.upstart('wait 3 --for 1m --settle 1s', 5)
+    await fleet.upstart('resume')
+    await fleet.upstart('wait 3 --for 2m')
   })
 })

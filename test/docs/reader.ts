@@ -6,12 +6,15 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../harness/fleet.ts'
 import { freePort } from '../harness/free-port.ts'
 import { removeDirectory } from '../harness/removal.ts'
 import { type Block, blocksOf, commandsOf, type Ended, isAsShown, shell } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
+/** Each command starts a process, so asking again without a pause would take a CPU away from the peers. */
+const PAUSE_MS = 1_500
 
 /** Maps each port that a page uses to a port that is free on this machine. */
 async function freePorts(named: readonly string[]): Promise<Map<string, string>> {
@@ -45,7 +48,8 @@ export class Reader {
     this.#ports = ports
     this.directory = directory
     const path = [join(ROOT, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(delimiter)
-    this.environment = { ...process.env, PATH: path, NODE_COMPILE_CACHE: join(directory, '.compiled') }
+    // Without the variable, `upstart` and `upstart-peer` each keep a warm compile cache of their own in the checkout.
+    this.environment = { ...process.env, PATH: path, NODE_COMPILE_CACHE: undefined }
   }
 
   static async begin(page: string, { awaited, ports }: { awaited: RegExp; ports: readonly string[] }): Promise<Reader> {
@@ -109,7 +113,8 @@ export class Reader {
       }
       const difference = () =>
         `${this.#page}:${block.line}: $ ${command}\nshown, exit code ${code}:\n${output}\nprinted, exit code ${ended?.code}:\n${ended?.text}`
-      if (this.#awaited.test(command)) await until('what is shown', isShown, 90_000, difference)
+      if (this.#awaited.test(command))
+        await until('what is shown', async () => (await isShown()) || delay(PAUSE_MS, false), 90_000, difference)
       else assert(await isShown(), difference())
     }
   }

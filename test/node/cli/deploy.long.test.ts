@@ -6,8 +6,15 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { CallError } from '../../../src/errors.ts'
 import { ContextFleet } from './context-fleet.ts'
 
+/** No operator command is in transit in these tests, so `deploy` does not have to allow time for one. */
+function settleQuickly(): void {
+  before(() => Object.assign(process.env, { UPSTART_SETTLE: '1s' }))
+  after(() => delete process.env['UPSTART_SETTLE'])
+}
+
 describe('upstart deploy', function () {
   this.timeout(600_000)
+  settleQuickly()
   let fleet: ContextFleet
   before(async () => {
     fleet = await ContextFleet.create()
@@ -91,6 +98,7 @@ describe('upstart deploy', function () {
 
 describe('upstart deploy --undo-on-failure, when calls fail after the commit', function () {
   this.timeout(600_000)
+  settleQuickly()
   let fleet: ContextFleet
   before(async () => {
     fleet = await ContextFleet.create()

@@ -46,7 +46,7 @@ describe('upstart init', function () {
     const keepsFiles = '  place(): string {\n    return this.context.directory\n  }\n  get('
     await writeFile(cart, (await readFile(cart, 'utf8')).replace('  get(', keepsFiles))
     await json('pack shop/v1 --sign me -o v1.upgrade')
-    assert.equal((await json('check shop/v1')).ok, true)
+    assert.equal((await json('check shop/v1 --effort short')).ok, true)
     const next = await json('init shop --parent v1.upgrade')
     assert.deepEqual([next.directory, next.version], ['shop/v2', 2])
     const packed = await json('pack shop/v2 --parent v1.upgrade --sign me -o v2.upgrade')
@@ -84,7 +84,7 @@ describe('upstart init', function () {
       await readFile(join(directory, 'elsewhere/v1.upgrade')),
       await readFile(join(directory, 'v1.upgrade'))
     )
-    assert.equal((await json('check elsewhere/v2 --parent elsewhere/v1.upgrade')).ok, true)
+    assert.equal((await json('check elsewhere/v2 --parent elsewhere/v1.upgrade --effort short')).ok, true)
     const { warnings } = await json('pack elsewhere/v2 --parent elsewhere/v1.upgrade')
     assert.equal(warnings.length, 1, 'that it has no transform function')
   })

@@ -9,14 +9,16 @@ describe('a host that is down in a fleet without groups', () => {
   const fleet = LiveFleet.ofSuite()
 
   it('C52: every peer reports it, even those that were never connected to it', async () => {
-    for (let at = 0; at < PEERS; at++) await fleet.embed(`p${at}`, null)
+    for (let at = 0; at < PEERS; at++) await fleet.embed(`p${at}`, null, { reportIntervalMs: 2_000 })
     const everyPeer = (holds: (peer: (typeof fleet.peers)[number]) => boolean) => async () =>
       fleet.peers.every(holds) || (await delay(1_000, false))
     const knowsAll = everyPeer((one) => one.status().peers.filter(({ reportsAll }) => reportsAll).length === PEERS)
     await until('all peers know each other', knowsAll, 120_000)
+    // Peers choose their neighbours at random, so the victim is the peer with the fewest connections.
+    const strangersOf = (one: (typeof fleet.peers)[number]) => one.status().peers.filter(({ connected }) => !connected)
+    fleet.peers.sort((a, b) => strangersOf(a).length - strangersOf(b).length)
     const victim = fleet.peers.pop()!
-    const strangers = fleet.peers.filter((one) => !one.status().peers.find(({ peer }) => peer === victim.id)!.connected)
-    assert.ok(strangers.length > 0)
+    assert.ok(strangersOf(victim).length > 0)
     await victim.close()
     const missedBy = (one: (typeof fleet.peers)[number]) =>
       one.status().concerns!.flatMap(({ kind, peers }) => (kind === 'peer' ? peers : []))

@@ -84,7 +84,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     name: name === SMALL ? join(SMALL, 'data') : name,
     group: 'shop',
     environment,
-    flags: ['--name', name, '--sandbox', 'none', '--memory-limit', '256', ...flags]
+    flags: ['--name', name, '--sandbox', 'none', '--memory-limit', '256', '--report-interval', '1s', ...flags]
   })
 
   before(async function () {
