@@ -7,7 +7,7 @@ import { Metrics } from '../../../../node/http/metrics.ts'
 import { encodeHeader, type Reply } from '../../../fixtures/mirror/mirror.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
 import { type MirrorFleet, startMirrorFleet } from './mirror-fleet.ts'
-import { isTranslated, PATHS } from './paths.ts'
+import { isTranslated, PATHS, type Path } from './paths.ts'
 
 const withLength = (status: number, length: number) => `HTTP/1.1 ${status} Any\r\nContent-Length: ${length}\r\n`
 const LONG = 3_000_000
@@ -44,21 +44,30 @@ describe('how requests are counted', function () {
     return { calls, failed, timed: durations.reduce((sum, count) => sum + count, 0) }
   }
 
-  for (const path of PATHS)
-    for (const { what, reply, fails, upload = 0, leaves } of CASES)
-      it(`Y25 ${path}: a request with ${what} counts once, as a ${fails ? 'failure' : 'success'}`, async () => {
-        const version = isTranslated(path) ? 1 : 2
-        const before = countsAt(version)
-        const client = connect(mirror.ports[path], '127.0.0.1').resume()
-        // A truncated response ends with a reset.
-        const closed = new Promise((resolve) => client.on('error', () => undefined).on('close', resolve))
-        const headers = `Host: localhost\r\nConnection: close\r\nX-Reply: ${encodeHeader(reply)}\r\n`
-        client.write(`POST / HTTP/1.1\r\n${headers}Content-Length: ${upload}\r\n\r\n${'x'.repeat(upload)}`)
-        if (leaves) await delay(3 * ABANDONED_MS).then(() => client.destroy())
-        await closed
-        await until('the request is counted', () => countsAt(version).calls > before.calls)
-        const { calls, failed, timed } = before
-        assert.deepEqual(countsAt(version), { calls: calls + 1, failed: failed + Number(fails), timed: timed + 1 })
+  async function assertCounted(
+    path: Path,
+    { reply, fails, upload = 0, leaves }: (typeof CASES)[number]
+  ): Promise<void> {
+    const version = isTranslated(path) ? 1 : 2
+    const before = countsAt(version)
+    const client = connect(mirror.ports[path], '127.0.0.1').resume()
+    // A truncated response ends with a reset.
+    const closed = new Promise((resolve) => client.on('error', () => undefined).on('close', resolve))
+    const headers = `Host: localhost\r\nConnection: close\r\nX-Reply: ${encodeHeader(reply)}\r\n`
+    client.write(`POST / HTTP/1.1\r\n${headers}Content-Length: ${upload}\r\n\r\n${'x'.repeat(upload)}`)
+    if (leaves) await delay(3 * ABANDONED_MS).then(() => client.destroy())
+    await closed
+    await until(`${path}: the request is counted`, () => countsAt(version).calls > before.calls)
+    const { calls, failed, timed } = before
+    const expected = { calls: calls + 1, failed: failed + Number(fails), timed: timed + 1 }
+    assert.deepEqual({ path, ...countsAt(version) }, { path, ...expected })
+  }
+
+  // The paths of a pair call different versions, so their concurrent requests are counted separately.
+  for (const pair of [PATHS.slice(0, 2), PATHS.slice(2)])
+    for (const one of CASES)
+      it(`Y25 ${pair.join(', ')}: a request with ${one.what} counts once, as a ${one.fails ? 'failure' : 'success'}`, async () => {
+        await Promise.all(pair.map((path) => assertCounted(path, one)))
       })
 
   it('Y25 both peers report status 500 in their metrics, and the host reports the durations', async () => {
