@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { Client } from '../../../node/index.ts'
 import { backUp } from '../../../node/relocation/backup/backup.ts'
 import { restore } from '../../../node/relocation/backup/restore.ts'
@@ -15,6 +16,8 @@ const GROUP = 'hall'
 const GUESTS = 4
 const SEATS = Array.from({ length: 12 }, (_, index) => `${index + 1}A`)
 const UP_MS = 180_000
+/** Guests pause between bookings unless the test is waiting for them, so that they leave CPU time for upgrades and restarts. */
+const PAUSE_MS = 250
 
 type Kind = 'Seats' | 'OwnedSeats'
 type Seat = { guest: string; waiting: string[] }
@@ -28,14 +31,16 @@ class Guests {
   readonly #client: Client
   readonly #kinds: readonly Kind[]
   readonly #round: number
-  #calls = 0
+  /** For each kind and guest, the number of bookings that the test is waiting for. */
+  readonly #owed = new Map<string, number>()
   #isOver = false
 
   constructor(client: Client, kinds: readonly Kind[], earlier?: Guests) {
     this.#client = client
     this.#kinds = kinds
     this.booked = earlier?.booked ?? new Map()
-    this.#round = earlier === undefined ? 0 : 1_000_000
+    // Call ids contain the round, so each set of guests needs its own range of rounds.
+    this.#round = earlier === undefined ? 0 : earlier.#round + 1_000_000
   }
 
   /** Keeps booking while `work` runs, and a little longer. */
@@ -44,7 +49,7 @@ class Guests {
     const booking = Promise.all(this.#kinds.flatMap((kind) => names.map((guest) => this.#run(kind, guest))))
     const worked = async () => {
       try {
-        await this.goOn()
+        await this.goOn(this.booked.size === 0 ? SEATS.length : undefined)
         await work()
         await this.goOn()
       } finally {
@@ -54,10 +59,10 @@ class Guests {
     await Promise.all([booking, worked()])
   }
 
-  /** Waits until every guest has probably booked every seat once more. */
-  async goOn(): Promise<void> {
-    const goal = this.#calls + 2 * this.#kinds.length * GUESTS * SEATS.length
-    await until('bookings go on', () => this.#calls >= goal, UP_MS)
+  /** Waits until every guest has made some more bookings of each kind. */
+  async goOn(bookings = SEATS.length / 2): Promise<void> {
+    for (const key of this.#owed.keys()) this.#owed.set(key, bookings)
+    await until('bookings go on', () => [...this.#owed.values()].every((left) => left <= 0), UP_MS)
   }
 
   async assertKept(kind: Kind, peer?: string): Promise<void> {
@@ -71,16 +76,21 @@ class Guests {
   }
 
   async #run(kind: Kind, guest: string): Promise<void> {
-    for (let round = this.#round; !this.#isOver; round++)
-      for (const seat of SEATS)
-        await this.#book(kind, seat, guest, `${guest}/${round}`, kind === 'Seats' && this.knowsNew && round % 2 === 0)
+    const key = `${kind} ${guest}`
+    this.#owed.set(key, 0)
+    for (let call = 0; !this.#isOver; call++) {
+      const [round, at] = [this.#round + Math.floor(call / SEATS.length), call % SEATS.length]
+      const isNew = kind === 'Seats' && this.knowsNew && (round + at) % 2 === 0
+      await this.#book(kind, SEATS[at]!, guest, `${guest}/${round}`, isNew)
+      this.#owed.set(key, this.#owed.get(key)! - 1)
+      if (this.#owed.get(key)! < 0) await delay(PAUSE_MS)
+    }
   }
 
   async #book(kind: Kind, seat: string, guest: string, id: string, isNew: boolean): Promise<void> {
     const answer = isNew
       ? await this.#call(kind, 2, 'reserve', [seat, { name: guest, guests: 2 }], `${id}/${seat}`)
       : await this.#call(kind, 1, 'book', [seat, guest], `${id}/${seat}`)
-    this.#calls += 1
     const key = `${kind} ${seat}`
     if (answer === 'booked') this.booked.set(key, new Set([...(this.booked.get(key) ?? []), guest]))
     else assert.equal(answer, 'waiting')
@@ -149,17 +159,20 @@ describe('examples/seats on real peers', function () {
     await first.during(async () => {
       await backup(a, 'older')
       await first.goOn()
-      await client.injectUpgrade(await fleet.pack('seats/v2'))
+      const upgrade = await fleet.pack('seats/v2')
+      await client.injectUpgrade(upgrade)
       first.knowsNew = true
+      // The default schedule would let the canary run for a minute. Members still upgrade one at a time.
+      await client.injectStatement(fleet.statement({ what: 'hasten', target: upgrade.envelope.hash }))
       await allServe('Seats', 2)
       await first.goOn()
       // The frozen peer responds to nobody, and does not notice that time passes.
       b.process.kill('SIGSTOP')
-      await new Promise((resolve) => setTimeout(resolve, 8_000))
+      await delay(8_000)
       b.process.kill('SIGCONT')
       await first.goOn()
       await processes.stop(c)
-      await new Promise((resolve) => setTimeout(resolve, 3_000))
+      await delay(3_000)
       await restart(c)
     })
     await first.assertKept('Seats')
