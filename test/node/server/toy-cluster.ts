@@ -22,9 +22,13 @@ export class ToyCluster {
     return join(this.fleet.directory, 'control')
   }
 
-  async start(members: number, recipe = {}) {
+  makeJournal() {
     mkdirSync(this.#control)
     appendFileSync(join(this.#control, 'journal'), '')
+  }
+
+  async start(members: number, recipe = {}) {
+    this.makeJournal()
     for (let at = 0; at < members; at++) await this.fleet.embed(`p${at}`, 'g0', { hosted: 'in processes' })
     this.client = await this.fleet.client()
     await this.fleet.rosters(this.client, members)

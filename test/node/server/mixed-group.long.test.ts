@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import { FrozenRelease } from '../../harness/frozen-release.ts'
+import { ToyOperator } from './toy-operator.ts'
+
+describe('a group of servers with a peer of release 0.2.0 (SPEC X1, X19, X20; real peers)', function () {
+  this.timeout(300_000)
+  const fleet = LiveFleet.ofEachTest()
+  const toy = new ToyOperator(fleet)
+  const { cluster } = toy
+  let release: FrozenRelease
+  before(() => {
+    release = new FrozenRelease('0.2.0-b996f7db', {})
+  })
+  after(() => release.remove())
+
+  it('the old peer waits after a kill, during the minimum ready time, and for a recipe that it does not know', async () => {
+    cluster.makeJournal()
+    const present = await fleet.embed('new', 'g0', { hosted: 'in processes' })
+    const program = join(release.old.release, 'node/bin/upstart-peer.js')
+    const old = await fleet.spawn('old', 'g0', fleet.bootstrap, { program })
+    const client = await fleet.client(old.addresses)
+    await fleet.rosters(client, 2)
+    /** The old peer knows a record of the new peer only if it has accepted all of its fields. */
+    const seen = async (peer: string) => (await client.status()).peers.find((one) => one.peer === peer)!.objects['Toy']
+    const sees = (what: string, peer: string, test: (record: any) => boolean) =>
+      until(
+        what,
+        async () => test((await seen(peer)) ?? {}),
+        120_000,
+        () => seen(peer)
+      )
+
+    // The toy server does not exit on this signal.
+    await toy.ship(1, { command: `trap '' USR1; exec ./server.sh`, stop: { signal: 'SIGUSR1', within: '1s' } })
+    for (const peer of [present.id, old.peer]) await sees('version 1 serves', peer, ({ serving }) => serving)
+
+    // The old peer goes last.
+    const leader = `test $UPSTART_PEER = ${old.peer}`
+    await toy.ship(2, { leader, minReady: '1d' })
+    await sees('the kill is known', present.id, ({ why }) => why?.kind === 'killed')
+    await sees('the old peer halts', old.peer, ({ why }) => why?.kind === 'guard')
+    await toy.upstart(`retry 2 ${toy.operator}`)
+    await sees('the minimum ready time is known', present.id, ({ why }) => why?.kind === 'minReady')
+    await sees('the old peer waits for the permit', old.peer, ({ why }) => why?.kind === 'permit')
+    assert.deepEqual(cluster.journal('start 2'), [present.id])
+
+    await toy.ship(3, { timeouts: { ready: '20s' } }, 'ways: { 1: null }', 'replaces: [2],')
+    await sees('the new peer runs version 3', present.id, ({ version, serving }) => version === 3 && serving)
+    await sees('the old peer asks for a newer release', old.peer, ({ why }) => why?.kind === 'unknown')
+    assert.deepEqual(cluster.journal('start 3'), [present.id])
+  })
+})
