@@ -35,12 +35,13 @@ export default defineUpgrade({ version: ${version}, description: 'a', classes: {
     await assert.rejects(client.call({ class: 'A', version: 2, method: 'get', args: [] }), { name: 'ApplicationError' })
     // Retiring a version retires the older ones, too.
     const expected = [2, 3, 4, 5, 6]
-    await until('the other peer has learned of the call', () => called(other).length > 0)
+    // The census may arrive before the annex, and it covers only the newest four versions.
+    await until('the other peer has learned of the call', () => called(other).includes(2))
     assert.deepEqual(called(other).toSorted(), expected)
     await Promise.all(fleet.peers.splice(0).map((peer) => peer.close()))
     const restarted = await fleet.embed('host', null)
     assert.equal(restarted.id, host.id)
-    await until('the call is known again', () => called(restarted).length > 0)
+    await until('the call is known again', () => called(restarted).includes(2))
     assert.deepEqual(called(restarted).toSorted(), expected)
   })
 })

@@ -45,7 +45,7 @@ describe('the modules that are loaded at startup', () => {
     const exit = once(daemon.process, 'exit')
     daemon.process.kill('SIGTERM')
     await exit
-    await assertFew('daemon', 365)
+    await assertFew('daemon', 380)
     await assertFew('status', 185)
   })
 

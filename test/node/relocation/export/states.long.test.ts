@@ -53,6 +53,9 @@ describe('upstart leave --export, in every state of a peer', function () {
 
   it('serving: the export has all acknowledged writes, and the output says where calls go now', async () => {
     const leaver = fleet.daemons[1]!
+    // The command counts the peers that the leaver knows of, and news may reach the leaver later than it reaches the first peer.
+    const own = await fleet.client(leaver.addresses)
+    await until('the leaver knows that all peers serve', async () => allAt(await own.status(), 'Slow', 1, 4), 60_000)
     const exit = once(leaver.process, 'exit')
     const said = await leave(leaver, '--sign', key)
     assert.match(said, /leaves the fleet[\s\S]*Slow 1: 2 entries in \S+\ncalls to Slow reach 3 other peers\n/)

@@ -55,11 +55,13 @@ describe('the files of a server (SPEC X3)', () => {
    */
   async function archive(files: Record<string, string | null>) {
     const tar = pack()
+    // As in a bundle, the same files must always give the same archive.
+    const mtime = new Date(0)
     for (const [name, contents] of Object.entries(files)) {
       if (contents === null) continue
-      if (name.endsWith('/')) tar.entry({ name, type: 'directory', mode: Number.parseInt(contents || '755', 8) })
-      else if (contents.startsWith('->')) tar.entry({ name, type: 'symlink', linkname: contents.slice(2) })
-      else tar.entry({ name }, contents)
+      if (name.endsWith('/')) tar.entry({ name, mtime, type: 'directory', mode: Number.parseInt(contents || '755', 8) })
+      else if (contents.startsWith('->')) tar.entry({ name, mtime, type: 'symlink', linkname: contents.slice(2) })
+      else tar.entry({ name, mtime }, contents)
     }
     tar.finalize()
     const bytes = await buffer(tar)

@@ -32,7 +32,9 @@ describe('the suites', () => {
     const others = globSync('test/**/*.ts').filter(
       (file) => !file.endsWith('.search.test.ts') && file !== 'test/search-seeds.ts'
     )
-    const drawing = others.filter((file) => /search-seeds\.ts'$|freshSeed\(Date\.now/m.test(readFileSync(file, 'utf8')))
+    const drawing = others.filter((file) =>
+      /^import .*search-seeds\.ts'$|freshSeed\(Date\.now/m.test(readFileSync(file, 'utf8'))
+    )
     assert.deepEqual(drawing, [])
     assert.equal(fc.readConfigureGlobal().seed, Number(process.env['UPSTART_SEARCH_SEED'] ?? 1))
   })
