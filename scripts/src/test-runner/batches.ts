@@ -1,6 +1,6 @@
 /** Divides the tests of a suite among mocha processes, and puts the longest first. */
-import { globSync, readFileSync } from 'node:fs'
-import { sep } from 'node:path'
+import { existsSync, globSync, readFileSync } from 'node:fs'
+import { dirname, join, sep } from 'node:path'
 import { durationsOf, type Suite } from './durations.ts'
 import type { Batch } from './pool.ts'
 
@@ -78,6 +78,15 @@ function selectTests(suite: Suite, path: string, text: string): string[] | undef
   }
 }
 
+/** Whether a test starts real peers through the modules in `test/` that it imports, directly or indirectly. */
+function reachesFleet(path: string, seen = new Set<string>()): boolean {
+  if (path === join('test', 'harness', 'fleet.ts')) return true
+  if (!path.startsWith(`test${sep}`) || seen.has(path) || !existsSync(path)) return false
+  seen.add(path)
+  const imports = readFileSync(path, 'utf8').matchAll(/^(?:import(?! type)|\}) .*from '(\.[^']+)'$/gm)
+  return [...imports].some(([, specifier]) => reachesFleet(join(dirname(path), specifier!), seen))
+}
+
 function filesOf(suite: Suite, durations: Record<string, number>): TestFile[] {
   return globSync('test/**/*.test.ts').flatMap((found) => {
     const path = found.replaceAll(sep, '/')
@@ -85,7 +94,9 @@ function filesOf(suite: Suite, durations: Record<string, number>): TestFile[] {
     const selection = selectTests(suite, path, text)
     if (selection === undefined) return []
     const isUnder = (prefixes: readonly string[]): boolean => prefixes.some((prefix) => path.startsWith(prefix))
-    const computes = isUnder(COMPUTING) || (!isUnder(TIMED) && !text.includes('/harness/'))
+    // The quick suite mixes both kinds anyway, so only the other suites have to follow the imports.
+    const isTimed = isUnder(TIMED) || text.includes('/harness/') || (suite !== 'quick' && reachesFleet(found))
+    const computes = isUnder(COMPUTING) || !isTimed
     return [{ path, computes, selection, seconds: durations[path] ?? (suite === 'quick' ? 1 : estimatedSeconds(text)) }]
   })
 }

@@ -51,6 +51,8 @@ describe('the suites', () => {
     const phasesWith = (prefix: string) => phases.map((files) => files.some((file) => file.startsWith(prefix)))
     assert.deepEqual(phasesWith('test/sim/default-schedule'), [true, false])
     assert.deepEqual(phasesWith('test/node/daemon/'), [false, true])
+    // This file starts its peers through other modules.
+    assert.deepEqual(phasesWith('test/node/operator/suffering-clients'), [false, true])
   })
 })
 
