@@ -114,7 +114,12 @@ const MIN_READY = `write ${DURATION_FORM}, between 0s and 1d`
 const readyTimeSchema = z.string(MIN_READY).refine((text) => (parseDuration(text) ?? Infinity) <= DAY_MS, MIN_READY)
 
 const minReadySchema = z.preprocess(
-  (given) => (typeof given === 'string' ? { first: given, others: given } : given),
+  (given, context) => {
+    if (typeof given !== 'string') return given
+    // One wrong duration gets one message, not a message for each of the two times.
+    if (!readyTimeSchema.safeParse(given).success) context.addIssue({ code: 'custom', message: MIN_READY })
+    return { first: given, others: given }
+  },
   z.strictObject(
     {
       first: readyTimeSchema.default(DEFAULT_MIN_READY.first),

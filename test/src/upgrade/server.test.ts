@@ -42,6 +42,7 @@ describe('the definition of a server (SPEC X1)', () => {
 
   for (const [what, fields, message] of [
     ['a minimum ready time without a unit', { server: { ...server, minReady: 30 } }, /minReady.*like '30s'/],
+    ['a wrong minimum ready time, with one message', { server: { ...server, minReady: 'soon' } }, /minReady: [^;]*$/],
     ['a time limit for a hook that it lacks', { server: { ...server, timeouts: { alive: '5s' } } }, /no "alive" hook/],
     ['a time limit for an unknown hook', { server: { ...server, timeouts: { redy: '5s' } } }, /redy/],
     ['a variable that is not a string', { server: { ...server, variables: { PORT: 1 } } }, /must be a string/],
