@@ -12,11 +12,11 @@ export const REPLACE_IT = 'inject a version that replaces it: upstart init --run
 
 /** Returns the fix for an object that fails on one host when the peer there does not know the cause. */
 export const fixForHost = (object: string, peerName: string): string =>
-  `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer`
+  `look for the cause on the host of ${peerName} with "upstart logs ${object} --data DIR" and "upstart doctor --data DIR". If the object does not recover after you fix the cause, restart that peer, or the server's own systemd unit if it has one`
 
 /** Returns the fix for a server that was killed at the stop for a version. The time limit that counts is that of the running version. */
 export const fixForKill = (version: number, next = `run: upstart retry ${version}`): string =>
-  `check that member's data, because it may have lost what it had not saved. The other members have the same "stop.within", so make them save their data before they stop, and raise the limit in the next version. To continue, ${next}`
+  `check that member's data, because it may have lost what it had not saved. The other members have the same time limit, so make them save their data before they stop. Raise "stop.within" in the next version, or TimeoutStopSec if the server has its own unit. To continue, ${next}`
 
 /**
  * Returns the first step for a peer that cannot be reached. Only a refused connection proves that the peer is not running. If

@@ -25,6 +25,8 @@ export interface ManagedUnitInit {
 export interface UnitTroubles {
   /** How the host differs from the version that the fleet has installed there. */
   drift?: string | undefined
+  /** Why the packages that are running now cannot be downloaded for the rollback of a later upgrade. */
+  unkept?: string | undefined
   /** Why the packages that ran before `version` could not be installed again. */
   noRollback?: { version: number; reason: string; at: number } | undefined
   /** Whether somebody other than the peer has stopped the unit. */
@@ -53,6 +55,8 @@ export class ManagedUnit {
   uploads: Promise<unknown> = Promise.resolve()
   /** Whether the last stop found a unit that somebody else had already stopped. */
   wasStoppedBefore = false
+  /** Whether the stop of a restart is still due. After an exit, no runner watches the unit, so the next runner has to stop it. */
+  isRestartDue = false
   readonly #connect: ConnectToAgent
   #agent: AgentConnection | undefined
   #hooks: { connection: AgentConnection; greeted: Promise<unknown> } | undefined

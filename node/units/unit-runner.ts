@@ -40,9 +40,11 @@ export interface WatchTimes {
   inactiveMs: number
   /** How often it compares the host with the version. */
   compareMs: number
+  /** How often it tries again to download the running packages, if that has failed. */
+  keepMs: number
 }
 
-const WATCH_TIMES: WatchTimes = { pollMs: 250, activeMs: 5_000, inactiveMs: 1_000, compareMs: 30_000 }
+const WATCH_TIMES: WatchTimes = { pollMs: 250, activeMs: 5_000, inactiveMs: 1_000, compareMs: 30_000, keepMs: 600_000 }
 /** Extra time for the hook runner to start and respond, on top of the hook's own time limit, in milliseconds. */
 const MARGIN_MS = 30_000
 const NO_FILES: StagedFiles = { unpacked: null, kept: [], removed: [] }
@@ -127,10 +129,23 @@ export class UnitRunner implements ServerRunner {
     )
   }
 
-  /** Downloads packages for a later rollback. A failure is reported only when an upgrade needs them. */
-  async #keep(packages: Record<string, string>): Promise<void> {
+  /** Downloads as many of the packages as possible for a later rollback. Returns the first failure. */
+  async #keep(packages: Record<string, string>): Promise<Error | undefined> {
+    let failure: Error | undefined
     for (const [name, version] of Object.entries(packages))
-      await Promise.allSettled([this.#unit.request('keep', { packages: { [name]: version } })])
+      await this.#unit.request('keep', { packages: { [name]: version } }).catch((error: Error) => {
+        failure ??= error
+      })
+    return failure
+  }
+
+  /** Downloads the running packages, so that the operator learns of a missing rollback before the next upgrade is injected. */
+  async #keepRunning(): Promise<void> {
+    for (; this.#isActive; await delay(this.#times.keepMs, undefined, { ref: false })) {
+      const failure = await this.#keep(this.#version.installation.packages)
+      if (this.#isActive && !(failure instanceof AgentLost)) this.#unit.troubles.unkept = failure?.message
+      if (failure === undefined) return
+    }
   }
 
   async #prepareRollback({ packages }: UnitRecord): Promise<void> {
@@ -171,6 +186,7 @@ export class UnitRunner implements ServerRunner {
   async #launch(): Promise<void> {
     const [unit, { installation, version, attemptDirectory }] = [this.#unit, this.#version]
     const installed = { version, packages: installation.packages, isStoppedByPeer: false }
+    if (unit.isRestartDue) await this.#stopAgain()
     const record = (await readRecord(attemptDirectory)) ?? (await this.#takeOver(installed))
     await this.#provideDirectory()
     if (record.isStoppedByPeer) {
@@ -184,6 +200,7 @@ export class UnitRunner implements ServerRunner {
     }
     this.#isWatching = true
     void this.#watch()
+    void this.#keepRunning()
   }
 
   /** Writes the first record. A unit that is down gets the version installed, and any other unit is left as it is. */
@@ -191,7 +208,6 @@ export class UnitRunner implements ServerRunner {
     const isDue = isAtRest(await this.#unit.inspect()) && (await this.#compare()).length > 0
     const record = isDue ? { version: 0, packages: {}, isStoppedByPeer: true } : installed
     writeRecord(this.#version.attemptDirectory, record)
-    void this.#keep(installed.packages)
     return record
   }
 
@@ -363,6 +379,7 @@ export class UnitRunner implements ServerRunner {
 
   async #stop(): Promise<string | undefined> {
     const [unit, { attemptDirectory }] = [this.#unit, this.#version]
+    unit.isRestartDue = false
     const record = (await readRecord(attemptDirectory)) ?? { version: 0, packages: {}, isStoppedByPeer: false }
     const known = this.#seen?.state
     const before = known?.MainPID && !this.#hasLostProcess ? known : await unit.inspect()
@@ -372,7 +389,7 @@ export class UnitRunner implements ServerRunner {
     if (unit.isClosed) throw new NotStarted('the peer is stopping')
     if (!record.isStoppedByPeer) writeRecord(attemptDirectory, { ...record, isStoppedByPeer: true })
     unit.troubles.isStopped = false
-    unit.troubles.drift = undefined
+    unit.troubles.drift = unit.troubles.unkept = undefined
     unit.stopped = unitStateSchema.parse(await unit.request('stop', {}))
     return isNews ? describeKill(unit.name, unit.stopped) : undefined
   }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { Signature } from '../../../src/spec/value-types.ts'
 import type { CallExamples } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import type { Hashed } from '../../bundles/rollback.ts'
 import { readRollback } from '../../bundles/rollback-code.ts'
@@ -148,6 +148,8 @@ function listServedVersions(
 function findObstacle(links: readonly Link[]): string | undefined {
   const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
   if (upgrades.length < 2) return "the previous version's upgrade file was not given as --parent"
+  if (upgrades.some((one) => findUnit(one) !== undefined))
+    return 'it is a server under its own systemd unit, and requests to it bypass the peer'
   if (upgrades.some((one) => findServer(one) !== undefined))
     return 'it is a server, and requests to a server bypass the peer ("upstart rehearse" tests its migration and its check hook)'
   if (upgrades.some(isProgram)) return 'the check does not run programs ("upstart rehearse" runs them on real data)'

@@ -142,7 +142,10 @@ export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
     'Usage',
     `${server.to} is a server, and "upstart dev" runs only classes that are called through a peer`,
     {
-      fix: 'start the server by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
+      fix:
+        findUnit(server) === undefined
+          ? 'start the server by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
+          : 'try the version in a test fleet whose hosts have the unit'
     }
   )
 }

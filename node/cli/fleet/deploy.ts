@@ -140,6 +140,8 @@ class Deployment {
       const manifest = await this.#compareWithFleet(injected)
       return await this.#withVerdict(await this.#awaitOutcome(), manifest)
     }
+    for (const warning of describeMissingRollbacks(this.#sources.definition, this.#status))
+      this.#steps.say(`warning: ${warning}`)
     await this.#pack()
     const incomplete = await this.#sign()
     if (incomplete !== undefined) return incomplete
@@ -160,10 +162,9 @@ class Deployment {
     if (status instanceof Refusal)
       return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
     const answer = withRehearsals(outcome, status, this.#sources.definition)
-    const missing = describeMissingRollbacks(this.#sources.version, status)
-    if (answer.json['outcome'] !== 'done') return withNotes(answer, missing)
+    if (answer.json['outcome'] !== 'done') return answer
     const { notes, next } = adviseOnListeners(manifest, status, this.#hasHosts)
-    return withNotes({ ...answer, json: { ...answer.json, next }, next }, [...missing, ...notes])
+    return withNotes({ ...answer, json: { ...answer.json, next }, next }, notes)
   }
 
   #fileOf(version: number): string {

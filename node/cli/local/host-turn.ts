@@ -37,6 +37,8 @@ export interface TurnWish extends Omit<LocalRequest, 'id'> {
   waiting(reason: string): void
   /** Ends the wait early. */
   signal?: AbortSignal
+  /** Returns the managed units that are active. @default asks systemd */
+  listUnits?(): string[]
 }
 
 export interface HostTurn {
@@ -135,8 +137,9 @@ async function awaitLock(wish: TurnWish, isOver: () => boolean): Promise<{ close
 }
 
 /** A managed unit may be serving although its peer is down or cannot probe it, so it does not count as down (SPEC X35). */
-function refuseActiveUnit({ isForced, isPeerOnly, purpose }: RequestFile, why: string): NoTurn | undefined {
-  const [unit] = isForced || isPeerOnly === true || purpose === 'backup' ? [] : listActiveUnits()
+function refuseActiveUnit(wish: TurnWish, why: string): NoTurn | undefined {
+  const { isForced, isPeerOnly, purpose, listUnits = listActiveUnits } = wish
+  const [unit] = isForced || isPeerOnly === true || purpose === 'backup' ? [] : listUnits()
   return unit === undefined ? undefined : { outcome: 'failed', reason: `${unit} is running, but ${why}` }
 }
 
@@ -149,7 +152,7 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
     const [now, isSeen] = [performance.now(), seen === request.id]
     if (held?.id === request.id) {
       const why = 'the peer does not see it as a ready member, and has asked for no permit; see "upstart status"'
-      return (held.basis === 'down' ? refuseActiveUnit(request, why) : undefined) ?? held.basis
+      return (held.basis === 'down' ? refuseActiveUnit(wish, why) : undefined) ?? held.basis
     }
     if (refused?.id === request.id)
       return { outcome: refused.outcome === 'leader' ? 'leader' : 'failed', reason: refused.reason }
@@ -162,7 +165,7 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
       lookedAt = now
     }
     if ((isSeen && isAway === true) || lookedAt - runningAt >= ABSENT_MS) {
-      const refusal = isAway === true ? undefined : refuseActiveUnit(request, 'its peer is not; start the peer')
+      const refusal = isAway === true ? undefined : refuseActiveUnit(wish, 'its peer is not; start the peer')
       if (refusal !== undefined) return refusal
       // The peer may start during the work. It then has to tell its group that it is still down.
       writeRequest(data, { ...request, isForced: true })

@@ -36,16 +36,23 @@ export function describeServers({ classes }: Manifest): string[] {
   })
 }
 
-/** Names the hosts that could not get the packages of a version's rollback (SPEC X33). */
-export function describeMissingRollbacks(version: number, status: Pick<Status, 'peers' | 'fleetProblems'>): string[] {
+/** Names the hosts that cannot download the packages that an upgrade is going to replace (SPEC X36). */
+export function describeMissingRollbacks(
+  { classes }: Pick<UpgradeDefinition, 'classes'>,
+  status: Pick<Status, 'peers' | 'log' | 'fleetProblems'>
+): string[] {
   const problems = (status.fleetProblems ?? []).filter(
-    ({ kind, subject }) => kind === 'unit-no-rollback' && subject.version === version
+    ({ kind, subject }) => kind === 'unit-no-rollback' && subject.version === undefined
   )
-  if (problems.length === 0) return []
-  const names = namesIn(status, [...new Set(problems.flatMap(({ subject }) => subject.peer ?? []))])
-  return [
-    `version ${version} has no rollback on ${names}, where the previous packages cannot be installed again; "upstart status" shows why`
-  ]
+  return classes.flatMap((one) => {
+    if (Object.keys(findUnit(one)?.packages ?? {}).length === 0) return []
+    const object = status.log.flatMap((logged) => logged.classes).findLast(({ name }) => name === one.from)?.object
+    const peers = problems.flatMap(({ subject }) => (subject.object === object ? (subject.peer ?? []) : []))
+    if (peers.length === 0) return []
+    return [
+      `an upgrade of the packages of ${one.to} has no rollback on ${namesIn(status, peers)}, because the installed packages cannot be downloaded there. To stop before the injection, press Ctrl-C; "upstart status" shows the fix`
+    ]
+  })
 }
 
 /** Names the peers that will ignore the minimum ready time of an upgrade, because they run an earlier release (SPEC X4). */

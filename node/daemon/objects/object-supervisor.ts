@@ -450,6 +450,7 @@ export class ObjectSupervisor {
 
   async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
     const attempt = service.running?.attempt
+    if (restarts === true && server?.unit !== undefined) server.unit.isRestartDue = true
     const stopped = service.stop(boundMs, async () => await next?.copyLast())
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const { cut, killed } = await stopped

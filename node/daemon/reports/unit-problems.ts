@@ -8,14 +8,15 @@ const NO_ROLLBACK_MS = 24 * 3_600_000
 /** @param isInTurn whether the host has its group's turn, during which an administrator may stop the unit as planned */
 export function* findUnitProblems(
   object: string,
-  { name, troubles: { drift, isStopped, noRollback } }: Pick<ManagedUnit, 'name' | 'troubles'>,
+  { name, troubles: { drift, isStopped, noRollback, unkept } }: Pick<ManagedUnit, 'name' | 'troubles'>,
   isInTurn: boolean,
   now: number
 ): Iterable<OwnProblem> {
   const [subject, facts] = [{ object }, { unit: name }]
   if (drift !== undefined) yield { kind: 'unit-drift', subject, severity: 'poor', facts, detail: drift }
   if (isStopped === true && !isInTurn) yield { kind: 'unit-stopped', subject, severity: 'bad', facts }
-  if (noRollback === undefined || now - noRollback.at >= NO_ROLLBACK_MS) return
-  const { version, reason: detail } = noRollback
-  yield { kind: 'unit-no-rollback', subject: { object, version }, severity: 'poor', facts, detail }
+  const missing = { kind: 'unit-no-rollback', severity: 'poor', facts } as const
+  if (noRollback !== undefined && now - noRollback.at < NO_ROLLBACK_MS)
+    yield { ...missing, subject: { object, version: noRollback.version }, detail: noRollback.reason }
+  else if (unkept !== undefined) yield { ...missing, subject, detail: unkept }
 }

@@ -29,9 +29,13 @@ export const UNIT_KINDS = {
     title: 'the packages for a rollback cannot be installed',
     concern: 'host',
     facts: UNIT,
-    text: ({ subject }) => `version ${subject.version} of ${subject.object} has no rollback on this host`,
-    fix: () =>
-      'if you may need "upstart undo", add a repository with the previous packages to its host, such as snapshot.debian.org. This warning clears after a day',
+    // Without a version, the problem is about the next upgrade, which has not been injected yet.
+    text: ({ subject: { object, version } }) =>
+      version === undefined
+        ? `the installed packages of ${object} cannot be downloaded, so an upgrade of them would have no rollback`
+        : `version ${version} of ${object} has no rollback, because the previous packages cannot be installed again`,
+    fix: ({ subject }) =>
+      `if you may need "upstart undo", add a repository with those packages to its host, such as snapshot.debian.org, and run "apt-get update" there. ${subject.version === undefined ? 'The peer tries again every 10 minutes' : 'This warning clears after a day'}`,
     example: {
       subject: { object: 'Cart', version: 2 },
       severity: 'poor',

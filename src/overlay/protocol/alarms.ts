@@ -25,7 +25,7 @@ const OWN_ALARMS = {
   ServerKilled: {
     meaning:
       'A server did not stop in time for a rollback or a corrected version, and was killed. It may have lost data that it had not saved. The roll-out continues, because it is a repair.',
-    fix: 'Check the data of that member, and raise `stop.within` in the next version.'
+    fix: 'Check the data of that member, and raise `stop.within` in the next version, or `TimeoutStopSec` if the server has its own unit.'
   },
   ObjectFailing: {
     meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',

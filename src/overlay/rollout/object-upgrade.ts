@@ -703,9 +703,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.#copy !== undefined) this.#abandon(this.#copy.attempt)
     this.#current.stop()
     this.server?.onStopped('', now)
-    if (isServing)
+    // The host starts a unit only after it has stopped that unit, even if the unit has failed (X34).
+    const mustDrain = isServing || this.server?.isUnit === true
+    if (mustDrain)
       this.run({ command: 'drain', object: state.object, boundMs: host.context.limits.drainMs, restarts: true })
-    return isServing
+    return mustDrain
   }
 
   #onStarted(event: Done, now: number): void {

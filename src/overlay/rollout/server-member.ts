@@ -50,14 +50,15 @@ export class ServerMember {
     const { host, state } = this.#owner
     if (state.rolledBack !== undefined) host.publishRollback(state.object, state.rolledBack)
     if (state.stayedReady !== undefined) host.publishStayedReady(state.object, state.stayedReady)
-    this.reversal.onStart()
+    const isUnit = findUnit(current?.upgrade) !== undefined
+    this.reversal.onStart(isUnit)
     this.#turn = undefined
     this.#running =
       current === undefined || server === undefined
         ? undefined
         : {
             recipe: server,
-            isUnit: findUnit(current.upgrade) !== undefined,
+            isUnit,
             readiness: new ServerReadiness(now),
             finish: new ServerFinish(this.#owner, current, server)
           }

@@ -4,7 +4,7 @@
  *
  * `handedOver` in the object's state is durable before the hook starts. It is cleared by the commit, or when `afterAbort` has
  * succeeded, so the reversal also follows a crash of the peer. `afterAbort` never runs during an attempt. If the version has no
- * such hook, the operator is told instead, until the operator restarts the peer.
+ * such hook, the operator is told instead, until the operator restarts the server.
  */
 import { hasAfterAbort } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -78,10 +78,13 @@ export class ServerReversal {
     if (handedOver !== undefined && (!this.#hasHook(handedOver) || (isCompletion && this.isDue))) this.#clear()
   }
 
-  /** Called when the peer starts, which is the remedy that the operator was given, and after each commit. */
-  onStart(): void {
+  /**
+   * Called when the peer starts, which is the remedy that the operator was given, and after each commit.
+   * @param isUnit whether the server's own unit runs it, in which case the server has not restarted with the peer
+   */
+  onStart(isUnit: boolean): void {
     this.#failure = undefined
-    if (this.#owner.state.handedOver?.isReported === true) this.#clear()
+    if (!isUnit && this.#owner.state.handedOver?.isReported === true) this.#clear()
   }
 
   /** Called before the `beforeStop` hook of a version starts. */

@@ -1,5 +1,6 @@
 /** The recipe of a server under its own unit, and what `host add --manage` and `init --manage` derive from a host (SPEC X30, X37). */
 import assert from 'node:assert/strict'
+import { refuseServersInDev } from '../../../node/authoring/pack/server-checks.ts'
 import { classNameOf, describeManaged } from '../../../node/cli/authoring/init-managed.ts'
 import { parseManaged, planGrant } from '../../../node/fleet/managed-units.ts'
 import type { UnitFacts } from '../../../node/fleet/remote-host.ts'
@@ -20,6 +21,10 @@ describe('the recipe of a unit', () => {
     assert.deepEqual(findUnit(defined), { kind: 'unit', name: UNIT, packages })
     assert.ok(findServer(defined))
     assert.equal(defined.needs, null)
+  })
+
+  it('X30: "dev" refuses it without suggesting a rehearsal, which would refuse it too', () => {
+    assert.throws(() => refuseServersInDev([define({ packages })]), { fix: /test fleet/ })
   })
 
   const directory = './service'

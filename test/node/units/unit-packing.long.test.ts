@@ -43,6 +43,7 @@ describe('packing a server under its own unit', function () {
     writeFileSync(path, text.replace(/db'?: '1'/, `db: '2', libdb: '2'`))
     const said = await upstart('pack v2 --parent v1.upgrade --root root.json --sign me --require-undo -o v2.upgrade')
     assert.match(said, /does not name libdb/)
+    assert.doesNotMatch(said, /upstart rehearse/)
     await using file = await openUpgradeFile(join(directory, 'v2.upgrade'))
     const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
     const rollback = await writeRollback({ ...init, out: join(directory, 'back') })

@@ -4,18 +4,21 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pack } from 'tar-stream'
+import { describeMissingRollbacks } from '../../../node/cli/rollout/server-summary.ts'
 import { findUnitProblems } from '../../../node/daemon/reports/unit-problems.ts'
 import type { ServerHost } from '../../../node/host/server-host.ts'
+import type { Status } from '../../../node/operator/status.ts'
 import { HeldPorts } from '../../../node/server/held-ports.ts'
 import type { Readiness } from '../../../node/server/readiness-watch.ts'
 import { ServerProcess } from '../../../node/server/server-process.ts'
 import { filesOf } from '../../../node/sqlite/object-state.ts'
 import { ManagedUnit } from '../../../node/units/managed-unit.ts'
 import { UnitRunner } from '../../../node/units/unit-runner.ts'
+import { defineUpgrade } from '../../../src/upgrade/define.ts'
 import { type UnitRecipe, unitProgramSchema } from '../../../src/upgrade/unit-recipe.ts'
 import { FakeHost, UNIT } from '../agent/fake-host.ts'
 
-const TIMES = { pollMs: 2, activeMs: 2, inactiveMs: 2, compareMs: 2 }
+const TIMES = { pollMs: 2, activeMs: 2, inactiveMs: 2, compareMs: 2, keepMs: 2 }
 
 async function until(isMet: () => boolean): Promise<void> {
   for (const bound = performance.now() + 50_000; !isMet(); await new Promise((resolve) => setTimeout(resolve, 2)))
@@ -288,6 +291,20 @@ describe('a server under its own unit', function () {
     await serve(next)
   })
 
+  it('X34: a failed unit stays down, unless a restart has been ordered', async () => {
+    const first = await takeOver()
+    host.end('exit-code')
+    await first.ended
+    const watching = await warm(1, true)
+    watching.serve()
+    await until(() => readiness?.overdue === true)
+    await watching.kill()
+    assert.deepEqual(host.events, [])
+    unit.isRestartDue = true
+    await serve(await warm(1, true))
+    assert.deepEqual([host.events, unit.isRestartDue], [['start 1'], false])
+  })
+
   it('X35: a stop that the agent refuses postpones the upgrade, and claims no kill', async () => {
     const old = await takeOver()
     host.grant({})
@@ -346,6 +363,26 @@ describe('a server under its own unit', function () {
     await process.stop(0)
     await serve(await warm(1, true))
     assert.deepEqual(host.events, ['stop', 'start 2'])
+  })
+
+  it('X36: running packages that cannot be downloaded are reported before any upgrade, until they are back', async () => {
+    host.listed = ['2']
+    await takeOver()
+    await until(() => problems().includes('unit-no-rollback'))
+    const fleetProblems = [...findUnitProblems('Db', unit, false, 0)].map((one) => ({
+      ...one,
+      subject: { ...one.subject, peer: 'peer' }
+    }))
+    const log = [{ classes: [{ name: 'Db', object: 'Db' }] }]
+    const warn = (fields: Partial<UnitRecipe>) => {
+      const server = { unit: UNIT, ready: 'true', ...fields }
+      const next = defineUpgrade({ version: 2, description: '', classes: { Db: { server } } })
+      return describeMissingRollbacks(next, { fleetProblems, log, peers: [] } as unknown as Status)
+    }
+    assert.match(warn({ packages: { db: '2' } }).join(), /packages of Db has no rollback on/)
+    assert.deepEqual(warn({ directory: './service', command: ['./db'] }), [])
+    host.listed = ['1', '2']
+    await until(() => problems().length === 0)
   })
 
   it('X36: an upgrade whose previous packages are gone goes ahead, and reports that it has no rollback', async () => {

@@ -338,4 +338,16 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
       request(member, { isPeerOnly })
       assert.deepEqual([member.holdsPermit, member.pending], [true, hooks])
     })
+
+  it('X34: a restart stops the unit even between two attempts to watch it', () => {
+    const member = new ClusterMember({}, 'db.service')
+    for (let crashes = 0; crashes < 3; crashes++) {
+      member.passes(10_000)
+      if (member.pending.length > 0) member.answer('start')
+      crash(member)
+    }
+    assert.deepEqual(member.pending, [])
+    orderChecked(member)
+    member.answerAll('drain', 'start')
+  })
 })

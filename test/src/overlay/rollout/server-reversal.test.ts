@@ -4,8 +4,8 @@ import { findUnreversed } from '../../../../node/daemon/reports/server-report.ts
 import { ClusterMember } from './cluster-member.ts'
 
 /** Returns a member whose `beforeStop` hook is running, and a function that aborts the upgrade. */
-function draining(hooks: { afterAbort?: true }) {
-  const member = new ClusterMember()
+function draining(hooks: { afterAbort?: true }, unit?: string) {
+  const member = new ClusterMember({}, unit)
   const entry = member.release({ beforeStop: true, ...hooks })
   member.prepare()
   member.answer('warm')
@@ -84,5 +84,13 @@ describe('overlay/rollout: reversing the beforeStop hook', () => {
     assert.match(problemsOf(member).join(), /the server may still be drained/)
     member.reboot()
     assert.deepEqual([member.pending, problemsOf(member)], [[], []])
+  })
+
+  it('X35: a restart of the peer does not restart a unit, so the problem stays', () => {
+    const { member, abort } = draining({}, 'db.service')
+    abort()
+    endAttempt(member)
+    member.reboot()
+    assert.match(problemsOf(member).join(), /the server may still be drained/)
   })
 })
