@@ -19,6 +19,7 @@ const HOSTS = ['db-1', 'db-2', 'db-3']
 const DESTINATIONS = HOSTS.map((host) => `root@${host}`).join(' ')
 const EXAMPLE = join(import.meta.dirname, '../../../examples/nats')
 const HANG_MS = 10_000
+const DOWNTIME_TARGET = 1.2
 
 const REDIS_HOOKS = {
   // A replica that has caught up once stays ready while its primary restarts.
@@ -39,7 +40,11 @@ const FAULTS: Readonly<Record<string, string>> = {
   'a reboot': 'systemctl reboot --no-block'
 }
 
-const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)]!
+function median(values: readonly number[]): number {
+  const [sorted, middle] = [values.toSorted((a, b) => a - b), (values.length - 1) / 2]
+  return Math.round((sorted[Math.floor(middle)]! + sorted[Math.ceil(middle)]!) / 2)
+}
+
 const pinned = (names: readonly string[], version: string) => Object.fromEntries(names.map((name) => [name, version]))
 
 export class UnitRun {
@@ -102,28 +107,32 @@ export class UnitRun {
     await hosts.type('Roll Redis back', ['upstart undo', 'upstart wait 3'])
     const rollback = await this.#expectTurns('Redis, rollback', watch, 'redis-server', old)
     this.#version = 3
-    for (const machine of hosts.machines.slice(1))
-      for (const version of [update, old]) await this.#installByHand(machine, version)
-    const [managed, byHand] = [
-      median([...upgrade.outagesMs, ...rollback.outagesMs]),
-      median(watch.takeReport().outagesMs)
-    ]
-    this.#note(
-      true,
-      `Redis, median downtime of a member: ${managed} ms, and ${byHand} ms by hand; ratio ${(managed / byHand).toFixed(2)}`
-    )
+    const byHand = [update, old].map((version) => servers.installRedis(version))
+    await this.#compareDowntime('Redis, from packages', watch, [upgrade, rollback], byHand)
     await this.#expectNoLoss('Redis', watch)
   }
 
-  async #installByHand(machine: Machine, version: string): Promise<void> {
-    const install = `apt-get install -qq --yes --allow-downgrades -o Dpkg::Options::=--force-confold ${REDIS_PACKAGES.map((name) => `${name}=${version}`).join(' ')}`
-    await machine.run(
-      'systemctl stop redis-server',
-      `DEBIAN_FRONTEND=noninteractive ${install}`,
-      'systemctl start redis-server',
-      'upstart ready --for 10m'
+  /**
+   * Runs each script on one host after another, and compares the outages with those of the roll-outs. The peers are stopped
+   * meanwhile, because their reaction to an outage would prolong it. The ratio depends on the machine's load, so it is no check.
+   */
+  async #compareDowntime(
+    title: string,
+    watch: ClusterWatch,
+    rollOuts: readonly ClusterReport[],
+    scripts: readonly string[][]
+  ): Promise<void> {
+    const { machines } = this.#hosts
+    for (const machine of machines) await machine.run('systemctl stop upstart-peer')
+    for (const script of scripts) for (const machine of machines) await machine.run(...script)
+    const [managed, byHand] = [rollOuts.flatMap((one) => one.outagesMs), watch.takeReport().outagesMs]
+    for (const machine of machines) await machine.run('systemctl start upstart-peer', 'upstart ready --for 10m')
+    const compare = (of: (values: number[]) => number): string =>
+      `${of(managed)} ms against ${of(byHand)} ms by hand, ratio ${(of(managed) / of(byHand)).toFixed(2)}`
+    this.#note(
+      byHand.length === scripts.length * machines.length,
+      `${title}: median downtime ${compare(median)} (target ${DOWNTIME_TARGET}); shortest ${compare((values) => Math.min(...values))}; outages by hand of ${byHand.join(', ')} ms`
     )
-    await delay(1_000)
   }
 
   /** Each roll-out holds all members at one step, and each member suffers another fault there. */
@@ -201,19 +210,34 @@ export class UnitRun {
     ])
     this.#expectUndisturbed('NATS, first version', watch.takeReport(), pids === (await this.#pidsOf('nats-server')))
     const command = ['./nats-server', '-c', '/etc/nats-server.conf']
-    const version = await this.#writeVersion('Nats', {
-      server: { ...nats, directory: './service', command, check: [...command, '-t'], minReady: '2s' },
-      undo: 'never'
-    })
-    const service = join(hosts.home, `db/v${version}/service`)
-    await mkdir(service)
-    await copyFile(join(hosts.machines[0]!.disk, NEWER_NATS), join(service, 'nats-server'))
-    await hosts.type('Upgrade NATS to the program in a bundle', ['upstart deploy db'])
+    const server = { ...nats, directory: './service', command, check: [...command, '-t'], minReady: '2s' }
+    await this.#deployNats('Upgrade NATS to the program in a bundle', { server, undo: 'never' })
     const varz = await Promise.all(hosts.machines.map((one) => one.run('curl -s http://127.0.0.1:8222/varz')))
     const releases = varz.map((text) => (JSON.parse(text) as { version: string }).version)
     const isNewer = releases.every((one) => !packages['nats-server'].startsWith(one))
     this.#judgeTurns(`NATS, from ${packages['nats-server']} to ${releases[0]}`, watch.takeReport(), isNewer)
+    const runsFrom = () => Promise.all(hosts.machines.map((one) => one.run(servers.FIND_NATS)))
+    const before = await runsFrom()
+    await this.#deployNats('Upgrade NATS to another directory', { server })
+    const upgrade = watch.takeReport()
+    const hasMoved = (await runsFrom()).every((path) => !before.includes(path))
+    this.#judgeTurns('NATS, another directory', upgrade, hasMoved)
+    this.#version += 1
+    await hosts.type('Roll NATS back', ['upstart undo', `upstart wait ${this.#version}`])
+    const rollback = watch.takeReport()
+    this.#judgeTurns('NATS, rollback', rollback, (await runsFrom()).join() === before.join())
+    await this.#compareDowntime('NATS, from a directory', watch, [upgrade, rollback], servers.SWITCH_NATS)
     await this.#expectNoLoss('NATS', watch)
+  }
+
+  /** Each version has a file of its own next to the program, and therefore a directory of its own. */
+  async #deployNats(title: string, definition: object): Promise<void> {
+    const hosts = this.#hosts
+    const service = join(hosts.home, `db/v${await this.#writeVersion('Nats', definition)}/service`)
+    await mkdir(service)
+    await copyFile(join(hosts.machines[0]!.disk, NEWER_NATS), join(service, 'nats-server'))
+    await writeFile(join(service, 'title'), title)
+    await hosts.type(title, ['upstart deploy db'])
   }
 
   async #askForbidden(): Promise<void> {

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Machine } from './machine.ts'
 import { askNats } from './unit-clients.ts'
+import { NEWER_NATS, REDIS_PACKAGES } from './unit-image.ts'
 
 export const POSTGRES_UNIT = 'postgresql@15-main.service'
 const WAIT_MS = 600_000
@@ -69,6 +70,31 @@ export async function startNats(machines: readonly Machine[]): Promise<void> {
     (await askNats(machines[0]!.name, '$JS.API.STREAM.CREATE.keys', stream)).includes('"config"')
   )
 }
+
+/** Returns what an operator would type to install a version of Redis, and to wait until the member is back. */
+export const installRedis = (version: string): string[] => [
+  'systemctl stop redis-server',
+  `DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --allow-downgrades -o Dpkg::Options::=--force-confold ${REDIS_PACKAGES.map((name) => `${name}=${version}`).join(' ')}`,
+  'systemctl start redis-server',
+  'sleep 1'
+]
+
+/** Prints the path of the program that NATS is running. */
+export const FIND_NATS = 'readlink /proc/$(systemctl show --value --property MainPID nats-server)/exe'
+
+const OWN_DROP_IN = '/etc/systemd/system/nats-server.service.d/zz-by-hand.conf'
+
+/** What an operator would type to point NATS at another program, and what would point it back. */
+export const SWITCH_NATS = [
+  `printf '[Service]\\nExecStart=\\nExecStart=/${NEWER_NATS} -c /etc/nats-server.conf\\n' >${OWN_DROP_IN}`,
+  `rm ${OWN_DROP_IN}`
+].map((installation) => [
+  'systemctl stop nats-server',
+  installation,
+  'systemctl daemon-reload',
+  'systemctl start nats-server',
+  `timeout 120 sh -c 'until sleep 1; curl -fs http://127.0.0.1:8222/healthz; do :; done'`
+])
 
 /** The steps of an upgrade at which a host can be held, so that a fault strikes exactly there. */
 export const STEPS = ['stop', 'installation', 'configuration', 'start'] as const
