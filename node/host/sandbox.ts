@@ -13,6 +13,7 @@ import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { findProgram } from '../os/processes.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
+import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 import { nameServerFlags, OUTER_FLAGS } from './outside-network.ts'
 import { mountFlags, type Reach } from './sandbox-mounts.ts'
 
@@ -175,12 +176,8 @@ const bubblewrap = (): string | null => (process.platform === 'linux' ? findProg
 
 /** Returns the directories of upstart-peer and of the packages that it imports. */
 function programDirectories(): string[] {
-  const directories: string[] = []
-  for (let directory = dirname(main); directory !== dirname(directory); directory = dirname(directory)) {
+  const directories = ['package.json', 'src', 'node', 'dist'].map((name) => join(PACKAGE_DIRECTORY, name))
+  for (let directory = PACKAGE_DIRECTORY; directory !== dirname(directory); directory = dirname(directory))
     if (existsSync(join(directory, 'node_modules'))) directories.push(join(directory, 'node_modules'))
-    if (existsSync(join(directory, 'package.json'))) {
-      directories.push(...['package.json', 'src', 'node', 'dist'].map((name) => join(directory, name)))
-    }
-  }
   return directories
 }
