@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import type { Libraries } from '../node/startup/bundled-dependencies.ts'
+import { type Libraries, stampOf } from '../node/startup/bundled-dependencies.ts'
 
 /** These packages keep native code in separate files, so they cannot be bundled. */
 const NATIVE = ['esbuild', 'cbor-extract']
@@ -104,7 +104,11 @@ const index = join(directory, 'index.json')
 const names = importedNames()
 const maker = hash('sha256', readFileSync(import.meta.filename))
 const installed = isPublished ? null : hash('sha256', readFileSync('node_modules/.package-lock.json'))
+const stamp = isPublished ? null : stampOf('node_modules/.package-lock.json')
 const made = existsSync(index) ? (JSON.parse(readFileSync(index, 'utf8')) as Libraries) : null
 const isCurrent = made?.maker === maker && made.installed === installed && names.every((name) => name in made.files)
 if (isPublished || !isCurrent)
-  writeWhole(index, JSON.stringify({ installed, maker, files: await bundle(names, directory) } satisfies Libraries))
+  writeWhole(
+    index,
+    JSON.stringify({ installed, stamp, maker, files: await bundle(names, directory) } satisfies Libraries)
+  )

@@ -18,6 +18,7 @@ import { type BundleTable, bundleSchema, MAX_PIECES } from '../../src/upgrade/ma
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { asUnshared, isUnshared } from '../encoding/frames.ts'
 import { Pool } from './pool.ts'
+import { inspect } from './unpack-record.ts'
 import { DRAFT, formerName, layoutName, type PieceSource, piecesName, recordName } from './worker-messages.ts'
 
 const DEFAULTS = {
@@ -53,13 +54,15 @@ export async function openBundles(directory: string, init: BundlesInit = {}): Pr
 const HASH = /^[0-9a-f]{64}$/
 /** The number of bytes that may be written between two checks of the free disk space, as long as plenty of space is free. */
 const UNCHECKED_BYTES = 64 * 2 ** 20
+/** Checking the files of a bundle up to this size takes far less time than starting a worker thread. */
+const SMALL_BYTES = 2 ** 20
 
 /**
  * The bundle store. A bundle is identified by the SHA-256 of its archive, which is the field `sha256` of its table.
  *
  * The store keeps an in-memory index that is rebuilt from file names at startup. A piece enters the index only once it is
  * verified and durable. An unpacked bundle is checked against its record before this process first uses it. Hashing and bulk
- * I/O run on worker threads.
+ * I/O run on worker threads, except for the check of a small bundle.
  */
 export class Bundles {
   readonly #directory: string
@@ -118,8 +121,8 @@ export class Bundles {
         )
       } else if (name.endsWith(layoutName('')) && !names.has(name.slice(0, 64))) await remove(name)
     }
-    // Start a worker thread early, because unpacked bundles have to be checked before their objects start.
-    if (this.#unpacked.size > 0) this.#pool.begin()
+    // Start a worker thread early, because large bundles have to be checked there before their objects start.
+    if ([...this.#unpacked.keys()].some((bundle) => !this.#isSmall(bundle))) this.#pool.begin()
   }
 
   /** The disk space used by all bundles, in bytes. */
@@ -323,6 +326,12 @@ export class Bundles {
     await this.#pool.close()
   }
 
+  /** The size is zero if the pieces are missing, in which case it is unknown. */
+  #isSmall(bundle: string): boolean {
+    const bytes = this.#unpacked.get(bundle) ?? 0
+    return bytes > 0 && bytes <= SMALL_BYTES
+  }
+
   async #unpack(table: BundleTable): Promise<string> {
     const bundle = table.sha256
     const held = table.pieces.map((sha256, index) => {
@@ -377,7 +386,10 @@ export class Bundles {
   }
 
   async #inspect(bundle: string): Promise<string | null> {
-    const difference = await this.#pool.run({ kind: 'inspect', root: this.#directory, bundle })
+    const root = this.#directory
+    const difference = this.#isSmall(bundle)
+      ? inspect(root, bundle)
+      : await this.#pool.run({ kind: 'inspect', root, bundle })
     const table = this.#unreleased.get(bundle)
     this.#unreleased.delete(bundle)
     if (difference !== null || table === undefined) return difference

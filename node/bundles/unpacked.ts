@@ -2,22 +2,18 @@
  * Unpacks bundles atomically and writes a record of their files (SPEC D9). The files can later be checked against that record
  * (SPEC D10).
  */
-import { chmodSync, existsSync, lstatSync, readFileSync } from 'node:fs'
-import { join, relative } from 'node:path'
-import { z } from 'zod'
+import { chmodSync, existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
-import { hashSchema, pathSchema } from '../../src/names.ts'
-import { type BundleTable, bundleSchema } from '../../src/upgrade/manifest.ts'
+import type { BundleTable } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
-import { shownPath } from '../files/byte-paths.ts'
 import { move, moveDurably } from '../files/directories.ts'
-import { sha256OfFile } from '../files/file-contents.ts'
-import { walk } from '../files/held-directory.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { unpackBundle } from './archive.ts'
 import { encodeLayout, readUnpacked } from './layout.ts'
 import { readPieceFile } from './piece-files.ts'
+import type { UnpackRecord } from './unpack-record.ts'
 import {
   DRAFT,
   formerName,
@@ -27,15 +23,6 @@ import {
   recordName,
   type Work
 } from './worker-messages.ts'
-
-/** A list of a bundle's unpacked files, stored next to their directory. It is used to detect and repair damage. */
-const recordSchema = z.strictObject({
-  format: z.literal(1),
-  table: bundleSchema,
-  /** Maps each file's relative path to its SHA-256. */
-  files: z.record(pathSchema, hashSchema)
-})
-type UnpackRecord = z.infer<typeof recordSchema>
 
 /** Reads a range of a piece without verifying it. Returns null if the piece is missing. */
 export function readPiece(from: PieceSource, offset = 0, length?: number): Uint8Array | null {
@@ -91,36 +78,6 @@ export async function unpack({ root, table, pieces, withLayout }: Extract<Work, 
   } catch (error) {
     // Remove the draft, because it may be taking up the last of the disk's free space.
     removeTreeSync(draft)
-    throw error
-  }
-}
-
-/** Describes the first difference between an unpacked bundle and its record, or returns null if they match. */
-export function inspect(root: string, bundle: string): string | null {
-  const directory = join(root, bundle)
-  const files = filesRecorded(root, bundle)
-  if (files === null) return `the file list for ${directory} is damaged`
-  const found = new Set<string>()
-  for (const { path, status } of walk(directory))
-    if (!status.isDirectory()) found.add(relative(directory, shownPath(path)))
-  for (const [path, sha256] of Object.entries(files)) {
-    const file = join(directory, path)
-    if (!found.delete(path)) return `${file} is missing`
-    if (!lstatSync(file).isFile() || sha256OfFile(file) !== sha256) return `${file} was changed`
-  }
-  const [added] = found
-  return added === undefined ? null : `${join(directory, added)} was added`
-}
-
-export function readRecord(root: string, bundle: string): UnpackRecord {
-  return recordSchema.parse(JSON.parse(readFileSync(join(root, recordName(bundle)), 'utf8')))
-}
-
-function filesRecorded(root: string, bundle: string): Record<string, string> | null {
-  try {
-    return readRecord(root, bundle).files
-  } catch (error) {
-    if (error instanceof SyntaxError || error instanceof z.ZodError) return null
     throw error
   }
 }

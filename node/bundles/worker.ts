@@ -28,11 +28,12 @@ const port = parentPort
 if (port === null) throw new Error('this module must be run as a worker thread')
 
 /**
- * Imported lazily, because the imported module loads the upgrade schemas. Loading them takes several times as long as starting
+ * Imported lazily, because the imported modules load the upgrade schemas. Loading them takes several times as long as starting
  * a thread that only stores and sends pieces.
  */
 const forUnpacked = () => import('./unpacked.ts')
-if ((workerData as ThreadData).isForUnpacked) void forUnpacked()
+const forRecords = () => import('./unpack-record.ts')
+if ((workerData as ThreadData).isForUnpacked) void forRecords()
 
 interface Waiting {
   id: number
@@ -177,8 +178,8 @@ const perform = async (id: number, work: Exclude<Work, Store>) => {
     if (work.kind === 'read') succeed(id, await read(work.from, work.sha256))
     else if (work.kind === 'reuse') succeed(id, await reuse(work.pieces))
     else if (work.kind === 'verify') succeed(id, await verify(work.pieces))
-    else if (work.kind === 'record') succeed(id, (await forUnpacked()).readRecord(work.root, work.bundle))
-    else if (work.kind === 'inspect') succeed(id, (await forUnpacked()).inspect(work.root, work.bundle))
+    else if (work.kind === 'record') succeed(id, (await forRecords()).readRecord(work.root, work.bundle))
+    else if (work.kind === 'inspect') succeed(id, (await forRecords()).inspect(work.root, work.bundle))
     else {
       await (await forUnpacked()).unpack(work)
       succeed(id, null)

@@ -1,16 +1,15 @@
-/** The entry point of the `upstart-peer` daemon. It reads the configuration, runs one peer, and shuts down cleanly on SIGTERM. */
-import { readFileSync, statSync } from 'node:fs'
-import { enableCompileCache, flushCompileCache } from 'node:module'
+/** The main program of the `upstart-peer` daemon, which `launch.ts` runs. It reads the configuration, runs one peer, and shuts down cleanly on SIGTERM. */
+import { enableCompileCache } from 'node:module'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
-import { setFlagsFromString } from 'node:v8'
 import type { ConfigurationSource } from '../config/configuration-watch.ts'
 import { levelsOf } from '../config/log-levels.ts'
 import type { Configuration, Sources } from '../config/settings.ts'
 import { formatForLog, LogOutput } from '../os/log-output.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { RELEASE } from '../startup/package.ts'
+import type { DaemonProgram } from '../startup/prebuilt-daemon.ts'
 import { ownDirectory } from '../store/data-directory.ts'
+import { compiledIn } from './compile-cache.ts'
 import type { StartedPeer } from './daemon.ts'
 import {
   extendStop,
@@ -29,39 +28,9 @@ const LAST_LINES_MS = 200
 /** The current startup stage, which determines the exit code if startup fails. */
 let stage: StartupStage = 'configuration'
 
-const compiledIn = (data: string): string => join(data, 'compiled')
+type OnStarted = Parameters<DaemonProgram['runDaemon']>[1]
 
-/** Guesses the data directory without loading the YAML library. A wrong guess only costs some compile time. */
-function likelyData(args: string[]): string | undefined {
-  const options = { data: { type: 'string' }, config: { type: 'string' } } as const
-  const { values } = parseArgs({ args, options, strict: false })
-  const { data = process.env['UPSTART_PEER_DATA'], config = process.env['UPSTART_PEER_CONFIG'] } = values
-  if (typeof data === 'string') return data
-  const shared = process.env['UPSTART_DATA']
-  if (typeof config !== 'string') return shared
-  return /^data: *([^\s#'"]+)/m.exec(readFileSync(config, 'utf8'))?.[1] ?? shared
-}
-
-/** Returns true if this user owns the directory and nobody else can write to it. */
-function isOwn(directory: string): boolean {
-  const { uid, mode } = statSync(directory)
-  return uid === process.getuid?.() && (mode & 0o022) === 0
-}
-
-/** Enables the compile cache from earlier starts, early enough to speed up reading the configuration too. */
-function useCompiledCode(args: string[]): void {
-  try {
-    const data = likelyData(args)
-    if (data !== undefined && isOwn(data) && isOwn(compiledIn(data))) enableCompileCache(compiledIn(data))
-  } catch {
-    // The cache is missing or belongs to another user. Neither case is an error, since any user may print a peer's
-    // configuration.
-    return
-  }
-}
-
-async function main(args: string[]): Promise<void> {
-  useCompiledCode(args)
+async function main(args: string[], onStarted: OnStarted): Promise<void> {
   const { readConfiguration, usage } = await import('../config/configuration-loader.ts')
   const request = await readConfiguration(args, process.env)
   switch (request.action) {
@@ -100,7 +69,7 @@ async function main(args: string[]): Promise<void> {
       const { configuration, sources, file } = request
       const read = async (): Promise<Configuration> =>
         ((await readConfiguration(args, process.env)) as typeof request).configuration
-      return await run(configuration, sources, file === undefined ? undefined : { file, read })
+      return await run(configuration, sources, onStarted, file === undefined ? undefined : { file, read })
     }
   }
 }
@@ -112,7 +81,12 @@ async function print(text: string): Promise<void> {
   process.exitCode = await output.finish('upstart-peer', 0)
 }
 
-async function run(configuration: Configuration, sources: Sources, source?: ConfigurationSource): Promise<void> {
+async function run(
+  configuration: Configuration,
+  sources: Sources,
+  onStarted: OnStarted,
+  source?: ConfigurationSource
+): Promise<void> {
   const output = LogOutput.ofProcess()
   // By default this signal opens a debugger on loopback, which would expose the peer's key to every user of the host.
   process.on('SIGUSR1', () => output.write('upstart-peer: ignoring SIGUSR1, which would open a debugger\n'))
@@ -168,6 +142,8 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   const started = await startConfigured(configuration, { log, sources, source, checks, ...callbacks })
   if (isEnding) return
   started.joined.catch(failed)
+  // Only a peer that starts its objects first has called `booting`.
+  const hasObjects = peer !== undefined
   closeOnSignals(started)
   process.stdout.on('error', (error) =>
     log.warn({ reason: obstacle(error) }, 'cannot write the addresses of this peer to standard output')
@@ -175,17 +151,16 @@ async function run(configuration: Configuration, sources: Sources, source?: Conf
   // The first line on stdout is for programs that start a peer. All other output is logged to stderr.
   process.stdout.write(`${JSON.stringify({ peer: started.id, addresses: started.addresses(), http: started.http })}\n`)
   notifySystemd(process.env, `peer ${started.id}`, log)
-  // Restore V8's default. `upstart-peer.js` changes this setting to speed up startup.
-  setFlagsFromString('--semi-space-growth-factor=2')
-  // Flush the cache now rather than at exit, because the daemon may be killed.
-  setImmediate(flushCompileCache)
+  onStarted(hasObjects)
 }
 
-main(process.argv.slice(2)).catch((error: unknown) => {
-  const { text, code } = startupErrorOf(error, stage)
-  // Exit once the message has been written, or after a timeout if the reader is stuck.
-  const exit = (): never => process.exit(code)
-  process.stderr.on('error', exit)
-  process.stderr.write(formatForLog(process.stderr.fd)(text), exit)
-  setTimeout(exit, LAST_LINES_MS)
-})
+export const runDaemon: DaemonProgram['runDaemon'] = (args, onStarted) => {
+  main(args, onStarted).catch((error: unknown) => {
+    const { text, code } = startupErrorOf(error, stage)
+    // Exit once the message has been written, or after a timeout if the reader is stuck.
+    const exit = (): never => process.exit(code)
+    process.stderr.on('error', exit)
+    process.stderr.write(formatForLog(process.stderr.fd)(text), exit)
+    setTimeout(exit, LAST_LINES_MS)
+  })
+}

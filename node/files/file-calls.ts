@@ -2,7 +2,6 @@
  * System calls that Node does not expose: extended attributes, sparse file lookups, reflinks, `syncfs`, locks and inotify. They
  * require 64-bit Linux and either the `koffi` package or Node's FFI module. Without them, copies lose their extended attributes.
  */
-import { execFile } from 'node:child_process'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
 import { getSystemErrorName } from 'node:util'
@@ -164,6 +163,7 @@ function loadWithFfi(): Library | undefined {
     // file individually, which reports the cause.
     syncFileSystem: (file) =>
       new Promise((resolve) => {
+        const { execFile } = process.getBuiltinModule('node:child_process')
         execFile('sync', ['-f', `/proc/${process.pid}/fd/${file}`], (error) => resolve(error === null))
       })
   }

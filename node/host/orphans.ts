@@ -33,6 +33,7 @@ import { lacksSpace } from '../os/system-errors.ts'
 import { hasMark, isMarked, markOfHost, type ProcessMark, WORK_PREFIX } from './process-mark.ts'
 
 const POLL_MS = 10
+const SCANNED_AT_ONCE = 16
 /** The first and the longest interval between reports that a killed process has not exited. */
 const [FIRST_REPORT_MS, LAST_REPORT_MS] = [2_000, 60_000]
 /** How long to wait for a killed process to disappear. This takes milliseconds unless the process is stuck in the kernel. */
@@ -172,15 +173,15 @@ export async function processesOf(
   const isRecent = recentIds(since)
   const found = new Set<number>()
   const parents = new Map<number, number>()
-  for (const pid of processIds()) {
-    if (pid === process.pid || !isRecent(pid)) continue
+  const candidates = processIds().filter((pid) => pid !== process.pid && isRecent(pid))
+  for (const [at, pid] of candidates.entries()) {
+    // A host may have thousands of processes, so yield to the event loop to keep serving calls.
+    if (at % SCANNED_AT_ONCE === SCANNED_AT_ONCE - 1) await setImmediate()
     const status = statusOf(pid)
     if (status === null) continue
     const { group, parent } = status
     if ([pid, group, parent].some((one) => known.includes(one)) || hasMark(pid, mark)) found.add(pid)
     else parents.set(pid, parent)
-    // A host may have thousands of processes, so yield to the event loop to keep serving calls.
-    await setImmediate()
   }
   // Add unmarked descendants, which earlier releases leave behind. The loop also visits the PIDs that it adds to the set.
   for (const one of found) for (const [pid, parent] of parents) if (parent === one) found.add(pid)

@@ -108,7 +108,8 @@ const PRIVATE_IPV6 = ['::1/128', 'fc00::/7', 'fe80::/10']
 const PRIVATE = new BlockList()
 for (const subnet of [...PRIVATE_IPV4, ...PRIVATE_IPV6]) {
   const [network, prefix] = subnet.split('/') as [string, string]
-  PRIVATE.addSubnet(network, Number(prefix), isIP(network) === 4 ? 'ipv4' : 'ipv6')
+  // `isIP` would compile a large regular expression during the start of a peer.
+  PRIVATE.addSubnet(network, Number(prefix), PRIVATE_IPV4.includes(subnet) ? 'ipv4' : 'ipv6')
 }
 
 /** Whether an address can be dialled only from within the same network. DNS names count as public. */

@@ -2,7 +2,6 @@
  * Runs one object (SPEC H2, H3). The runtime holds the object's state and the chain of versions that it serves: the current
  * version plus its simulation objects. It runs either in a hosted process or inside the daemon.
  */
-import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
@@ -46,6 +45,9 @@ import { connectFailure, connectTo, type ServiceAddress } from '../http1/service
 import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
 import type { RequestService } from './request-service.ts'
+
+/** `node:crypto` is loaded on first use, because loading it takes a tenth of the start of a process. */
+export const newCallId = (): string => process.getBuiltinModule('node:crypto').randomUUID()
 
 /** The services outside the process that the object's code can use. */
 export interface RuntimeOutward {
@@ -137,7 +139,7 @@ export class ObjectRuntime {
           const timer = setTimeout(callback, ms)
           return () => clearTimeout(timer)
         },
-        newCallId: randomUUID
+        newCallId
       },
       inits
     )
@@ -209,7 +211,7 @@ export class ObjectRuntime {
     if (this.#rawVersions.size === 0) throw new Error('the object has no program that accepts connections')
     const call = (step: Step) => {
       const args = [step as unknown as Value]
-      return this.#started.call({ version, method: HTTP_METHOD, args, callId: randomUUID(), held: false })
+      return this.#started.call({ version, method: HTTP_METHOD, args, callId: newCallId(), held: false })
     }
     // This is loaded on demand, because most objects have no HTTP clients whose requests need translation. A failure is not
     // cached, because it may be temporary, for example at the open file limit.

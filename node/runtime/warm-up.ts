@@ -11,7 +11,7 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import type { LinkPlan } from '../host-protocol/host.ts'
 import { IpcChannel } from '../host-protocol/ipc.ts'
 import { ObjectState } from '../sqlite/object-state.ts'
-import { callHandlers, ObjectRuntime, type RuntimeOutward } from './object-runtime.ts'
+import { callHandlers, newCallId, ObjectRuntime, type RuntimeOutward } from './object-runtime.ts'
 
 /** Enough calls for V8 to optimize the code. */
 const CALLS = 500
@@ -34,6 +34,7 @@ const link: LinkPlan = {
 }
 
 export async function runObjectOnce(): Promise<void> {
+  newCallId()
   const look = (value: unknown): unknown => value
   const construct = () => ({ look, change: look }) as HostedObject
   const code = new Map([[link, { construct, sameAs: [] }]])

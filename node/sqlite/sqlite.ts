@@ -2,7 +2,6 @@
  * Opens SQLite databases and determines which of their errors are caused by a full disk (SPEC D5, D14). SQLite reports only
  * ENOSPC as a full disk. It reports an I/O error if a quota is exceeded or if there is no room to create a file.
  */
-import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
@@ -61,7 +60,7 @@ function isDiskFull(directory: string): boolean {
   const file = join(directory, 'room-trial')
   try {
     // Use random data, because a compressing file system might still have room for compressible data.
-    writeFileSync(file, randomFillSync(new Uint8Array(TRIAL_BYTES)), { mode: 0o600, flush: true })
+    writeFileSync(file, process.getBuiltinModule('node:crypto').randomBytes(TRIAL_BYTES), { mode: 0o600, flush: true })
     return false
   } catch (error) {
     return lacksSpace(error)

@@ -3,28 +3,31 @@
  * imports this module before each of this package's programs. `scripts/libraries.ts` generates the files, both in a checkout
  * and for the published package. If they are missing or out of date, the dependencies are loaded normally.
  *
- * The package's own sources are not bundled, because a checkout must run without a build and `upstart pack` copies individual
- * modules into upgrade bundles.
+ * The package's own sources remain separate modules, because a checkout must run without a build and `upstart pack` copies
+ * individual modules into upgrade bundles. Only the daemon also has a prebuilt file (`prebuilt-daemon.ts`).
  */
-import { hash } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
+
+// Importing a built-in module also loads everything that it exports lazily, which many programs do not need.
+const { readFileSync, statSync } = process.getBuiltinModule('node:fs')
 
 /** The contents of `index.json`, which is next to the bundled files. */
 export interface Libraries {
   /** The hash of npm's `.package-lock.json` when the files were generated, or null in the published package. */
   installed: string | null
+  /** The stamp of that file. If the stamp still matches, the hash is not computed. */
+  stamp: string | null
   /** The hash of the script that generated the files. */
   maker: string
   /** Maps each import specifier to its bundled file. */
   files: Record<string, string>
 }
 
-const isBuilt = import.meta.url.endsWith('.js')
+export const isBuilt = import.meta.url.endsWith('.js')
 /** The directory of this package. */
-const ROOT = new URL(isBuilt ? '../../../' : '../../', import.meta.url).href
+export const ROOT = new URL(isBuilt ? '../../../' : '../../', import.meta.url).href
 const INSTALLED = `${ROOT}node_modules/`
-const DIRECTORY = isBuilt ? `${ROOT}dist/libraries/` : `${INSTALLED}.libraries/`
+export const DIRECTORY = isBuilt ? `${ROOT}dist/libraries/` : `${INSTALLED}.libraries/`
 
 function textAt(url: string): string | null {
   try {
@@ -35,12 +38,20 @@ function textAt(url: string): string | null {
   }
 }
 
+/** Returns a string that changes when a file is modified. It is much cheaper than a hash, which would load `node:crypto`. */
+export function stampOf(path: string | URL): string {
+  const found = statSync(path, { throwIfNoEntry: false })
+  return `${found?.mtimeMs} ${found?.size}`
+}
+
 function libraries(): Libraries['files'] {
   const index = textAt(`${DIRECTORY}index.json`)
   if (index === null) return {}
-  const { installed, files } = JSON.parse(index) as Libraries
+  const { installed, stamp, files } = JSON.parse(index) as Libraries
   // npm rewrites `.package-lock.json` whenever it changes the installed packages.
-  return installed === null || installed === hash('sha256', textAt(`${INSTALLED}.package-lock.json`) ?? '') ? files : {}
+  const lock = `${INSTALLED}.package-lock.json`
+  if (installed === null || stamp === stampOf(new URL(lock))) return files
+  return installed === process.getBuiltinModule('node:crypto').hash('sha256', textAt(lock) ?? '') ? files : {}
 }
 
 const found = new Map(Object.entries(libraries()).map(([name, file]) => [name, DIRECTORY + file]))

@@ -13,7 +13,7 @@ const STARTING_AT_ONCE = 4
 /** A daemon exits within 5 seconds of being asked to stop. */
 const END_MS = 6_000
 /**
- * The daemon sets V8 flags, and V8 rejects cached code that was compiled with other flags. If daemons and tests shared a cache
+ * The daemon sets V8 flags after its start, and V8 rejects cached code that was compiled with other flags. If daemons and tests shared a cache
  * directory, each would keep recompiling what the other had cached.
  */
 const SHARED = process.env['NODE_COMPILE_CACHE']

@@ -9,9 +9,9 @@ import { removeDirectory } from '../harness/removal.ts'
 import { testFleet } from '../src/upgrade/fleet.ts'
 import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
-/** The bounds keep tests, sources and libraries that are already bundled out of the package. */
-const MOST_BYTES = 3_800_000
-const MOST_UNPACKED_BYTES = 13_500_000
+/** The bounds keep tests, sources and libraries that are already bundled out of the package. The prebuilt daemon takes 2.2 MB. */
+const MOST_BYTES = 4_200_000
+const MOST_UNPACKED_BYTES = 15_800_000
 
 interface Packed {
   filename: string

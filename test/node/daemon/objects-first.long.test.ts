@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { globSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -37,12 +37,31 @@ describe('a peer that restarts with an object', function () {
     assert.deepEqual((await client.status()).peers[0]?.addresses, daemon.addresses)
     await fleet.processes.stop(daemon, 'SIGTERM')
     const loaded = JSON.parse(readFileSync(file, 'utf8')) as string[]
-    const gateway = loaded.findIndex((url) => url.endsWith('/gateway/calls.ts'))
+    const gateway = loaded.findIndex((url) => url.includes('.libraries/fastify-'))
     assert.ok(gateway > 0)
     assert.deepEqual(
-      loaded.slice(0, gateway).filter((url) => /\.libraries\/libp2p-|noise|gossipsub|operator-endpoints/.test(url)),
+      loaded.slice(0, gateway).filter((url) => /\.libraries\/libp2p-|noise|gossipsub/.test(url)),
       []
     )
+  })
+
+  it('D33: reuses its compiled code, and replaces that code if it is damaged', async () => {
+    const environment = { NODE_COMPILE_CACHE: join(fleet.directory, 'own-cache') }
+    const compiledAfterStart = async (): Promise<[file: string, bytes: Buffer]> => {
+      await fleet.processes.restart(daemon, environment)
+      // The peer saves the code before it responds to its first client.
+      await (await fleet.client(daemon.addresses)).status()
+      await fleet.processes.stop(daemon, 'SIGTERM')
+      const file = globSync(join(environment.NODE_COMPILE_CACHE, '*/daemon'))[0]!
+      return [file, readFileSync(file)]
+    }
+    const [file, first] = await compiledAfterStart()
+    const { ino } = statSync(file)
+    await compiledAfterStart()
+    assert.equal(statSync(file).ino, ino)
+    const damaged = Buffer.from(first).fill(0xff, first.length >> 1)
+    writeFileSync(file, damaged)
+    assert.ok(!(await compiledAfterStart())[1].equals(damaged))
   })
 
   it('D33: exits without starting the object if its port is taken', async () => {

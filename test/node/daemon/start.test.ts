@@ -45,7 +45,8 @@ describe('the modules that are loaded at startup', () => {
     const exit = once(daemon.process, 'exit')
     daemon.process.kill('SIGTERM')
     await exit
-    await assertFew('daemon', 450)
+    const loaded = await assertFew('daemon', 100)
+    assert.ok(!loaded.some((url) => url.endsWith('/daemon/daemon.ts')), 'the prebuilt daemon was not used')
     await assertFew('status', 215)
   })
 

@@ -1,0 +1,87 @@
+/**
+ * Bundles the daemon's own modules into one file, so that a peer restarts faster (see node/startup/prebuilt-daemon.ts). With a
+ * directory argument, it writes the file for the published package. Without an argument, it writes the file for a checkout if
+ * the file is missing or outdated.
+ */
+import { hash } from 'node:crypto'
+import { existsSync, readFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
+import type { Plugin } from 'esbuild'
+import { makeDirectories } from '../node/files/directories.ts'
+import { writeAtomically } from '../node/files/whole-file.ts'
+import { stampOf } from '../node/startup/bundled-dependencies.ts'
+import { currentHeaderOf, PREBUILT_FILE, type PrebuiltHeader } from '../node/startup/prebuilt-daemon.ts'
+
+const ENTRY = 'node/daemon/main.ts'
+/** Every start runs much of these libraries before an object serves. All other libraries are loaded when they are first used. */
+const INCLUDED = [
+  'zod',
+  'pino',
+  '@tufjs/models',
+  '@tufjs/canonical-json',
+  'uint8arrays',
+  'cbor-x',
+  'croner',
+  'fastest-levenshtein'
+]
+const isIncluded = (path: string): boolean => INCLUDED.some((name) => path === name || path.startsWith(`${name}/`))
+
+process.chdir(join(import.meta.dirname, '..'))
+
+async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
+  const { build } = await import('esbuild')
+  const plugin: Plugin = {
+    name: 'daemon',
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: /^[^.]/ }, ({ path, importer }) =>
+        isIncluded(path) || !importer.endsWith('.ts') ? null : { path, external: true }
+      )
+      // Half of Zod consists of translated messages. Zod imports the English messages separately.
+      onLoad({ filter: /\/zod\/v4\/locales\/index\.js$/ }, () => ({ contents: 'export {}' }))
+      onLoad({ filter: /\.ts$/ }, ({ path }) => {
+        const source = relative('.', path)
+        // Take the stamp before reading the file, so that a concurrent edit makes the result outdated.
+        sources[source] = stampOf(source)
+        const meta = `const importMeta = /* @__PURE__ */ importMetaOf(${JSON.stringify(source)});`
+        return { contents: meta + readFileSync(path, 'utf8'), loader: 'ts' }
+      })
+    }
+  }
+  const { outputFiles } = await build({
+    entryPoints: [`./${ENTRY}`],
+    write: false,
+    bundle: true,
+    platform: 'node',
+    format: 'cjs',
+    target: 'node24',
+    conditions: [],
+    external: ['cbor-extract'],
+    define: { 'import.meta': 'importMeta' },
+    // A script has no module loader, so a dynamic import of a library becomes a call of `require`.
+    supported: { 'dynamic-import': false },
+    // Make the file smaller, but keep function names and short lines so that stack traces remain useful.
+    minifyWhitespace: true,
+    minifySyntax: true,
+    lineLimit: 160,
+    legalComments: 'inline',
+    // Libraries see the `import.meta` of the entry point, from which they can find other packages.
+    banner: {
+      js: `(function (require, importMetaOf) { "use strict"; const module = {}, importMeta = importMetaOf("${ENTRY}");`
+    },
+    footer: { js: 'return module.exports })' },
+    plugins: [plugin]
+  })
+  return outputFiles[0]!.text
+}
+
+const [directory = 'node_modules/.libraries'] = process.argv.slice(2)
+const isPublished = process.argv.length > 2
+const file = join(directory, PREBUILT_FILE)
+if (isPublished || !existsSync(file) || currentHeaderOf(readFileSync(file, 'utf8')) === undefined) {
+  const inputs = [relative('.', import.meta.filename), 'node_modules/.package-lock.json']
+  const sources = Object.fromEntries(inputs.map((path) => [path, stampOf(path)]))
+  const code = await bundle(sources)
+  const header: PrebuiltHeader = { id: hash('sha256', code), sources: isPublished ? {} : sources }
+  makeDirectories(directory)
+  writeAtomically(file, `//${JSON.stringify(header)}\n${code}`, { mode: 0o644 })
+}
