@@ -62,6 +62,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
    * @default unknown
    */
   stateDirectory?: string
+  /** For some directories in `allowed`, the directory that sandboxed code sees in its place. @default none */
+  substitutes?: ReadonlyMap<string, string>
   /** The directory in which each object's output is stored for `upstart logs`. By default the output is not stored. */
   outputDirectory?: string
 }

@@ -447,7 +447,8 @@ export class ProcessHost implements ServerHost {
     if (this.#closed) throw new Error('the host was closed')
     this.#etc.update()
     const readable = [settings.compiledDirectory, ...settings.codeDirectories, ...places.readable, ...files]
-    const reach = { writable, readable, network, hasReadOnlyRoot, seesHardware, etcDirectory: this.#etc.directory }
+    const [{ substitutes }, etcDirectory] = [settings, this.#etc.directory]
+    const reach = { writable, readable, substitutes, network, hasReadOnlyRoot, seesHardware, etcDirectory }
     if (temporaryOf === undefined) return { reach }
     const temporary = this.#temporaries.acquire(...temporaryOf)
     return { reach: { ...reach, temporaryDirectory: temporary.directory }, temporary }

@@ -11,6 +11,8 @@ import { ETC_FILES, type EtcGroup } from './etc-copies.ts'
 export interface Reach {
   readable: string[]
   writable: string[]
+  /** For some of the readable directories, the directory that is mounted in its place. @default none */
+  substitutes?: ReadonlyMap<string, string> | undefined
   network: NetworkAccess
   /** Whether writes outside of the writable and the temporary directories fail. @default they succeed, and are kept in memory */
   hasReadOnlyRoot?: boolean
@@ -46,17 +48,23 @@ const bind = (how: string, paths: readonly string[]): string[] =>
 
 /** @param last additional flags for mounts that must be made before the root becomes read-only */
 export function mountFlags(reach: Reach, last: readonly string[] = []): string[] {
-  const { writable, hasReadOnlyRoot, seesHardware } = reach
+  const { writable, hasReadOnlyRoot, seesHardware, substitutes = new Map<string, string>() } = reach
   const { flags: etc, provided } = etcFlags(reach)
   // A mount of a provided file would hide its later changes, and bubblewrap cannot mount over a symlink.
   const readable = reach.readable.filter((path) => !provided.includes(path))
+  // The substitutes come first, and parents before their children, so that they do not cover the other mounts.
+  const substituted = [...substitutes.keys()].filter((path) => readable.includes(path)).sort()
   return [
     ...['--proc', '/proc', '--dev', '/dev', '--tmpfs', SHARED_MEMORY],
     ...temporaryFlags(reach),
     ...bind('--ro-bind', [...SYSTEM, ...settings()]),
     ...etc,
     ...(seesHardware === true ? [...bind('--ro-bind', HARDWARE), ...cgroupFlags()] : []),
-    ...bind('--ro-bind', readable),
+    ...substituted.flatMap((path) => ['--ro-bind', substitutes.get(path)!, path]),
+    ...bind(
+      '--ro-bind',
+      readable.filter((path) => !substitutes.has(path))
+    ),
     ...bind('--bind', writable),
     ...last,
     ...(hasReadOnlyRoot === true ? ['--remount-ro', '/dev', '--remount-ro', '/'] : [])

@@ -1,7 +1,8 @@
 /**
- * The entry point of the process in which a peer rehearses. It runs at a low priority, which the processes of the rehearsed
- * versions inherit. Comparing a large state would block the daemon, and a crash here must not take the peer down.
+ * The entry point of the process in which a peer rehearses. The processes of the rehearsed versions inherit its
+ * priority. Comparing a large state would block the daemon, and a crash here must not take the peer down.
  */
+import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { ProcessHost } from '../../host/process-host.ts'
@@ -11,7 +12,7 @@ import { excused } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
-import { type Isolation, planIsolation } from './isolation.ts'
+import { type Isolation, prepareIsolation } from './isolation.ts'
 
 export interface RehearsalJob {
   /** `allowed` has the permissions of the live service. The rehearsal gets only a part of them. */
@@ -30,8 +31,8 @@ const WITHHELD = 'a rehearsal has no network and no sockets of the host, which m
 class IsolatedHost extends ProcessHost {
   readonly #narrow: Isolation['narrow']
 
-  constructor(options: HostOptions, { allowed, narrow }: Isolation) {
-    super({ ...options, allowed })
+  constructor(options: HostOptions, { allowed, substitutes, narrow }: Isolation) {
+    super({ ...options, allowed, substitutes })
     this.#narrow = narrow
   }
 
@@ -45,7 +46,8 @@ class IsolatedHost extends ProcessHost {
 }
 
 async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
-  const isolation = planIsolation([plan.old.needs, plan.next.needs, plan.rollback?.needs], options.allowed ?? [])
+  const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
+  const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost(options, isolation)
   try {
     const report = await rehearseObject({ ...plan, host, isIsolated: true, signal })

@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
-import { dirname, join, relative } from 'node:path'
-import { planIsolation } from '../../../../node/daemon/rehearsal/isolation.ts'
+import { dirname, join } from 'node:path'
+import { type Isolation, prepareIsolation } from '../../../../node/daemon/rehearsal/isolation.ts'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { mountFlags } from '../../../../node/host/sandbox-mounts.ts'
+import { runProgram } from '../../../../node/os/processes.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 
 describe('what a rehearsal may access', () => {
@@ -24,31 +27,58 @@ describe('what a rehearsal may access', () => {
   }
   const listen = (name: string) => once(servers[servers.push(createServer()) - 1]!.listen(place(name)), 'listening')
 
-  function isolate(needs: Needs, allowed = ['network', root]) {
-    const isolation = planIsolation([needs], allowed)
+  function isolate(needs: Needs, allowed = ['network', root]): Isolation {
+    const isolation = prepareIsolation([needs], allowed, mkdtempSync(join(root, 'replicas-')))
     assert.deepEqual(isolation.narrow(needs), { files: isolation.allowed })
-    return { paths: isolation.allowed.map((path) => relative(root, path)).sort(), isWithheld: isolation.isWithheld }
+    return isolation
+  }
+
+  /** Runs a shell script in the sandbox, in the directory `root`, and returns the words that it prints. */
+  async function inSandbox(
+    test: Mocha.Context,
+    { allowed, substitutes }: Isolation,
+    script: string
+  ): Promise<string[]> {
+    const { bwrap } = await trySandbox()
+    if (bwrap === null) return test.skip() // lacks: bubblewrap
+    const mounts = mountFlags({ readable: allowed, substitutes, writable: [], network: false })
+    const { stdout } = await runProgram(bwrap, ['--unshare-all', ...mounts, '--chdir', root, '/bin/sh', '-c', script])
+    return stdout.split(/\s+/).filter(Boolean)
   }
 
   it('has no network, and nothing that the operator has not allowed', () => {
     writeFileSync(place('a'), '')
-    assert.deepEqual(isolate({ network: true }), { paths: [], isWithheld: true })
-    assert.deepEqual(isolate({ files: [join(root, 'a')] }, []), { paths: [], isWithheld: false })
+    const [online, denied] = [isolate({ network: true }), isolate({ files: [join(root, 'a')] }, [])]
+    assert.deepEqual([online.allowed, online.isWithheld], [[], true])
+    assert.deepEqual([denied.allowed, denied.isWithheld], [[], false])
   })
 
-  it('has the files of a small directory, but not the directory, in which a socket could appear', () => {
-    for (const name of ['conf/a', 'conf/more/b']) writeFileSync(place(name), '')
-    assert.deepEqual(isolate({ files: [join(root, 'conf')] }), { paths: ['conf/a', 'conf/more/b'], isWithheld: false })
-  })
-
-  it('has no socket, whether it is named, is in a directory, or is behind a symlink', async () => {
-    for (const name of ['run/a', 'run/clean/b']) writeFileSync(place(name), '')
-    writeFileSync(place('secret'), '')
+  it('has no socket, whether it is named, is in a directory, or is behind a symlink', async function () {
+    for (const name of ['run/a', 'run/clean/b', 'secret']) writeFileSync(place(name), '')
     await Promise.all(['db.sock', 'run/deep/mail.sock'].map(listen))
     for (const [name, target] of Object.entries({ alias: 'a', hidden: 'deep/mail.sock', out: '../secret', up: 'deep' }))
       symlinkSync(target, place(`run/${name}`))
     symlinkSync('db.sock', place('link'))
-    const files = ['db.sock', 'link', 'run'].map((name) => join(root, name))
-    assert.deepEqual(isolate({ files }), { paths: ['run/a', 'run/alias', 'run/clean'], isWithheld: true })
+    const isolation = isolate({ files: ['db.sock', 'link', 'run'].map((name) => join(root, name)) })
+    assert.equal(isolation.isWithheld, true)
+    const found = await inSandbox(this, isolation, 'find -L . -type f -o -type s')
+    assert.deepEqual(found.sort(), ['./run/a', './run/alias', './run/clean/b'])
+  })
+
+  it('has every file of a large directory with symlinks, but not a socket that appears there later', async function () {
+    const numbers = Array.from({ length: 260 }, (_, at) => String(100 + at))
+    for (const number of numbers) writeFileSync(place(`large/deep/${number}`), `${number}\n`)
+    symlinkSync('deep', place('large/current'))
+    const isolation = isolate({ files: [join(root, 'large')] })
+    assert.equal(isolation.isWithheld, false)
+    await Promise.all(['large/late.sock', 'large/deep/late.sock'].map(listen))
+    assert.deepEqual(await inSandbox(this, isolation, 'find . -type s; cat large/current/*'), numbers)
+  })
+
+  it('has the files of a directory that is listed before its parent, and copies none of them', async function () {
+    writeFileSync(place('conf/keys/key'), 'secret')
+    const isolation = isolate({ files: ['conf/keys', 'conf'].map((name) => join(root, name)) })
+    assert.deepEqual(await inSandbox(this, isolation, 'cat conf/keys/key'), ['secret'])
+    assert.equal(readFileSync(join(isolation.substitutes.get(join(root, 'conf'))!, 'keys/key'), 'utf8'), '')
   })
 })
