@@ -4,11 +4,14 @@
  *
  * A marker file is written next to the old state before the migration runs. The state is therefore kept even if the peer crashes
  * between the commit and the cleanup.
+ *
+ * The day is counted on the monotonic clock while the peer runs, because a wall clock that jumps ahead must not delete the only
+ * copy of lost rows. The count is stored with the state. A crash can lose some of the count, which only keeps the state longer.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { errorMessage, unlessCode } from '../../../src/error-codes.ts'
+import { basename, dirname, join } from 'node:path'
+import { errorMessage, onCode, unlessCode } from '../../../src/error-codes.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
 import { syncOne } from '../../files/file-sync.ts'
 import { removeTree } from '../../files/removed-trees.ts'
@@ -21,6 +24,10 @@ const SWEEP_MS = 5_000
 /** The space that must stay free, in addition to the two copies of the state that the next migration needs. */
 const RESERVE_BYTES = 256 * 1024 * 1024
 const MARKER = '.migrated'
+/** The file in a kept state that says for how many milliseconds the state has been kept. */
+const KEPT_FILE = 'kept-ms'
+/** How often that file is written. The published time of the deletion may be off by as much. */
+const PRECISION_MS = 600_000
 /** A state gets this prefix before it is deleted, so that a partly deleted state never looks complete. */
 const DISCARDED = 'discarded-'
 const NAME = /^version-(\d+)-until-(\d+)$/
@@ -29,7 +36,7 @@ export interface PreviousState {
   object: string
   /** The version that wrote the state. */
   version: number
-  /** When the state will be deleted, in Unix seconds. */
+  /** When the state is expected to be deleted, in Unix seconds. */
   until: number
   path: string
 }
@@ -49,8 +56,8 @@ export function listPreviousStates(data: string): PreviousState[] {
   return states.sort((a, b) => a.until - b.until || a.version - b.version)
 }
 
-export async function discardPreviousState({ path, version, until }: PreviousState): Promise<void> {
-  const discarded = join(dirname(path), `${DISCARDED}${version}-${until}`)
+export async function discardPreviousState({ path }: PreviousState): Promise<void> {
+  const discarded = join(dirname(path), `${DISCARDED}${basename(path)}`)
   if (moveDirectory(path, discarded)) await removeTree(discarded)
 }
 
@@ -58,6 +65,8 @@ export interface PreviousStatesInit {
   data: string
   /** Returns the wall-clock time in milliseconds. */
   now(): number
+  /** Returns the time on a monotonic clock in milliseconds. @default `performance.now` */
+  monotonicNow?(): number
   /** Called with the states that exist, whenever they may have changed. */
   publish(states: readonly PreviousState[]): void
   log(message: string, fields: Record<string, string | number>): void
@@ -65,11 +74,22 @@ export interface PreviousStatesInit {
   freeBytes?(): number
 }
 
+/** What this process knows about a kept state. */
+interface Tracked {
+  readonly bytes: number
+  /** The time on the monotonic clock at which the state's day began. */
+  readonly since: number
+  /** The content of `KEPT_FILE`. */
+  storedMs: number
+  /** The published time of the deletion, in Unix seconds. */
+  until: number
+}
+
 /** Owns the directory `previous`. It looks at the disk periodically, but only while it keeps a state. */
 export class PreviousStates {
   readonly #init: PreviousStatesInit
-  /** The size of each state in bytes, by path. */
-  #sizes = new Map<string, number>()
+  /** The key is the path of the state. */
+  #tracked = new Map<string, Tracked>()
   #endSweeps: (() => void) | undefined
   #sweeping: Promise<void> = Promise.resolve()
   #isClosed = false
@@ -127,27 +147,49 @@ export class PreviousStates {
     for (const object of namesIn(previousIn(data)))
       for (const name of namesIn(join(previousIn(data), object)))
         if (name.startsWith(DISCARDED)) await removeTree(join(previousIn(data), object, name))
-    const sizes = new Map<string, number>()
+    const tracked = new Map<string, Tracked>()
     const kept: PreviousState[] = []
     for (const state of listPreviousStates(data)) {
-      const { object, version, until, path } = state
-      const bytes = this.#sizes.get(path) ?? (await sizeOf(path))
-      const isExpired = now() >= until * 1000
-      if (isExpired || free() < 2 * bytes + RESERVE_BYTES) {
+      const { object, version, path } = state
+      const known = this.#tracked.get(path) ?? (await this.#track(state))
+      const keptMs = this.#monotonicNow() - known.since
+      const isExpired = keptMs >= KEEP_MS
+      if (isExpired || free() < 2 * known.bytes + RESERVE_BYTES) {
         await discardPreviousState(state)
         const reason = isExpired ? 'it was kept for a day' : 'the disk has too little free space'
         log('the state from before a migration was deleted', { object, version, reason })
       } else {
-        sizes.set(path, bytes)
-        kept.push(state)
+        if (keptMs - known.storedMs >= PRECISION_MS) await storeCount(path, known, keptMs)
+        const untilMs = now() + KEEP_MS - keptMs
+        if (Math.abs(untilMs - 1000 * known.until) > PRECISION_MS) known.until = Math.ceil(untilMs / 1000)
+        tracked.set(path, known)
+        kept.push({ ...state, until: known.until })
       }
     }
-    if (kept.length + this.#sizes.size > 0) publish(kept)
-    this.#sizes = sizes
+    if (kept.length + this.#tracked.size > 0) publish(kept)
+    this.#tracked = tracked
     if (kept.length > 0) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
     else {
       this.#endSweeps?.()
       this.#endSweeps = undefined
     }
   }
+
+  async #track({ path, until }: PreviousState): Promise<Tracked> {
+    const text = unlessCode(() => readFileSync(join(path, KEPT_FILE), 'latin1'), '', 'ENOENT')
+    const storedMs = /^\d+$/.test(text) ? Number(text) : 0
+    return { bytes: await sizeOf(path), since: this.#monotonicNow() - storedMs, storedMs, until }
+  }
+
+  #monotonicNow(): number {
+    return this.#init.monotonicNow?.() ?? performance.now()
+  }
+}
+
+async function storeCount(path: string, tracked: Tracked, keptMs: number): Promise<void> {
+  tracked.storedMs = Math.floor(keptMs)
+  // An operator may have just deleted the state. If the disk is full, the next sweep deletes the state.
+  await writeFile(join(path, KEPT_FILE), String(tracked.storedMs)).catch(
+    onCode(undefined, 'ENOENT', 'ENOSPC', 'EDQUOT')
+  )
 }

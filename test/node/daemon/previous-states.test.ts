@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import {
   discardPreviousState,
   listPreviousStates,
+  type PreviousState,
   PreviousStates
 } from '../../../node/daemon/objects/previous-states.ts'
 
@@ -12,10 +13,14 @@ const HOUR_MS = 3_600_000
 
 describe('the state from before a hand-written migration', () => {
   let [data, now, free] = ['', 0, 0]
+  /** How far the wall clock is ahead of the monotonic clock. */
+  let jumpMs = 0
   let published: number[] = []
+  let publishedUntil: number | undefined
   const opened: PreviousStates[] = []
   beforeEach(() => {
     ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
+    jumpMs = 0
   })
   afterEach(async () => {
     await Promise.all(opened.splice(0).map((one) => one.close()))
@@ -24,10 +29,12 @@ describe('the state from before a hand-written migration', () => {
 
   /** Each call stands for a new process of the peer. */
   function open(): PreviousStates {
-    const publish = (states: readonly { version: number }[]): void => {
+    const publish = (states: readonly PreviousState[]): void => {
+      publishedUntil = states[0]?.until
       published = states.map(({ version }) => version)
     }
-    opened.push(new PreviousStates({ data, now: () => now, freeBytes: () => free, publish, log: () => undefined }))
+    const clocks = { now: () => now + jumpMs, monotonicNow: () => now }
+    opened.push(new PreviousStates({ data, ...clocks, freeBytes: () => free, publish, log: () => undefined }))
     return opened.at(-1)!
   }
 
@@ -48,14 +55,32 @@ describe('the state from before a hand-written migration', () => {
   }
 
   it('is kept for a day, also across a crash after the commit and across a later migration', async () => {
-    await migrateFrom(1)
+    const first = await migrateFrom(1)
     now += 23 * HOUR_MS
+    await first.sweep()
     const states = await migrateFrom(2)
     assert.deepEqual(published, [1, 2])
     assert.equal(readFileSync(join(listPreviousStates(data)[0]!.path, 'rows'), 'utf8'), 'rows of 1')
     now += HOUR_MS
     await states.sweep()
     assert.deepEqual([published, readdirSync(join(data, 'previous', 'Shop')).length], [[2], 1])
+  })
+
+  it('is still kept if the clock jumps ahead, whether the peer is running or not', async () => {
+    const states = await migrateFrom(1)
+    jumpMs = 48 * HOUR_MS
+    await states.sweep()
+    assert.deepEqual([published, publishedUntil], [[1], (now + 72 * HOUR_MS) / 1000])
+    await open().sweep()
+    assert.equal(listPreviousStates(data).length, 1)
+  })
+
+  it('is deleted after a day although the clock has jumped back', async () => {
+    const states = await migrateFrom(1)
+    jumpMs = -1000 * HOUR_MS
+    now += 24 * HOUR_MS
+    await states.sweep()
+    assert.deepEqual(listPreviousStates(data), [])
   })
 
   it('is not kept if no such migration has read it', async () => {
