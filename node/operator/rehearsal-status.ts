@@ -28,8 +28,22 @@ export function isHaltedByRehearsal({ rehearsals }: PeerStatus, object: string, 
   return result?.version === version && result.level !== undefined
 }
 
-export const fixForFinding = (version: number): string =>
-  `see examples with "upstart findings PEER". Then deploy a corrected version (upstart init --running), or, if the difference is intended: upstart accept ${version}`
+/** Whether `upstart undo` would roll this version back. That command acts only on the newest version. */
+export function canUndo({ log }: Pick<Status, 'log'>, version: number): boolean {
+  const newest = log.at(-1)
+  return newest?.version === version && newest.rollback === true
+}
+
+/**
+ * Recommends the rollback wherever there is one. The corrected version is then an ordinary upgrade, which has canaries and a
+ * rollback of its own. A version that replaces the faulty version has no canaries, and often has no rollback.
+ */
+export function fixForFinding(version: number, isUndoable = false): string {
+  const correction = isUndoable
+    ? `withdraw it with "upstart undo", and correct it with "upstart init --again ${version}"`
+    : `stop it with "upstart abort ${version}", and replace it with "upstart init --running"`
+  return `see examples with "upstart findings PEER". If the version is faulty, ${correction}. If the difference is intended: upstart accept ${version}`
+}
 
 /** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
 export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {

@@ -5,6 +5,7 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { canUndo, listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
@@ -70,9 +71,16 @@ function summarizeHealth({ health = [], peers }: Known, version: number) {
   }
 }
 
-/** Warns if the newest version works on some peers but blocks others. Only its author can tell whether the version is at fault. */
-function failureNotes(status: Known): string[] {
+/**
+ * Warns if the newest version works on some peers but blocks others. Only its author can tell whether the version is at fault.
+ * If a rehearsal has halted the version, the note recommends its rollback instead.
+ */
+export function failureNotes(status: Known): string[] {
   const { version = 0, aborted = true } = status.log.at(-1) ?? {}
+  if (canUndo(status, version) && listRehearsals(status, version).some(({ result }) => result.level !== undefined))
+    return [
+      `a rehearsal has halted version ${version}. To correct that version, delete the new directory, run "upstart undo", and then run "upstart init --again ${version}". The corrected version then has canaries and a rollback of its own`
+    ]
   const { works, isBarred } = summarizeHealth(status, version)
   if (aborted || !works || !isBarred) return []
   return [

@@ -160,7 +160,9 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   // A new class has no earlier code to roll back to.
   if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
   removeFile(path)
-  const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
+  const why =
+    lack ??
+    'it replaces another version, so its rollback has to be written in the directory "undo". If the faulty version has a rollback, you can instead run "upstart undo" and correct that version with "upstart init --again"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
     fix: 'to release it without a rollback, omit --require-undo'
   })

@@ -36,7 +36,7 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
     const said = await site.upstart('deploy journal', 3)
     assert.match(said, /rehearsal of Journal:\n {2}a …\w+: compared \d+ reads.*, \d+ rows/)
     assert.match(said, /FOUND: .*euros/)
-    assert.match(said, /upstart accept 2/)
+    assert.match(said, /"upstart undo".*"upstart init --again 2".*upstart accept 2/)
     const status = await site.client.status()
     assert.deepEqual([status.objects['Journal']!.version, await first()], [1, 12.34])
     const [daemon] = site.fleet.daemons
