@@ -33,8 +33,12 @@ export interface SnapshotInit {
   to: string
   /** The longest acceptable pause, in milliseconds. The object resumes after this time in any case. */
   atMostMs: number
-  /** How often to try if the host is too busy for a short pause. @default 1 */
-  tries?: number
+  /**
+   * If this is set, a snapshot that fails on a busy host is tried again until `signal` aborts it. From the third try on, each try
+   * accepts a pause that is twice as long, up to this many milliseconds.
+   * @default there is only one try
+   */
+  longestMs?: number
   signal?: AbortSignal | undefined
   log(message: string, fields: Record<string, Value>): void
   /** Called while the object is paused, once for each try. Requests that arrive after this call are not in the snapshot. */
@@ -46,17 +50,22 @@ export interface SnapshotInit {
  * @throws Refusal Usage if the pause would be too long or the object cannot be paused, or Refusal NoSpace
  */
 export async function takeSnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
-  const { to, tries = 1, signal } = init
+  const { to, atMostMs, longestMs, signal } = init
+  if (longestMs === undefined) return await trySnapshot(init)
   for (let failed = 0; ; failed++) {
     try {
-      return await trySnapshot(init)
+      return await trySnapshot({ ...init, atMostMs: pauseLimitAfter(failed, atMostMs, longestMs) })
     } catch (error) {
-      if (!(error instanceof Missed) || failed + 1 >= tries) throw error
+      if (!(error instanceof Missed)) throw error
     }
     await removeTree(to)
     await delay(RETRY_MS * 2 ** failed, undefined, signal && { signal })
   }
 }
+
+/** Returns the longest acceptable pause after a number of failed tries. */
+export const pauseLimitAfter = (failed: number, firstMs: number, longestMs: number): number =>
+  Math.min(firstMs * 2 ** Math.max(0, failed - 1), longestMs)
 
 async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
   const { host, object, from, to, signal, log } = init
@@ -75,13 +84,13 @@ async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
 }
 
 async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProcess): Promise<{ pauseMs: number }> {
-  const { data, object, process, atMostMs, onInstant } = init
+  const { data, object, process, atMostMs, longestMs = atMostMs, onInstant } = init
   const findOwn = async (): Promise<number[]> => (await process.pids?.()) ?? []
   if (copySnapshot === undefined || (await findOwn()).length === 0)
     throw new Refusal('Usage', `${object} cannot be paused for a snapshot, because its processes cannot be found`)
-  // A database that has to be compared in full would take as long in the next try.
+  // A database that has to be compared in full would take as long in the next try, so only a longer pause can help.
   const tooLong = (reasons: readonly string[]): Refusal =>
-    new (reasons.length === 0 ? Missed : Refusal)(
+    new (reasons.length === 0 || atMostMs < longestMs ? Missed : Refusal)(
       'Usage',
       [`a snapshot would pause ${object} for more than ${exactDuration(atMostMs)}`, ...reasons].join('. ')
     )

@@ -11,10 +11,11 @@ import { type PeerRehearsalInit, rehearseOnPeer } from './peer-rehearsal.ts'
 import { describeSkipped, type Rehearsed } from './results.ts'
 
 const MIB = 1024 * 1024
-/** The longest pause of the live service that a snapshot may cause. */
-const MAX_PAUSE_MS = 1_000
-/** A peer without a snapshot upgrades untested, so a moment of high load must not be enough for that. */
-const SNAPSHOT_TRIES = 6
+/**
+ * The pause of the live service that a snapshot may cause at first, and on a busy host. A peer without a snapshot would upgrade
+ * untested, and on such a host that upgrade would pause the service for longer than the snapshot does.
+ */
+const [SHORT_PAUSE_MS, LONGEST_PAUSE_MS] = [1_000, 8_000]
 
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & { objects: ObjectSupervisor }
@@ -60,12 +61,13 @@ export async function rehearseHosted(
     },
     hasSandbox: sandbox.bwrap !== null,
     sample: objects.sampleOf(object),
+    log: (message) => logs.objects.info({ object }, message),
     snapshot: (to, signal, onInstant) =>
       takeSnapshot({
         ...{ host, data, object, from, to, signal, onInstant },
         process: running.process,
-        atMostMs: MAX_PAUSE_MS,
-        tries: SNAPSHOT_TRIES,
+        atMostMs: SHORT_PAUSE_MS,
+        longestMs: LONGEST_PAUSE_MS,
         log: (message, fields) => logs.objects.info({ object, fields }, message)
       })
   })

@@ -1,6 +1,9 @@
 /**
  * Rehearses the upgrade of one object on a snapshot of its state, while the object keeps serving. The live service has priority:
  * the rehearsal is skipped or ended if the host is short of space or memory, and a rehearsal that cannot run halts nothing.
+ *
+ * A busy host must not upgrade untested, so a rehearsal that starves at its low CPU priority starts again at the normal priority.
+ * It has to start again, because only root can raise the priority of a running process.
  */
 import { freemem } from 'node:os'
 import { join } from 'node:path'
@@ -23,6 +26,7 @@ import type { RehearsalJob } from './rehearsal-main.ts'
 import { RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
 import { describeReport, describeSkipped, type Rehearsed, type Subject } from './results.ts'
+import { StarvationWatch } from './starvation.ts'
 
 const MIB = 1024 * 1024
 /** The disk space and the memory that a rehearsal leaves to the live service. */
@@ -34,6 +38,8 @@ const WATCH_MS = 100
 const [COLLECT_MS, WRITTEN_MS] = [3_000, 60_000]
 /** The share of the time limit after which the comparison stops, so that its report arrives within the limit. */
 const COMPARING_SHARE = 0.95
+/** The share of the time limit that a rehearsal may spend waiting for a CPU at its low priority. */
+const STARVING_SHARE = 0.05
 /** A process at a low priority may be slow on a busy host. That must not look like a fault of the version. */
 const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeoutMs: 60_000, stopGraceMs: 60_000 }
 
@@ -60,6 +66,7 @@ export interface PeerRehearsalInit {
   sample: RequestSample
   /** Copies the live state. @param onInstant is called at the instant that the copy shows */
   snapshot(to: string, signal: AbortSignal, onInstant: () => void): Promise<unknown>
+  log(message: string): void
   /** Cancels the rehearsal. */
   signal: AbortSignal
 }
@@ -67,8 +74,27 @@ export interface PeerRehearsalInit {
 /** Ends a rehearsal early. The message says why, and contains no users' data. */
 class Skipped extends Error {}
 
+const STARVED = Symbol('starved')
+
+/** One run of a rehearsal. Its times come from `performance.now`. */
+interface Run {
+  /** When the first run began. All runs share one time limit. */
+  begun: number
+  /** Whether the run has a low CPU priority. */
+  isYielding: boolean
+}
+
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
 export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
+  const begun = performance.now()
+  for (let isYielding = true; ; isYielding = false) {
+    const rehearsed = await runOnce(init, { begun, isYielding })
+    if (rehearsed !== STARVED) return rehearsed
+    init.log('the host is too busy for a rehearsal at a low priority, so it starts again at the normal priority')
+  }
+}
+
+async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | typeof STARVED> {
   const { object, entry, hasSandbox, host } = init
   const subject: Subject = { object, version: entry.version, scope: hasSandbox ? init.scope : 'conversions' }
   const ended = new AbortController()
@@ -76,10 +102,12 @@ export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed
   try {
     await removeRehearsal(host.directory)
     makeDirectories(host.directory)
-    using _ = watchBounds(init, (why) => ended.abort(new Skipped(why)))
-    return await compare(init, subject, signal)
+    using _ = watchBounds(init, run, (why) => ended.abort(new Skipped(why)))
+    signal.throwIfAborted()
+    return await compare(init, run, subject, signal, () => ended.abort(STARVED))
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
+    if (cause === STARVED) return STARVED
     if (cause instanceof Skipped)
       return describeSkipped(subject, cause.message, (cause.cause as Error | undefined)?.message)
     const isFull = lacksSpace(cause) || (cause instanceof Refusal && cause.code === 'NoSpace')
@@ -89,8 +117,8 @@ export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed
   }
 }
 
-function watchBounds({ host, limitMs }: PeerRehearsalInit, end: (why: string) => void): Disposable {
-  const endsAt = performance.now() + limitMs
+function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: string) => void): Disposable {
+  const endsAt = begun + limitMs
   const timer = setInterval(() => {
     if (performance.now() > endsAt) end(`the rehearsal did not finish within ${exactDuration(limitMs)}`)
     else if (freemem() < RESERVE_MEMORY_BYTES) end('the host has too little free memory')
@@ -108,10 +136,16 @@ function hasSpace(directory: string, bytes: number): boolean {
   }
 }
 
-async function compare(init: PeerRehearsalInit, subject: Subject, signal: AbortSignal): Promise<Rehearsed> {
+async function compare(
+  init: PeerRehearsalInit,
+  { begun, isYielding }: Run,
+  subject: Subject,
+  signal: AbortSignal,
+  onStarved: () => void
+): Promise<Rehearsed> {
   const { object, peer, group, from, settings, host, limitMs } = init
   const { scope } = subject
-  const stopsAt = performance.now() + COMPARING_SHARE * limitMs
+  const stopsAt = begun + COMPARING_SHARE * limitMs
   const limits =
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
   if (scope === 'conversions' && settings.hasForm !== true) throw new Skipped(limits[0] ?? 'the class has no form')
@@ -119,8 +153,9 @@ async function compare(init: PeerRehearsalInit, subject: Subject, signal: AbortS
   if (!hasSpace(host.directory, COPIES[scope] * stateBytes)) throw new Skipped(NO_SPACE)
 
   // The process imports its code while the snapshot is taken.
-  const child = await RehearsalProcess.start(host.directory)
+  const child = await RehearsalProcess.start(host.directory, isYielding)
   signal.addEventListener('abort', () => child.kill(), { once: true })
+  using _ = isYielding ? new StarvationWatch(STARVING_SHARE * limitMs).follow(child.pid, onStarved) : undefined
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, snapshot, scope === 'all', signal)

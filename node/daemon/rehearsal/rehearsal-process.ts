@@ -20,7 +20,8 @@ export class RehearsalProcess {
   readonly outcome: Promise<FromRehearsal>
   readonly #child: ChildProcess
 
-  static async start(directory: string): Promise<RehearsalProcess> {
+  /** @param isYielding whether the process runs at a low CPU priority */
+  static async start(directory: string, isYielding: boolean): Promise<RehearsalProcess> {
     const child = fork(new URL(`./rehearsal-main${extname(import.meta.filename)}`, import.meta.url), {
       execArgv: [...LOADING, `--max-old-space-size=${MAX_HEAP_MIB}`, '--disable-sigusr1'],
       serialization: 'advanced',
@@ -31,7 +32,8 @@ export class RehearsalProcess {
     await once(child, 'spawn')
     const started = new RehearsalProcess(child)
     try {
-      yieldToService(child.pid!)
+      if (isYielding) lowerPriority(child.pid!)
+      offerToOomKiller(child.pid!)
       await new ProcessRecords(join(directory, 'processes')).add(child.pid!)
     } catch (error) {
       started.kill()
@@ -49,6 +51,10 @@ export class RehearsalProcess {
     })
   }
 
+  get pid(): number {
+    return this.#child.pid!
+  }
+
   send(message: ToRehearsal): void {
     // Sending fails only if the process has exited, which `outcome` reports.
     this.#child.send(message, () => undefined)
@@ -59,10 +65,14 @@ export class RehearsalProcess {
   }
 }
 
-/** Lowers the priority of a process, and makes it the kernel's first choice if memory runs out. Its children inherit both. */
-function yieldToService(pid: number): void {
+/** The children of the process inherit its priority. */
+function lowerPriority(pid: number): void {
   // The call is refused if the peer itself already runs at a lower priority.
   unlessCode(() => setPriority(pid, NICENESS), undefined, 'ERR_SYSTEM_ERROR')
+}
+
+/** Makes a process and its children the kernel's first choice if memory runs out. */
+function offerToOomKiller(pid: number): void {
   unlessCode(() => writeFileSync(`/proc/${pid}/oom_score_adj`, '1000'), undefined, 'ENOENT', 'EACCES', 'EPERM', 'EROFS')
 }
 

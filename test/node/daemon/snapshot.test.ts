@@ -62,9 +62,18 @@ describe('a snapshot of a serving object @long', () => {
     const onInstant = (): void => {
       if (++instants === 1) for (const pid of pids) process.kill(pid, 'SIGCONT')
     }
-    await takeSnapshot({ ...init, tries: 3, onInstant })
+    await takeSnapshot({ ...init, longestMs: init.atMostMs, onInstant })
     assert.deepEqual([instants, await caller(await serve(2))(1, 'get')], [2, 1])
   })
+
+  it('H17: is taken with a longer pause if a short pause is never enough', async () => {
+    const onInstant = (): void => {
+      // The first tries accept a pause of one second, and the third try accepts two.
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_001)
+    }
+    const { pauseMs } = await takeSnapshot({ ...init, atMostMs: 1_000, longestMs: 20_000, onInstant })
+    assert.ok(pauseMs > 1_000)
+  }).timeout(300_000)
 
   it('H17: is refused without a pause if the pause would be too long', async () => {
     const refused = takeSnapshot({ ...init, atMostMs: 0, onInstant: () => assert.fail('the object was paused') })
