@@ -199,9 +199,10 @@ async function upgrade(site: Site, object: string, version: number, wanted: numb
   }
   assert.ok(done > 0, `version ${version} was not rehearsed`)
   await site.untilRuns(object, version)
-  console.log(
-    `      ${object} ${version}: ${done} rehearsals, the last ${JSON.stringify(readRehearsals(site).results.at(-1))}`
-  )
+  const results = readRehearsals(site).results.slice(before)
+  const withResponses = results.filter(({ compared }) => /\d (read|write)/.test(compared!)).length
+  const counts = `${done} rehearsals, of which ${withResponses} compared responses`
+  console.log(`      ${object} ${version}: ${counts}; the last: ${JSON.stringify(results.at(-1))}`)
   return done
 }
 
