@@ -1,4 +1,5 @@
 /** Detects that a family of processes gets almost no CPU time. It uses the scheduler's statistics, which only Linux provides. */
+import { unlessCode } from '../../../src/error-codes.ts'
 import { familyOf, readProcessFile } from '../../os/processes.ts'
 
 const POLL_MS = 1_000
@@ -32,15 +33,15 @@ export class StarvationWatch {
 
   /** Watches a process and its descendants until the result is disposed of. */
   follow(leader: number, onStarved: () => void): Disposable {
-    const timer = setInterval(() => {
-      try {
-        for (const pid of familyOf(leader)) {
-          const times = readCpuTimes(pid)
-          if (times !== undefined) this.note(pid, times)
-        }
-      } catch {
-        // This runs in a timer, so it must not throw, for example at the limit of open files. The next poll catches up.
+    const poll = (): void => {
+      for (const pid of familyOf(leader)) {
+        const times = readCpuTimes(pid)
+        if (times !== undefined) this.note(pid, times)
       }
+    }
+    const timer = setInterval(() => {
+      // The times are totals, so the next poll makes up for one that the host had no resources for.
+      unlessCode(poll, undefined, 'EMFILE', 'ENFILE', 'ENOMEM', 'EACCES', 'EPERM')
       if (this.isStarved) onStarved()
     }, POLL_MS)
     return { [Symbol.dispose]: () => clearInterval(timer) }

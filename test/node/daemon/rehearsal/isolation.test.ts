@@ -35,12 +35,12 @@ describe('what a rehearsal may access', () => {
 
   /** Runs a shell script in the sandbox, in the directory `root`, and returns the words that it prints. */
   async function inSandbox(
-    test: Mocha.Context,
+    this: Mocha.Context,
     { allowed, substitutes }: Isolation,
     script: string
   ): Promise<string[]> {
     const { bwrap } = await trySandbox()
-    if (bwrap === null) return test.skip() // lacks: bubblewrap
+    if (bwrap === null) return this.skip() // lacks: bubblewrap
     const mounts = mountFlags({ readable: allowed, substitutes, writable: [], network: false })
     const { stdout } = await runProgram(bwrap, ['--unshare-all', ...mounts, '--chdir', root, '/bin/sh', '-c', script])
     return stdout.split(/\s+/).filter(Boolean)
@@ -61,7 +61,7 @@ describe('what a rehearsal may access', () => {
     symlinkSync('db.sock', place('link'))
     const isolation = isolate({ files: ['db.sock', 'link', 'run'].map((name) => join(root, name)) })
     assert.equal(isolation.isWithheld, true)
-    const found = await inSandbox(this, isolation, 'find -L . -type f -o -type s')
+    const found = await inSandbox.call(this, isolation, 'find -L . -type f -o -type s')
     assert.deepEqual(found.sort(), ['./run/a', './run/alias', './run/clean/b'])
   })
 
@@ -72,13 +72,13 @@ describe('what a rehearsal may access', () => {
     const isolation = isolate({ files: [join(root, 'large')] })
     assert.equal(isolation.isWithheld, false)
     await Promise.all(['large/late.sock', 'large/deep/late.sock'].map(listen))
-    assert.deepEqual(await inSandbox(this, isolation, 'find . -type s; cat large/current/*'), numbers)
+    assert.deepEqual(await inSandbox.call(this, isolation, 'find . -type s; cat large/current/*'), numbers)
   })
 
   it('has the files of a directory that is listed before its parent, and copies none of them', async function () {
     writeFileSync(place('conf/keys/key'), 'secret')
     const isolation = isolate({ files: ['conf/keys', 'conf'].map((name) => join(root, name)) })
-    assert.deepEqual(await inSandbox(this, isolation, 'cat conf/keys/key'), ['secret'])
+    assert.deepEqual(await inSandbox.call(this, isolation, 'cat conf/keys/key'), ['secret'])
     assert.equal(readFileSync(join(isolation.substitutes.get(join(root, 'conf'))!, 'keys/key'), 'utf8'), '')
   })
 })
