@@ -17,6 +17,7 @@ import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
+import { removeGradually } from '../../files/gradual-removal.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { INPUT } from '../../files/state-files.ts'
 import { type BundlePath, chainLinks, futureLink, transformPlan } from '../../host/chain-plan.ts'
@@ -533,7 +534,9 @@ export class ObjectSupervisor {
     const names = await readdir(directory)
     const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)
     const paths = [...old, join(String(keep), INPUT)]
-    await Promise.all(paths.map((path) => removeTree(join(directory, path))))
+    // A queued command, such as the restart after a crash, must not wait for a slow removal.
+    const isUrgent = (): boolean => this.#closing || hosted.commands > 1
+    for (const path of paths) await removeGradually(join(directory, path), { isUrgent })
     await this.#init.previous?.sweep()
   }
 
