@@ -5,7 +5,7 @@ import { endOfPause, isHold } from '../../src/statements/describe.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { describeFault, healthOfVersion } from './fleet-health.ts'
 import { isDown } from './peer-status.ts'
-import { fixForFinding } from './rehearsal-status.ts'
+import { canUndo, fixForFinding, isHaltedByRehearsal } from './rehearsal-status.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 
 export const REPLACE_IT = 'inject a version that replaces it: upstart init --running'
@@ -47,10 +47,18 @@ export interface FaultyNext {
   newest: number
   /** Whether the fault most likely lies with the hosts on which the version failed. */
   isOfHost: boolean
+  /** Whether `upstart undo` would roll the version back. */
+  isUndoable: boolean
+  /** Whether a finding of a rehearsal halts the version. */
+  hasFinding: boolean
 }
 
 /** Returns the object's next version if it has proved faulty on any peer, and undefined otherwise. */
-export function faultyNext({ health = [], log }: Status, object: string, record: ObjectRecord): FaultyNext | undefined {
+export function faultyNext(
+  { health = [], log, peers }: Status,
+  object: string,
+  record: ObjectRecord
+): FaultyNext | undefined {
   // Earlier releases do not report health.
   if (health.length === 0) return undefined
   const { version: current } = record
@@ -60,14 +68,23 @@ export function faultyNext({ health = [], log }: Status, object: string, record:
   const known = next && healthOfVersion(health, object, next.version)
   const fault = known && describeFault(known)
   if (known === undefined || fault === undefined) return undefined
-  return { version: known.version, fault, newest: log.at(-1)!.version, isOfHost: known.origin === 'host' }
+  const { version, origin } = known
+  return {
+    version,
+    fault,
+    newest: log.at(-1)!.version,
+    isOfHost: origin === 'host',
+    isUndoable: canUndo({ log }, version),
+    hasFinding: peers.some((peer) => isHaltedByRehearsal(peer, object, version))
+  }
 }
 
 /**
  * Never suggests `upstart hasten`, which would spread the fault. The faulty version blocks later versions, and aborting the
  * faulty version also aborts the later versions.
  */
-function fixForFaultyNext({ version, fault, newest, isOfHost }: FaultyNext): string {
+function fixForFaultyNext({ version, fault, newest, isOfHost, isUndoable, hasFinding }: FaultyNext): string {
+  if (hasFinding) return fixForFinding(version, isUndoable)
   if (isOfHost)
     return `the roll-out of version ${version} is blocked by a problem on a host (${fault}); for the fix, run: upstart status`
   const behind = newest > version ? `, and version ${newest} is waiting behind it` : ''
@@ -117,8 +134,8 @@ export function remediesOf(
       `the peer restarts the object whenever it exits, and the object's log shows the cause. If version ${current} is faulty, ${undo}stop it with "upstart abort ${current}" and replace it with "upstart init --running"`
     )
   for (const { version } of failed) {
-    if (Object.values(rehearsals).some((one) => one.version === version && one.level !== undefined))
-      remedies.push(fixForFinding(version))
+    const hasFinding = Object.values(rehearsals).some((one) => one.version === version && one.level !== undefined)
+    if (hasFinding && faulty?.version !== version) remedies.push(fixForFinding(version))
     remedies.push(`retry: upstart retry ${version} --node ${peer.slice(-8)}`)
     if (faulty === undefined) remedies.push(`if the version is faulty, stop it everywhere: upstart abort ${version}`)
   }
