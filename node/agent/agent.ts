@@ -40,6 +40,8 @@ const MAX_PENDING = 32
 /** Lines of the journal are dropped while the peer has this many bytes left to read. */
 const MAX_UNREAD_BYTES = 2 ** 20
 const MAX_JOURNAL_LINE = 4000
+/** How long an installation may rely on the examination of its unit, in milliseconds. Repeating it would prolong the downtime. */
+const EXAMINED_MS = 10_000
 
 /** Resolves when the connection has closed and its last request is complete. */
 export async function serve(connection: Duplex, system: System): Promise<void> {
@@ -88,6 +90,8 @@ class Session {
   #journal: Readable | undefined
   /** The state of the host's packages when this connection last made systemd read the unit files. */
   #reloadedAt = ''
+  /** The unit that this connection last found to be unprivileged, and the state of the host's packages at that time. */
+  #examined: { unit: string; stamp: string; at: number } | undefined
 
   constructor(connection: Duplex, system: System) {
     this.#connection = connection
@@ -120,6 +124,7 @@ class Session {
       case 'keep':
         return void (await this.#apt.keep(request.packages))
       case 'prepare':
+        this.#examined = undefined
         await this.#check(unit, request, grant)
         await findHookAccount(system, unit, grant)
         return void (await this.#apt.prepare(request.packages, grant.packages))
@@ -166,12 +171,19 @@ class Session {
         )
     }
     if (installation.command === null) return
+    await this.#examine(unit)
+    checkProgram(this.#system, unit, installation)
+  }
+
+  /** @throws Error if a command of a bundle could get privileges through the unit */
+  async #examine(unit: string): Promise<void> {
+    const [last, stamp, at] = [this.#examined, this.#apt.stamp(), performance.now()]
+    if (last?.unit === unit && last.stamp === stamp && at < last.at + EXAMINED_MS) return
     // systemd may not have read the unit file that a package has brought, and would do so together with the drop-in.
-    const stamp = this.#apt.stamp()
     if (stamp !== this.#reloadedAt) await output(this.#system, ['systemctl', 'daemon-reload'])
     this.#reloadedAt = stamp
     await checkUnprivileged(this.#system, unit)
-    checkProgram(this.#system, unit, installation)
+    this.#examined = { unit, stamp, at }
   }
 
   /** Describes each way in which the host differs from an installation. */

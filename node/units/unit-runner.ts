@@ -109,7 +109,11 @@ export class UnitRunner implements ServerRunner {
     await this.#provideDirectory()
     // The running version is fetched first, because fetching the new one may update apt's lists, which then lack the old one.
     if (record !== undefined) await this.#keep(record.packages)
-    await unit.request('prepare', installation)
+    await unit.request('prepare', installation).catch((error: Error) => {
+      if (error instanceof AgentLost) throw error
+      const hint = `if the recipe is wrong, run "upstart abort ${this.#version.version}"`
+      throw new NotStarted(`${error.message}; ${hint}`, { cause: error })
+    })
     if (record !== undefined) await this.#prepareRollback(record)
     await unit.openHooks()
     return NO_FILES

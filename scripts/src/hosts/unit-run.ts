@@ -227,6 +227,12 @@ export class UnitRun {
     const rollback = watch.takeReport()
     this.#judgeTurns('NATS, rollback', rollback, (await runsFrom()).join() === before.join())
     await this.#compareDowntime('NATS, from a directory', watch, [upgrade, rollback], servers.SWITCH_NATS)
+    // Debian's unit has no restart policy, so it stays in the failed state.
+    await hosts.type('Restart a failed unit', [
+      'ssh root@db-2 systemctl kill --signal KILL nats-server',
+      'upstart restart Nats'
+    ])
+    this.#judgeTurns('NATS, restart after a crash', watch.takeReport(), (await runsFrom()).join() === before.join())
     await this.#expectNoLoss('NATS', watch)
   }
 

@@ -275,6 +275,19 @@ describe('the agent', () => {
       assert.equal(host.dropIn, '')
     })
 
+    it('is installed without a second examination of the unit, unless a package has changed since', async () => {
+      await upload()
+      const prepare = () => ask('prepare', { ...NOTHING, directory: ID, command: ['./server'] })
+      await prepare()
+      host.commands.length = 0
+      await withCommand(['./server'])
+      assert.deepEqual(host.commands, ['systemctl daemon-reload'])
+      await prepare()
+      await withPackages('install', { db: '2' })
+      host.unit['User'] = ''
+      await assert.rejects(withCommand(['./server']), /runs as root/)
+    })
+
     it('is removed after four newer directories, unless the drop-in names it', async () => {
       await upload()
       await withCommand(['./server'])

@@ -107,6 +107,12 @@ describe('a server under its own unit', function () {
     assert.deepEqual(host.events, ['install 2', 'start 2'])
   })
 
+  it('X33: a version that no repository has is postponed, and the reason says how to withdraw it', async () => {
+    await takeOver()
+    await assert.rejects(warm(7, false), { name: 'NotStarted', message: /'7' for 'db' was not found.*upstart abort 7/ })
+    assert.deepEqual(host.events, [])
+  })
+
   it('X34: nothing is installed before the commit, and a rollback takes the same steps', async () => {
     const next = await commit(await takeOver())
     assert.deepEqual(host.events, ['stop'])
