@@ -13,7 +13,7 @@ import { isSystemError } from '../../src/error-codes.ts'
 import { DIRECTORY, isBuilt, ROOT, stampOf } from './bundled-dependencies.ts'
 
 // Importing a built-in module also loads everything that it exports lazily, which a start does not need.
-const { readFileSync, renameSync, writeFileSync } = process.getBuiltinModule('node:fs')
+const { readFileSync, writeFileSync } = process.getBuiltinModule('node:fs')
 const { crc32 } = process.getBuiltinModule('node:zlib')
 
 /** The first line of the prebuilt file is a comment with this object as JSON. */
@@ -89,9 +89,8 @@ function writeCache(script: Script, id: string, hasObjects: boolean): void {
   const cache = Buffer.concat([Buffer.alloc(CHECKSUM_BYTES), Buffer.of(Number(hasObjects)), script.createCachedData()])
   cache.writeUInt32LE(checksumOf(cache, id))
   try {
-    // Peers that share a cache may write this draft at the same time. The checksum detects a mixed result.
-    writeFileSync(`${file}.draft`, cache, { mode: 0o600 })
-    renameSync(`${file}.draft`, file)
+    // A crash or another peer that shares the cache may leave a torn file, which the checksum detects.
+    writeFileSync(file, cache, { mode: 0o600 })
   } catch (error) {
     // A full disk, for example, only makes the next start slower.
     if (!isSystemError(error)) throw error

@@ -56,9 +56,9 @@ describe('a peer that restarts with an object', function () {
       return [file, readFileSync(file)]
     }
     const [file, first] = await compiledAfterStart()
-    const { ino } = statSync(file)
+    const { mtimeMs } = statSync(file)
     await compiledAfterStart()
-    assert.equal(statSync(file).ino, ino)
+    assert.equal(statSync(file).mtimeMs, mtimeMs)
     const damaged = Buffer.from(first).fill(0xff, first.length >> 1)
     writeFileSync(file, damaged)
     assert.ok(!(await compiledAfterStart())[1].equals(damaged))
