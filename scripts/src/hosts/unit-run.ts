@@ -68,9 +68,9 @@ export class UnitRun {
   async run(): Promise<boolean> {
     await this.#hosts.boot()
     await this.#upgradeRedis()
+    await this.#upgradeNats()
     await this.#interruptUpgrades()
     await this.#upgradePostgres()
-    await this.#upgradeNats()
     await this.#askForbidden()
     await this.#disturbPeers()
     this.#say(`\n${formatVerdict(this.#held)}\n${this.#lines.join('\n')}`)
