@@ -9,7 +9,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import type { Host, ObjectProcess, TransformProcess } from '../../host-protocol/host.ts'
 import { giveNotice } from '../../relocation/backup/notices.ts'
-import { pauseObjects } from '../../relocation/backup/paused-objects.ts'
+import { NotPaused, pauseObjects } from '../../relocation/backup/paused-objects.ts'
 
 /** After a pass that takes at most this many milliseconds, another pass would not shorten the pause. */
 const SHORT_MS = 50
@@ -56,7 +56,7 @@ export async function takeSnapshot(init: SnapshotInit): Promise<{ pauseMs: numbe
     try {
       return await trySnapshot({ ...init, atMostMs: pauseLimitAfter(failed, atMostMs, longestMs) })
     } catch (error) {
-      if (!(error instanceof Missed)) throw error
+      if (!(error instanceof Missed || error instanceof NotPaused)) throw error
     }
     await removeTree(to)
     await delay(RETRY_MS * 2 ** failed, undefined, signal && { signal })

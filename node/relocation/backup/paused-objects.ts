@@ -24,6 +24,9 @@ const LONGEST_PAUSE_MS = 25_000
 /** Returns PIDs, or process groups as negative numbers. It may omit processes that were started before `since`. */
 type FindProcesses = (known: readonly number[], since?: TaskCounts) => Promise<number[]>
 
+/** The processes were not seen to stop. On a busy host, the pause may have timed out before they were scheduled. */
+export class NotPaused extends Refusal {}
+
 export interface Pause {
   /** Whether there were no processes to pause. */
   isEmpty: boolean
@@ -77,7 +80,7 @@ async function stopObjects(data: string, longestMs: number, find: FindProcesses)
       guards.push(await startGuard(found, begun + longestMs - performance.now()))
       for (const one of found) stop(one)
       if (!(await pollUntil(() => areStopped(found), POLL_MS, STOP_TIMEOUT_MS)))
-        throw new Refusal('Usage', `the objects of ${data} cannot be paused`, { fix: 'stop the peer' })
+        throw new NotPaused('Usage', `the objects of ${data} cannot be paused`, { fix: 'stop the peer' })
     }
   } catch (error) {
     await end()

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { type SnapshotInit, takeSnapshot } from '../../../node/daemon/objects/snapshot.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
 import type { ObjectProcess } from '../../../node/host-protocol/host.ts'
+import { NotPaused } from '../../../node/relocation/backup/paused-objects.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { caller, links, Place, World } from '../host/fixture.ts'
 
@@ -64,6 +65,19 @@ describe('a snapshot of a serving object @long', () => {
     }
     await takeSnapshot({ ...init, longestMs: init.atMostMs, onInstant })
     assert.deepEqual([instants, await caller(await serve(2))(1, 'get')], [2, 1])
+  })
+
+  it('H17: is taken again if the processes were not seen to stop', async () => {
+    let isMissed = false
+    const pids = (): Promise<number[]> => {
+      if (isMissed) return init.process.pids!()
+      isMissed = true
+      return Promise.reject(new NotPaused('Usage', 'the objects cannot be paused'))
+    }
+    let instants = 0
+    const process = Object.create(init.process, { pids: { value: pids } })
+    await takeSnapshot({ ...init, process, longestMs: init.atMostMs, onInstant: () => void instants++ })
+    assert.equal(instants, 1)
   })
 
   it('H17: is taken with a longer pause if a short pause is never enough', async () => {
