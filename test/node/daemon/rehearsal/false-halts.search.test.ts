@@ -194,15 +194,12 @@ async function upgrade(site: Site, object: string, version: number, wanted: numb
     if (!hasBegun(done)) break
     if (done + 1 < wanted) await orderRetry(site, version)
     await until('the rehearsal ends', () => readRehearsals(site).results.length > before + done, 2 * BOUND_MS)
-    const { level, compared } = readRehearsals(site).results[before + done]!
+    const { level, compared, skipped } = readRehearsals(site).results[before + done]!
     if (level !== undefined || compared === undefined) assert.fail(await site.upstart('findings --data a'))
+    console.log(`      ${object} ${version}: compared ${[compared, ...skipped].join('; not compared: ')}`)
   }
   assert.ok(done > 0, `version ${version} was not rehearsed`)
   await site.untilRuns(object, version)
-  const results = readRehearsals(site).results.slice(before)
-  const withResponses = results.filter(({ compared }) => /\d (read|write)/.test(compared!)).length
-  const counts = `${done} rehearsals, of which ${withResponses} compared responses`
-  console.log(`      ${object} ${version}: ${counts}; the last: ${JSON.stringify(results.at(-1))}`)
   return done
 }
 
