@@ -13,7 +13,6 @@
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatCount } from '../../src/format.ts'
-import { removeTree } from '../files/removed-trees.ts'
 import { Evidence, type Judgement, LACKS_NEEDS, mergePhases, type Phase } from './evidence.ts'
 import {
   applyDeclarations,
@@ -114,10 +113,10 @@ class Rehearsal {
         )
       const isWritten = await write('upgrade', next, upgraded)
       if (isRestored) await write('rollback', rollback, restored)
-      await removeTree(restored)
+      await this.#stage.remove(restored)
       if (isRestored && isWritten) await this.#rollBackWrites(upgraded, restored)
     }
-    for (const directory of [upgraded, restored]) await removeTree(directory)
+    for (const directory of [upgraded, restored]) await this.#stage.remove(directory)
     if (this.#oldFailure === null) await this.#confirm(recordOld)
   }
 
@@ -297,7 +296,7 @@ class Rehearsal {
       this.#evidence.repeated[phase] = round
     })
     await this.#try('upgrade', () => this.#stage.run({ version, from, directory, use }))
-    await removeTree(directory)
+    await this.#stage.remove(directory)
   }
 
   async #report(): Promise<RehearsalReport> {

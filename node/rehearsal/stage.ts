@@ -6,8 +6,8 @@ import { errorMessage } from '../../src/error-codes.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import { isolatedOutward, Trial, type TrialStep } from '../attempt/trial.ts'
 import type { VersionPlan } from '../attempt/version-plan.ts'
+import { removeGradually } from '../files/gradual-removal.ts'
 import { copyTree } from '../files/mirror.ts'
-import { removeTree } from '../files/removed-trees.ts'
 import { checkRoom, INPUT, sizeOf } from '../files/state-files.ts'
 import { Interrupted } from '../host/hosted-process.ts'
 import { HOST_DEFAULTS } from '../host/options.ts'
@@ -103,7 +103,7 @@ export class Stage {
       await copyTree(state, copy, { moves: [{ from: state, to: copy }] })
       await use(copy)
     } finally {
-      await removeTree(copy)
+      await this.remove(copy)
     }
   }
 
@@ -146,7 +146,7 @@ export class Stage {
       // The last responses may have failed only because the process was being killed.
       if (process.interrupted === true) throw new Interrupted(`the object's process was killed: ${await process.ended}`)
     })
-    await removeTree(join(directory, INPUT))
+    await this.remove(join(directory, INPUT))
   }
 
   /** Tests the round trip of every entry. Returns undefined if the new class has no new form. */
@@ -172,8 +172,14 @@ export class Stage {
       await this.#withTrial(run, isolatedOutward(this.log), { migration: CONVERSION }, (trial) => trial.migrate())
       return (await inspector.run('readForm', directory)) ?? undefined
     } finally {
-      await removeTree(directory)
+      await this.remove(directory)
     }
+  }
+
+  /** Deletes a copy. On a peer, freeing a large copy at once would stall the writes of the live service. */
+  remove(directory: string): Promise<void> {
+    const { isIsolated, signal } = this.#plan
+    return removeGradually(directory, { isUrgent: () => !isIsolated || signal?.aborted === true })
   }
 
   async #withTrial(

@@ -113,7 +113,7 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
     const isFull = lacksSpace(cause) || (cause instanceof Refusal && cause.code === 'NoSpace')
     return describeSkipped(subject, isFull ? NO_SPACE : 'the rehearsal could not be run', errorMessage(cause))
   } finally {
-    await removeRehearsal(host.directory)
+    await removeRehearsal(host.directory, signal)
   }
 }
 

@@ -5,7 +5,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { setPriority } from 'node:os'
 import { extname, join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
-import { removeTree } from '../../files/removed-trees.ts'
+import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { FromRehearsal, ToRehearsal } from './rehearsal-main.ts'
@@ -76,9 +76,9 @@ function offerToOomKiller(pid: number): void {
   unlessCode(() => writeFileSync(`/proc/${pid}/oom_score_adj`, '1000'), undefined, 'ENOENT', 'EACCES', 'EPERM', 'EROFS')
 }
 
-/** Kills the processes of a rehearsal, and deletes its copies. */
-export async function removeRehearsal(directory: string): Promise<void> {
+/** Kills the processes of a rehearsal, and deletes its copies. Once `urgent` has aborted, their space is freed at once. */
+export async function removeRehearsal(directory: string, urgent?: AbortSignal): Promise<void> {
   if (!existsSync(directory)) return
   await endSurvivors(directory, undefined, () => undefined)
-  await removeTree(directory)
+  await removeGradually(directory, { isUrgent: () => urgent?.aborted === true })
 }
