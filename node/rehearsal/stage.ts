@@ -50,6 +50,9 @@ export const isHostFailure = (error: unknown): boolean =>
   isAtLimit(error) ||
   [NotStarted.name, 'NoSpace'].includes((error as Error).name)
 
+type StagePlan = Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'> &
+  Partial<Pick<RehearsalPlan, 'isIsolated'>>
+
 /**
  * Runs one process at a time, and leaves none running. It remembers the current step and the output of the current run, so that
  * a failure can be described.
@@ -58,12 +61,12 @@ export class Stage {
   step = ''
   /** How often the code has tried to call another object during the current run. */
   outwardCalls = 0
-  readonly #plan: Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'>
+  readonly #plan: StagePlan
   #said: string[] = []
   #directories = 0
   #runs = 0
 
-  constructor(plan: Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'>) {
+  constructor(plan: StagePlan) {
     this.#plan = plan
   }
 
