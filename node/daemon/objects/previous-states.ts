@@ -24,8 +24,11 @@ const SWEEP_MS = 5_000
 /** The space that must stay free, in addition to the two copies of the state that the next migration needs. */
 const RESERVE_BYTES = 256 * 1024 * 1024
 const MARKER = '.migrated'
-/** The file in a kept state that says for how many milliseconds the state has been kept. */
-const KEPT_FILE = 'kept-ms'
+/**
+ * The suffix of the file that says for how many milliseconds a state has been kept. The file lies next to the state, because hosted
+ * code could have left a symlink of that name inside the state.
+ */
+const COUNT = '.kept-ms'
 /** How often that file is written. The published time of the deletion may be off by as much. */
 const PRECISION_MS = 600_000
 /** A state gets this prefix before it is deleted, so that a partly deleted state never looks complete. */
@@ -58,6 +61,7 @@ export function listPreviousStates(data: string): PreviousState[] {
 
 export async function discardPreviousState({ path }: PreviousState): Promise<void> {
   const discarded = join(dirname(path), `${DISCARDED}${basename(path)}`)
+  await removeTree(path + COUNT)
   if (moveDirectory(path, discarded)) await removeTree(discarded)
 }
 
@@ -79,7 +83,7 @@ interface Tracked {
   readonly bytes: number
   /** The time on the monotonic clock at which the state's day began. */
   readonly since: number
-  /** The content of `KEPT_FILE`. */
+  /** The content of the `COUNT` file. */
   storedMs: number
   /** The published time of the deletion, in Unix seconds. */
   until: number
@@ -176,7 +180,7 @@ export class PreviousStates {
   }
 
   async #track({ path, until }: PreviousState): Promise<Tracked> {
-    const text = unlessCode(() => readFileSync(join(path, KEPT_FILE), 'latin1'), '', 'ENOENT')
+    const text = unlessCode(() => readFileSync(path + COUNT, 'latin1'), '', 'ENOENT')
     const storedMs = /^\d+$/.test(text) ? Number(text) : 0
     return { bytes: await sizeOf(path), since: this.#monotonicNow() - storedMs, storedMs, until }
   }
@@ -188,8 +192,8 @@ export class PreviousStates {
 
 async function storeCount(path: string, tracked: Tracked, keptMs: number): Promise<void> {
   tracked.storedMs = Math.floor(keptMs)
-  // An operator may have just deleted the state. If the disk is full, the next sweep deletes the state.
-  await writeFile(join(path, KEPT_FILE), String(tracked.storedMs)).catch(
-    onCode(undefined, 'ENOENT', 'ENOSPC', 'EDQUOT')
-  )
+  // An operator may have just deleted the state.
+  if (!existsSync(path)) return
+  // If the disk is full, the next sweep deletes the state.
+  await writeFile(path + COUNT, String(tracked.storedMs)).catch(onCode(undefined, 'ENOENT', 'ENOSPC', 'EDQUOT'))
 }

@@ -1,5 +1,14 @@
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import {
@@ -63,7 +72,8 @@ describe('the state from before a hand-written migration', () => {
     assert.equal(readFileSync(join(listPreviousStates(data)[0]!.path, 'rows'), 'utf8'), 'rows of 1')
     now += HOUR_MS
     await states.sweep()
-    assert.deepEqual([published, readdirSync(join(data, 'previous', 'Shop')).length], [[2], 1])
+    const names = readdirSync(join(data, 'previous', 'Shop')).map((name) => name.replace(/-until-\d+/, ''))
+    assert.deepEqual([published, names.sort()], [[2], ['version-2', 'version-2.kept-ms']])
   })
 
   it('is still kept if the clock jumps ahead, whether the peer is running or not', async () => {
@@ -81,6 +91,17 @@ describe('the state from before a hand-written migration', () => {
     now += 24 * HOUR_MS
     await states.sweep()
     assert.deepEqual(listPreviousStates(data), [])
+  })
+
+  it('has its time counted without following a symlink that hosted code has left in it', async () => {
+    const states = await migrateFrom(1)
+    const [{ path }] = listPreviousStates(data) as [PreviousState]
+    writeFileSync(join(data, 'peer.key'), 'key')
+    symlinkSync(join(data, 'peer.key'), join(path, 'kept-ms'))
+    now += HOUR_MS
+    await states.sweep()
+    assert.equal(readFileSync(join(data, 'peer.key'), 'utf8'), 'key')
+    assert.equal(readFileSync(`${path}.kept-ms`, 'utf8'), String(HOUR_MS))
   })
 
   it('is not kept if no such migration has read it', async () => {
