@@ -33,7 +33,7 @@ export interface Isolation {
   allowed: string[]
   /** The replica of each directory in `allowed`. */
   substitutes: Map<string, string>
-  /** Whether the code lacks something that it would have on this peer, which may explain a failure. */
+  /** Whether the code lacks something that it would have on this peer, which may explain a failure. `narrow` may set it. */
   isWithheld: boolean
   /** Returns what a process gets in place of its declared needs. */
   narrow(needs: Needs | undefined): Needs
@@ -69,19 +69,37 @@ export function prepareIsolation(
   const paths = [...new Set(granted.flatMap(({ files }) => files))]
   mkdirSync(directory, { recursive: true, mode: 0o700 })
   const found = new Map(paths.map((path, at) => [path, provide(path, join(directory, String(at)))]))
+  let hasLostFile = false
+  /** A file may have been deleted, or replaced by a socket, since an earlier process started. */
+  const mountsOf = ({ mounts, replica }: Provided): string[] => {
+    const left = mounts.filter((path, at) => (at === 0 && replica !== undefined) || isFile(path))
+    hasLostFile ||= left.length < mounts.length
+    return left
+  }
   return {
     allowed: [...found.values()].flatMap(({ mounts }) => mounts),
     substitutes: new Map([...found].flatMap(([path, { replica }]) => (replica === undefined ? [] : [[path, replica]]))),
-    isWithheld: granted.some(({ network }) => network !== false) || [...found.values()].some((one) => !one.isWhole),
-    narrow: (declared) => ({ files: (declared?.files ?? []).flatMap((path) => found.get(path)?.mounts ?? []) })
+    get isWithheld() {
+      return (
+        hasLostFile ||
+        granted.some(({ network }) => network !== false) ||
+        [...found.values()].some((one) => !one.isWhole)
+      )
+    },
+    narrow: (declared) => ({
+      files: (declared?.files ?? []).flatMap((path) => found.get(path) ?? []).flatMap(mountsOf)
+    })
   }
 }
+
+const isFile = (path: string): boolean => unlessCode(() => statSync(path).isFile(), false, ...UNREADABLE)
 
 function provide(path: string, replica: string): Provided {
   const status = unlessCode(() => statSync(path), undefined, ...UNREADABLE)
   if (status === undefined) return { mounts: [], isWhole: true }
   if (!status.isDirectory()) return { mounts: status.isFile() ? [path] : [], isWhole: status.isFile() }
-  const tree = listTree(path)
+  // The replica of a directory that contains the rehearsal itself would lack the mount points of the sandboxes.
+  const tree = replica.startsWith(join(path, '/')) ? undefined : listTree(path)
   const files = tree?.files.toSorted((a, b) => b.bytes - a.bytes) ?? []
   const [mounted, copied] = [files.slice(0, MAX_MOUNTS), files.slice(MAX_MOUNTS)]
   if (tree === undefined || copied.reduce((sum, { bytes }) => sum + bytes, 0) > MAX_COPIED_BYTES)

@@ -113,7 +113,9 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
     const isFull = lacksSpace(cause) || (cause instanceof Refusal && cause.code === 'NoSpace')
     return describeSkipped(subject, isFull ? NO_SPACE : 'the rehearsal could not be run', errorMessage(cause))
   } finally {
-    await removeRehearsal(host.directory, signal)
+    // Other peers wait for the result only until the time limit, so a slow removal must not delay it.
+    const leftMs = Math.max(0, Math.floor(run.begun + init.limitMs - performance.now()))
+    await removeRehearsal(host.directory, AbortSignal.any([signal, AbortSignal.timeout(leftMs)]))
   }
 }
 

@@ -53,6 +53,22 @@ describe('what a rehearsal may access', () => {
     assert.deepEqual([denied.allowed, denied.isWithheld], [[], false])
   })
 
+  it('loses a file that has become a socket since the rehearsal began, and says so', async () => {
+    for (const name of ['etc/a', 'etc/b']) writeFileSync(place(name), '')
+    const needs = { files: [join(root, 'etc')] }
+    const isolation = isolate(needs)
+    assert.equal(isolation.isWithheld, false)
+    rmSync(place('etc/a'))
+    await listen('etc/a')
+    assert.deepEqual([isolation.narrow(needs).files, isolation.isWithheld], [[place('etc'), place('etc/b')], true])
+  })
+
+  it('does not get a directory that contains the rehearsal itself', () => {
+    writeFileSync(place('a'), '')
+    const { allowed, isWithheld } = isolate({ files: [root] })
+    assert.deepEqual([allowed, isWithheld], [[], true])
+  })
+
   it('has no socket, whether it is named, is in a directory, or is behind a symlink', async function () {
     for (const name of ['run/a', 'run/clean/b', 'secret']) writeFileSync(place(name), '')
     await Promise.all(['db.sock', 'run/deep/mail.sock'].map(listen))
