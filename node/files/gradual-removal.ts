@@ -30,7 +30,7 @@ async function openLargeFiles(root: string, stepBytes: number, opened: AsyncDisp
       if (status.isDirectory() && paths.length < MOST_ENTRIES)
         for (const name of (await readdir(path, 'buffer')).slice(0, MOST_ENTRIES - paths.length))
           paths.push(Buffer.concat([path, SLASH, name]))
-      else if (status.isFile() && allocatedBytes(status) > stepBytes)
+      else if (status.isFile() && status.nlink === 1 && allocatedBytes(status) > stepBytes)
         files.push(opened.use(await open(path, constants.O_WRONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)))
     } catch (error) {
       if (!isSystemError(error)) throw error
@@ -47,7 +47,14 @@ export async function removeGradually(path: string, init: GradualRemovalInit = {
   const { isUrgent = () => false, stepBytes = STEP_BYTES } = init
   await using opened = new AsyncDisposableStack()
   const files = await openLargeFiles(path, stepBytes, opened)
-  await removeTree(path)
+  try {
+    await removeTree(path)
+  } catch (error) {
+    if (files.length === 0) throw error
+    // NFS keeps an unlinked file under a hidden name while the file is open, which blocks the removal of its directory.
+    await opened.disposeAsync()
+    return await removeTree(path)
+  }
   for (const file of files) {
     const status = await file.stat()
     if (status.nlink > 0) continue

@@ -55,8 +55,8 @@ export class ManagedUnit {
   uploads: Promise<unknown> = Promise.resolve()
   /** Whether the last stop found a unit that somebody else had already stopped. */
   wasStoppedBefore = false
-  /** Whether the stop of a restart is still due. After an exit, no runner watches the unit, so the next runner has to stop it. */
-  isRestartDue = false
+  /** Until when the stop of a restart is due. After an exit, no runner watches the unit, so the next runner has to stop it. */
+  restartDueUntil = 0
   readonly #connect: ConnectToAgent
   #agent: AgentConnection | undefined
   #hooks: { connection: AgentConnection; greeted: Promise<unknown> } | undefined

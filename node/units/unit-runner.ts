@@ -190,7 +190,7 @@ export class UnitRunner implements ServerRunner {
   async #launch(): Promise<void> {
     const [unit, { installation, version, attemptDirectory }] = [this.#unit, this.#version]
     const installed = { version, packages: installation.packages, isStoppedByPeer: false }
-    if (unit.isRestartDue) await this.#stopAgain()
+    if (performance.now() < unit.restartDueUntil) await this.#stopAgain()
     const record = (await readRecord(attemptDirectory)) ?? (await this.#takeOver(installed))
     await this.#provideDirectory()
     if (record.isStoppedByPeer) {
@@ -383,7 +383,7 @@ export class UnitRunner implements ServerRunner {
 
   async #stop(): Promise<string | undefined> {
     const [unit, { attemptDirectory }] = [this.#unit, this.#version]
-    unit.isRestartDue = false
+    unit.restartDueUntil = 0
     const record = (await readRecord(attemptDirectory)) ?? { version: 0, packages: {}, isStoppedByPeer: false }
     const known = this.#seen?.state
     const before = known?.MainPID && !this.#hasLostProcess ? known : await unit.inspect()

@@ -62,6 +62,9 @@ const STARTING: ReadonlySet<HostCommand['command']> = new Set([
   'check'
 ])
 
+/** If a restart has not stopped its unit within this time, the unit may be serving again, and a stop would need a permit. */
+const RESTART_DUE_MS = 30_000
+
 /** Commands that may take minutes while the object serves. Later commands do not wait for them. */
 const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set([
   'copy',
@@ -451,7 +454,8 @@ export class ObjectSupervisor {
 
   async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
     const attempt = service.running?.attempt
-    if (restarts === true && server?.unit !== undefined) server.unit.isRestartDue = true
+    if (restarts === true && server?.unit !== undefined)
+      server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS
     const stopped = service.stop(boundMs, async () => await next?.copyLast())
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const { cut, killed } = await stopped
@@ -529,14 +533,15 @@ export class ObjectSupervisor {
     for (const attempt of attempts.sort((a, b) => a - b))
       if (attempt !== keep && attempt !== hosted.next?.number)
         await this.#init.kept?.keepIfChanged(hosted.name, this.directoryOf(hosted.name, attempt), attempt)
+    // A queued command, such as the restart after a crash, must not wait for a slow removal.
+    const isUrgent = (): boolean => this.#closing || hosted.commands > 1
+    // Free this copy first, because a state is kept only while the disk has room.
+    await removeGradually(join(directory, String(keep), INPUT), { isUrgent })
     for (const attempt of attempts)
       if (attempt < keep) await this.#init.previous?.keepIfMarked(hosted.name, this.directoryOf(hosted.name, attempt))
     const names = await readdir(directory)
     const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)
-    const paths = [...old, join(String(keep), INPUT)]
-    // A queued command, such as the restart after a crash, must not wait for a slow removal.
-    const isUrgent = (): boolean => this.#closing || hosted.commands > 1
-    for (const path of paths) await removeGradually(join(directory, path), { isUrgent })
+    for (const name of old) await removeGradually(join(directory, name), { isUrgent })
     await this.#init.previous?.sweep()
   }
 

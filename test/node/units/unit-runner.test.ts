@@ -306,9 +306,9 @@ describe('a server under its own unit', function () {
     await until(() => readiness?.overdue === true)
     await watching.kill()
     assert.deepEqual(host.events, [])
-    unit.isRestartDue = true
+    unit.restartDueUntil = Number.POSITIVE_INFINITY
     await serve(await warm(1, true))
-    assert.deepEqual([host.events, unit.isRestartDue], [['start 1'], false])
+    assert.deepEqual([host.events, unit.restartDueUntil], [['start 1'], 0])
   })
 
   it('X35: a stop that the agent refuses postpones the upgrade, and claims no kill', async () => {
