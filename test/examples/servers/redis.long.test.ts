@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { assertNothingLost, assertRelease, exportAll, findLeader } from './operator.ts'
 import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
 import { REDIS, redisCli } from './systems.ts'
+
+const HAND_OVER = join(import.meta.dirname, '../../../examples/redis/v2/service/hand-over.sh')
 
 describe('examples/redis: a primary and two replicas lose no acknowledged write', function () {
   this.timeout(900_000)
@@ -21,6 +24,28 @@ describe('examples/redis: a primary and two replicas lose no acknowledged write'
     await site().until('its peer is back', () => former.daemon.process !== killed)
     await site().allRun(1)
     assert.equal(await REDIS.leads(former, site()), false)
+    await assertNothingLost(site())
+  })
+
+  it('when the hook runs on a member that replicates from another replica', async () => {
+    const primary = await findLeader(site())
+    const [middle, last] = site().members.filter((member) => member !== primary)
+    await redisCli(middle!, site(), 'replicaof', primary.address, '6379')
+    await redisCli(last!, site(), 'replicaof', middle!.address, '6379')
+    const members = `MEMBERS=${site()
+      .members.map(({ address }) => address)
+      .join(' ')}`
+    const unlessPostponed = (error: { code?: number }): false => {
+      if (error.code !== 75) throw error
+      return false
+    }
+    await site().until('the hook succeeds', () =>
+      site()
+        .run(last!.host.inside, members, HAND_OVER)
+        .then(() => true, unlessPostponed)
+    )
+    assert.equal(await REDIS.leads(primary, site()), true)
+    assert.match(await redisCli(last!, site(), 'role'), new RegExp(`^slave\\n${primary.address}\\n`))
     await assertNothingLost(site())
   })
 

@@ -7,6 +7,9 @@ for member in $MEMBERS; do redis-cli -h $member info | grep -E '^aof_rewrite_(in
 redis-cli role | grep -qx master && redis-cli failover timeout 5000
 while redis-cli info replication | grep -q '^master_failover_state:[wf]'; do sleep 0.02; done
 primary=$(redis-cli info replication | grep -oP '^master_host:\K[\w.-]+') || { echo 'still the primary'; exit 75; }
+# After an earlier failover, this member may replicate from another replica. Pointing the others there would leave no primary.
+for _ in $MEMBERS; do primary=$(redis-cli -h $primary info | grep -oP '^master_host:\K[\w.-]+' || echo $primary); done
+redis-cli -h $primary role | grep -qx master || { echo "$primary is not the primary"; exit 75; }
 # The other replicas must not depend on this member, and every role has to survive a restart.
 for member in $MEMBERS; do
   [ $member = $primary ] || redis-cli -e -h $member replicaof $primary 6379 || exit 75
