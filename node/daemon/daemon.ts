@@ -84,7 +84,10 @@ export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
   let daemon: Daemon | undefined
   try {
     const resources = await openResources({ ...options, data }, opened)
-    if (!(await startsObjectsFirst(resources))) await resources.network.open()
+    if (!(await startsObjectsFirst(resources))) {
+      resources.release.snapshot()
+      await resources.network.open()
+    }
     daemon = new Daemon(compose(resources), opened)
     await daemon.start()
     return daemon
@@ -209,10 +212,11 @@ class Daemon implements StartedPeer {
 
   /** Starts the objects and their listeners, and then opens the network. */
   async #serveObjects(): Promise<void> {
-    const { options, network, listeners, post } = this.#parts
+    const { options, network, listeners, post, release } = this.#parts
     options.booting?.(this)
     this.#boot()
     await untilLoading(this.#parts)
+    release.snapshot()
     await listeners.start()
     await untilServing(this.#parts)
     if (this.#closed !== undefined) return

@@ -98,7 +98,11 @@ export class InstalledRelease {
   /** @param startsProcesses whether objects run in separate processes */
   constructor(startsProcesses: boolean) {
     this.#startsProcesses = startsProcesses
-    if (startsProcesses) files ??= new ProgramFiles()
+  }
+
+  /** Records the installed files, unless they are already recorded. Until then, no replacement is detected. */
+  snapshot(): void {
+    if (this.#startsProcesses) files ??= new ProgramFiles()
   }
 
   /** Returns the reason why a new process would run a different release, or undefined if the files are unchanged. */

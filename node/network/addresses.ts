@@ -3,9 +3,9 @@
  * address only after another host has confirmed it. We let the operator choose which addresses are listened on and announced.
  */
 import { BlockList, isIP } from 'node:net'
-import { networkInterfaces } from 'node:os'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { Refusal } from '../../src/errors.ts'
+import { isLoopback } from './address-strings.ts'
 
 /** The parts of libp2p's components that are used here. */
 export interface AddressComponents {
@@ -65,13 +65,6 @@ export class OwnAddresses {
   }
 }
 
-/** Returns the multiaddrs of this host's interfaces, excluding loopback and link-local addresses. */
-export const hostAddresses = (): string[] =>
-  Object.values(networkInterfaces())
-    .flatMap((addresses) => addresses ?? [])
-    .filter(({ internal, scopeid }) => !internal && (scopeid ?? 0) === 0)
-    .map(({ family, address }) => `/${family === 'IPv6' ? 'ip6' : 'ip4'}/${address}`)
-
 /** Returns the peer id at the end of an address. Throws Refusal `Usage` if the address is malformed or has no id. */
 export function peerOfAddress(address: string): string {
   let named: string | undefined
@@ -97,10 +90,6 @@ export function peerOfAddress(address: string): string {
 export const peerIn = (address: Multiaddr): string | undefined =>
   address.getComponents().findLast(({ name }) => name === 'p2p')?.value
 
-export const withoutPeer = (address: string): string => address.replace(/\/p2p\/\w+$/, '')
-
-export const isLoopback = (address: string): boolean => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address)
-
 const isRelayed = (address: Multiaddr): boolean => address.getComponents().some(({ name }) => name === 'p2p-circuit')
 
 const PRIVATE_IPV4 = ['10.0.0.0/8', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16', '172.16.0.0/12', '192.168.0.0/16']
@@ -108,7 +97,6 @@ const PRIVATE_IPV6 = ['::1/128', 'fc00::/7', 'fe80::/10']
 const PRIVATE = new BlockList()
 for (const subnet of [...PRIVATE_IPV4, ...PRIVATE_IPV6]) {
   const [network, prefix] = subnet.split('/') as [string, string]
-  // `isIP` would compile a large regular expression during the start of a peer.
   PRIVATE.addSubnet(network, Number(prefix), PRIVATE_IPV4.includes(subnet) ? 'ipv4' : 'ipv6')
 }
 

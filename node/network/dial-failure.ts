@@ -1,11 +1,10 @@
 /** Explains why a peer could not be dialled at an address (SPEC J8). We distinguish the causes because each needs a different fix. */
 
-import { multiaddr } from '@multiformats/multiaddr'
 import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { withoutPeer } from './addresses.ts'
-import { DialError } from './dialer.ts'
+import { withoutPeer } from './address-strings.ts'
+import type { DialError } from './dialer.ts'
 
 export type DialCause =
   /** A peer with a different key responded. Either the host was reinstalled, or another peer has taken over its address. */
@@ -65,16 +64,16 @@ export function hostAndPort(address: string): string {
   return host === undefined ? withoutPeer(address) : `${host} port ${port}`
 }
 
-const normal = (address: string): string => withoutPeer(multiaddr(address).toString())
+/** The class is not imported, because a restarting peer loads this module before it loads its network. */
+const isDialError = (error: unknown): error is DialError => error instanceof Error && error.name === 'DialError'
 
 /** Returns the failure for each address that was tried. @param error The error thrown by the transport or the network. */
 export function failedAddresses(error: unknown, addresses: readonly string[]): FailedAddress[] {
   // A Refusal wraps the dialer's error as its cause.
   const found = error instanceof Refusal && error.cause !== undefined ? error.cause : error
-  if (!(found instanceof DialError)) return addresses.map((address) => failedAddress(address, found))
-  const errors = new Map(found.failures.map((one) => [normal(one.address.toString()), one.error]))
+  if (!isDialError(found)) return addresses.map((address) => failedAddress(address, found))
   return addresses.flatMap((address) => {
-    const own = errors.get(normal(address))
+    const own = found.errorAt(address)
     return own === undefined ? [] : [failedAddress(address, own)]
   })
 }

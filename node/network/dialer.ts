@@ -4,8 +4,9 @@
  * call to that peer.
  */
 import type { Connection, MultiaddrConnection } from '@libp2p/interface'
-import type { Multiaddr } from '@multiformats/multiaddr'
+import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { setAsNewest } from '../../src/caches.ts'
+import { withoutPeer } from './address-strings.ts'
 
 /** The delay between the starts of two attempts. It is short enough to try eight addresses within a second. */
 const STAGGER_MS = 125
@@ -34,6 +35,12 @@ export class DialError extends Error {
     super(failures.map(({ address, error }) => `${address}: ${error.message}`).join('; '))
     this.name = 'DialError'
     this.failures = failures
+  }
+
+  /** Returns the error of an address, however that address is written, or undefined if the address was not tried. */
+  errorAt(address: string): Error | undefined {
+    const wanted = withoutPeer(multiaddr(address).toString())
+    return this.failures.findLast((one) => withoutPeer(one.address.toString()) === wanted)?.error
   }
 }
 

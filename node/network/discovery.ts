@@ -6,7 +6,7 @@
 
 import type { PeerDiscovery, Startable } from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'
-import { isLoopback } from './addresses.ts'
+import { isLoopback } from './address-strings.ts'
 
 export interface DiscoveryEvents {
   found(peer: string, addresses: string[]): void

@@ -123,7 +123,7 @@ export const namesIn = (status: Pick<Status, 'peers'>, ids: readonly string[]): 
   formatSome(ids.map((id) => nameIn(status, id)))
 
 /** Matches the short peer ids in the core's messages. */
-const SHORT = /…([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g
+const SHORT = /\u2026([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g
 const SHORTEST = 6
 
 /** Returns a function that inserts each peer's name before its short id in a message. */

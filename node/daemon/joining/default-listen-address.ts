@@ -14,7 +14,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import { type Configuration, isBeyondLoopback } from '../../config/settings.ts'
 import { within } from '../../host-protocol/deadlines.ts'
-import { hostAddresses } from '../../network/addresses.ts'
+import { hostAddresses } from '../../network/address-strings.ts'
 import { repeat } from '../../os/repeating.ts'
 import type { Store } from '../../store/store.ts'
 

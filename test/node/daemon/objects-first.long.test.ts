@@ -40,7 +40,7 @@ describe('a peer that restarts with an object', function () {
     const gateway = loaded.findIndex((url) => url.includes('.libraries/fastify-'))
     assert.ok(gateway > 0)
     assert.deepEqual(
-      loaded.slice(0, gateway).filter((url) => /\.libraries\/libp2p-|noise|gossipsub/.test(url)),
+      loaded.slice(0, gateway).filter((url) => /\.libraries\/libp2p-|multiaddr|noise|gossipsub/.test(url)),
       []
     )
   })
