@@ -103,7 +103,10 @@ export class Stage {
     const copy = await this.newDirectory()
     checkRoom(this.#plan.work, await sizeOf(state), HOST_DEFAULTS.reserveBytes)
     try {
-      await copyTree(state, copy, { moves: [{ from: state, to: copy }] })
+      await copyTree(state, copy, {
+        moves: [{ from: state, to: copy }],
+        isBesideObject: this.#plan.isIsolated === true
+      })
       await use(copy)
     } finally {
       await this.remove(copy)

@@ -23,7 +23,7 @@ import { lacksSpace } from '../../os/system-errors.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { RehearsalSettings } from '../../rehearsal/settings.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
-import { RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
+import { NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
 import { describeReport, describeSkipped, type Rehearsed, type Subject } from './results.ts'
 import { StarvationWatch } from './starvation.ts'
@@ -163,8 +163,9 @@ async function compare(
   const { reads, writes } = await takeSnapshot(init, snapshot, scope === 'all', signal)
   makeDirectories(work)
   signal.throwIfAborted()
+  const priority = isYielding ? { sessionNiceness: NICENESS } : {}
   child.send({
-    host: { ...host, ...PATIENT, codeDirectories: [...(host.codeDirectories ?? []), code] },
+    host: { ...host, ...PATIENT, ...priority, codeDirectories: [...(host.codeDirectories ?? []), code] },
     plan: { object, peer, group, snapshot, work, ...versions, reads, writes, declared: settings, scope }
   })
   const timer = setTimeout(() => child.send('stop'), stopsAt - performance.now())

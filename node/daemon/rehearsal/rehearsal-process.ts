@@ -7,11 +7,12 @@ import { extname, join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
+import { lowerSessionPriority } from '../../os/session-priority.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { FromRehearsal, ToRehearsal } from './rehearsal-main.ts'
 
 /** With this niceness, a rehearsal gets about a tenth of a CPU that the live service wants too. */
-const NICENESS = 10
+export const NICENESS = 10
 const MAX_HEAP_MIB = 512
 
 /** The process is recorded in the rehearsal's directory, so that `removeRehearsal` ends it even after a crash of the daemon. */
@@ -32,7 +33,7 @@ export class RehearsalProcess {
     await once(child, 'spawn')
     const started = new RehearsalProcess(child)
     try {
-      if (isYielding) lowerPriority(child.pid!)
+      if (isYielding) await lowerPriority(child.pid!)
       offerToOomKiller(child.pid!)
       await new ProcessRecords(join(directory, 'processes')).add(child.pid!)
     } catch (error) {
@@ -65,10 +66,11 @@ export class RehearsalProcess {
   }
 }
 
-/** The children of the process inherit its priority. */
-function lowerPriority(pid: number): void {
+/** The children of the process inherit its niceness, but not that of its session. */
+async function lowerPriority(pid: number): Promise<void> {
   // The call is refused if the peer itself already runs at a lower priority.
   unlessCode(() => setPriority(pid, NICENESS), undefined, 'ERR_SYSTEM_ERROR')
+  await lowerSessionPriority(pid, NICENESS)
 }
 
 /** Makes a process and its children the kernel's first choice if memory runs out. */

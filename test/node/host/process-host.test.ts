@@ -100,6 +100,14 @@ describe('host, child process only', () => {
     await serve()
   })
 
+  it('lowers the priority of the session of a process if asked to', async function () {
+    if (!existsSync('/proc/self/autogroup')) return this.skip() // lacks: a Linux kernel with autogroups
+    await host.close()
+    host = make({ sessionNiceness: 10 })
+    const [pid] = await (await serve()).pids!()
+    await until('the session is lowered', () => readFileSync(`/proc/${pid}/autogroup`, 'utf8').endsWith(' nice 10\n'))
+  })
+
   /** Runs a fixture program with a low open file limit, and returns its output. */
   const withFewFiles = (name: string) => {
     const fixture = join(import.meta.dirname, `../../fixtures/host/${name}.ts`)
