@@ -2,7 +2,7 @@
  * `scripts/bench rehearsal` measures what the rehearsals on peers cost: the throughput that the proxy loses to sampling, the
  * latency of live requests during the rehearsal of a large state, and the time that a rehearsal adds to `deploy`.
  *
- * `--only sampling,latency,added` selects topics. The baseline for sampling is a copy of this checkout whose proxy does not sample.
+ * `--only sampling,latency,added` selects topics. Sampling is measured with two copies of this checkout, one of which does not sample.
  */
 import { cp, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -28,19 +28,20 @@ const ROOT = join(import.meta.dirname, '../../..')
 const request = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\n\r\n`
 const client = new Worker<typeof import('./http/client.ts')>(new URL('./http/client.ts', import.meta.url))
 
-/** Copies the peer's sources, and removes the proxy's call of the sampler. @returns the path of that copy's `upstart-peer` */
-async function copyWithoutSampling(site: Site): Promise<string> {
+/** Copies the peer's sources. Neither copy can use the prebuilt daemon, so both are loaded alike. @returns the path of the copy's `upstart-peer` */
+async function copySources(site: Site, copy: string): Promise<string> {
   for (const name of ['node', 'src', 'package.json'])
-    await cp(join(ROOT, name), site.at('copy', name), { recursive: true })
-  await symlink(join(ROOT, 'node_modules'), site.at('copy/node_modules'))
-  await site.edit('copy/node/daemon/calls/http-routes.ts', 'tapRequest(sample, called, head)', 'undefined')
-  return site.at('copy/node/bin/upstart-peer.js')
+    await cp(join(ROOT, name), site.at(copy, name), { recursive: true })
+  await symlink(join(ROOT, 'node_modules'), site.at(copy, 'node_modules'))
+  return site.at(copy, 'node/bin/upstart-peer.js')
 }
 
 async function measureSampling(site: Site): Promise<Row[]> {
   const [sampled, plain] = [await freePort(), await freePort()]
-  await site.start('a', ['--proxy', `Service@1=127.0.0.1:${sampled}`])
-  await site.start('b', ['--proxy', `Service@1=127.0.0.1:${plain}`], await copyWithoutSampling(site))
+  await site.start('a', ['--proxy', `Service@1=127.0.0.1:${sampled}`], await copySources(site, 'sampled'))
+  const withoutSampling = await copySources(site, 'plain')
+  await site.edit('plain/node/daemon/calls/http-routes.ts', 'tapRequest(sample, called, head)', 'undefined')
+  await site.start('b', ['--proxy', `Service@1=127.0.0.1:${plain}`], withoutSampling)
   await site.upstart('pack --no-check -o service.upgrade', 0, join(import.meta.dirname, 'http/service1'))
   await site.upstart('inject service.upgrade')
   await site.until('both peers are known', ({ peers }) => peers.length === 2)
@@ -88,12 +89,10 @@ async function measureLatency(site: Site): Promise<Row[]> {
   await measureP99(port, (count) => count < 1000)
   const beforeMs = await measureP99(port, (count) => count < 5000)
   await site.upstart('inject v2.upgrade')
-  let isRehearsing = true
-  const rehearsed = site.rehearsal('Journal', 2).finally(() => {
-    isRehearsing = false
-  })
   const begun = performance.now()
-  const [duringMs, result] = await Promise.all([measureP99(port, () => isRehearsing), rehearsed])
+  // Polling the peer's status would delay the requests that are being measured.
+  const duringMs = await measureP99(port, () => site.readRehearsals().results.length === 0)
+  const result = site.readRehearsals().results[0]!
   const seconds = ((performance.now() - begun) / 1000).toFixed(0)
   console.log(`${values.mib} MiB were rehearsed in ${seconds} s: ${JSON.stringify(result)}`)
   console.log(`p99 before: ${beforeMs.toFixed(2)} ms, during the rehearsal: ${duringMs.toFixed(2)} ms\n`)

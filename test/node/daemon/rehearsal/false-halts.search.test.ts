@@ -13,7 +13,6 @@ import { sequenceAt } from '../../../../node/cli/rollout/statement.ts'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { findProgram } from '../../../../node/os/processes.ts'
 import { signStatement } from '../../../../src/trust/signed-metadata.ts'
-import type { RehearsalResult } from '../../../../src/upgrade/peer-rehearsal.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
@@ -164,15 +163,6 @@ const SERVICES: Record<string, Service> = {
   }
 }
 
-/** Reads the peer's log, which costs less than asking for its status. Returns the rehearsals that have begun, and their results. */
-function readRehearsals({ fleet }: Site): { begun: number; results: RehearsalResult[] } {
-  const entries = fleet.daemons[0]!.stderr.filter((line) => line.includes('rehears')).map((line) => JSON.parse(line))
-  return {
-    begun: entries.filter(({ scope }) => scope !== undefined).length,
-    results: entries.flatMap(({ result }) => result ?? [])
-  }
-}
-
 /** A `retry` that arrives during a rehearsal makes the peer rehearse again instead of committing. */
 async function orderRetry(site: Site, version: number): Promise<void> {
   const { fleet, log } = await site.client.status()
@@ -184,8 +174,8 @@ async function orderRetry(site: Site, version: number): Promise<void> {
 
 /** Injects a version, and returns the number of its rehearsals. That is less than `wanted` if a `retry` came too late. */
 async function upgrade(site: Site, object: string, version: number, wanted: number): Promise<number> {
-  const before = readRehearsals(site).begun
-  const hasBegun = (count: number): boolean => readRehearsals(site).begun > before + count
+  const before = site.readRehearsals().begun
+  const hasBegun = (count: number): boolean => site.readRehearsals().begun > before + count
   const isCommitted = async () => (await site.client.status()).objects[object]!.version === version
   await site.upstart(`inject v${version}.upgrade`)
   let done = 0
@@ -193,8 +183,8 @@ async function upgrade(site: Site, object: string, version: number, wanted: numb
     await until('the peer goes on', async () => hasBegun(done) || (await isCommitted()), BOUND_MS)
     if (!hasBegun(done)) break
     if (done + 1 < wanted) await orderRetry(site, version)
-    await until('the rehearsal ends', () => readRehearsals(site).results.length > before + done, 2 * BOUND_MS)
-    const { level, compared, skipped } = readRehearsals(site).results[before + done]!
+    await until('the rehearsal ends', () => site.readRehearsals().results.length > before + done, 2 * BOUND_MS)
+    const { level, compared, skipped } = site.readRehearsals().results[before + done]!
     if (level !== undefined || compared === undefined) assert.fail(await site.upstart('findings --data a'))
     console.log(`      ${object} ${version}: compared ${[compared, ...skipped].join('; not compared: ')}`)
   }

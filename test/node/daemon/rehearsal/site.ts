@@ -91,6 +91,17 @@ export class Site {
     return resultIn(await this.client.status())!
   }
 
+  /** Reads the first peer's log, which costs less than asking for its status. Returns the rehearsals that have begun, and their results. */
+  readRehearsals(): { begun: number; results: RehearsalResult[] } {
+    const entries = this.fleet.daemons[0]!.stderr.filter((line) => line.includes('rehears')).map((line) =>
+      JSON.parse(line)
+    )
+    return {
+      begun: entries.filter(({ scope }) => scope !== undefined).length,
+      results: entries.flatMap(({ result }) => result ?? [])
+    }
+  }
+
   /** Stops all peers and deletes their data. The keys and the packed upgrades remain. */
   async reset(): Promise<void> {
     const names = this.fleet.daemons.map(({ name }) => name)
