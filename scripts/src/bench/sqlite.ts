@@ -2,6 +2,8 @@
  * `scripts/bench sqlite [--gb SIZE] [--rounds N] [--writes N] [--within DIRECTORY]` measures the longest wait of a client that
  * writes to a program with a SQLite database in WAL mode, during an upgrade without a migration and during a backup. The
  * baseline is an upgrade of the same program with an empty database. The benchmark fails if a write is lost.
+ *
+ * The longest wait may be caused by the disk at any time, so the wait at the switch to the new version is shown separately.
  */
 import { execFileSync } from 'node:child_process'
 import { rm } from 'node:fs/promises'
@@ -9,9 +11,9 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
-import { SqlitePeer } from '../../../test/node/sqlite/sqlite-peer.ts'
+import { SqlitePeer, type Waits } from '../../../test/node/sqlite/sqlite-peer.ts'
 import { spreadOf } from './calls/alternating.ts'
-import { atMost, printed } from './calls/table.ts'
+import { atMost, printed, type Row } from './calls/table.ts'
 
 const { values } = parseArgs({
   options: {
@@ -29,16 +31,18 @@ if (![gb, rounds, writes].every((one) => one > 0)) {
   process.exit(2)
 }
 
-const BASELINE = 'upgrade, empty database'
-const waitsMs = new Map<string, number[]>()
+const [BASELINE, UPGRADE, BACKUP] = ['upgrade, empty database', `upgrade, ${gb} GB`, `backup, ${gb} GB`]
+const waits = new Map<string, Waits[]>()
 
 async function measure(peer: SqlitePeer, name: string, step: () => Promise<unknown>): Promise<void> {
   // Flush pending writes, so that the disk is idle when the step begins.
   execFileSync('sync', ['-f', peer.data])
   const begun = performance.now()
-  const waitMs = await peer.writeDuring(writes, step)
-  waitsMs.set(name, [...(waitsMs.get(name) ?? []), waitMs])
-  console.error(`${name}: longest wait ${waitMs.toFixed(0)} ms in ${((performance.now() - begun) / 1000).toFixed(1)} s`)
+  const found = await peer.writeDuring(writes, step)
+  waits.set(name, [...(waits.get(name) ?? []), found])
+  console.error(
+    `${name}: longest wait ${found.longestMs.toFixed(0)} ms in ${((performance.now() - begun) / 1000).toFixed(1)} s`
+  )
 }
 
 async function measureUpgrade(peer: SqlitePeer, name: string): Promise<void> {
@@ -53,21 +57,24 @@ try {
   await peer.fill(Math.ceil((gb * 1e9) / 2 ** 20))
   const backup = join(fleet.directory, 'backup')
   for (let round = 0; round < rounds; round++) {
-    await measureUpgrade(peer, `upgrade, ${gb} GB`)
-    await measure(peer, `backup, ${gb} GB`, () => peer.backUp(backup))
+    await measureUpgrade(peer, UPGRADE)
+    await measure(peer, BACKUP, () => peer.backUp(backup))
     await rm(backup, { recursive: true })
   }
 } finally {
   await fleet.close()
 }
 
-const baselineMs = spreadOf(waitsMs.get(BASELINE)!).median
-const rows = [...waitsMs]
-  .filter(([name]) => name !== BASELINE)
-  .map(([name, all]) => ({
-    what: `longest wait: ${name}`,
-    baseline: BASELINE,
-    ...atMost(1.5, spreadOf(all.map((ms) => ms / baselineMs)))
-  }))
-const figures = [...waitsMs].map(([name, all]) => [name, all.map((ms) => ms.toFixed(0)).join(', ')])
+const baselineMs = spreadOf(waits.get(BASELINE)!.map(({ longestMs }) => longestMs)).median
+const rowOf = (what: string, name: string, field: keyof Waits): Row => ({
+  what: `${what}: ${name}`,
+  baseline: BASELINE,
+  ...atMost(1.5, spreadOf(waits.get(name)!.map((one) => one[field] / baselineMs)))
+})
+const rows = [
+  rowOf('longest wait', UPGRADE, 'longestMs'),
+  rowOf('wait at the switch', UPGRADE, 'switchMs'),
+  rowOf('longest wait', BACKUP, 'longestMs')
+]
+const figures = [...waits].map(([name, all]) => [name, all.map(({ longestMs }) => longestMs.toFixed(0)).join(', ')])
 console.log(`${printed(rows, [])}\n\n${aligned([['case', 'longest wait in each round, ms'], ...figures])}`)

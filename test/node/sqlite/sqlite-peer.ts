@@ -15,6 +15,12 @@ const LONGEST_MS = 3_600_000
 const POLL_MS = 250
 const MIB_AT_ONCE = 64
 
+export interface Waits {
+  longestMs: number
+  /** The wait of the first write that the program's newest process served, or 0 if that write was made earlier. */
+  switchMs: number
+}
+
 export class SqlitePeer {
   readonly daemon: Daemon
   readonly data: string
@@ -71,19 +77,18 @@ export class SqlitePeer {
     return (await promisify(execFile)(process.execPath, args)).stdout
   }
 
-  /**
-   * Writes at a fixed rate while `work` runs, and then verifies that no write was lost.
-   * @returns the longest time that a write had to wait, in milliseconds
-   */
-  async writeDuring(perSecond: number, work: () => Promise<unknown>): Promise<number> {
-    let [longestMs, isOver] = [0, false]
+  /** Writes at a fixed rate while `work` runs, and then verifies that no write was lost. */
+  async writeDuring(perSecond: number, work: () => Promise<unknown>): Promise<Waits> {
+    const waits: Waits = { longestMs: 0, switchMs: 0 }
+    let isOver = false
     const write = async (): Promise<void> => {
       while (!isOver) {
         const begun = performance.now()
-        await this.call('write')
+        const isFirstOfProcess = (await this.call('write')) === 1
         this.written += 1
         const tookMs = performance.now() - begun
-        longestMs = Math.max(longestMs, tookMs)
+        waits.longestMs = Math.max(waits.longestMs, tookMs)
+        if (isFirstOfProcess) waits.switchMs = tookMs
         await delay(Math.max(0, 1000 / perSecond - tookMs))
       }
     }
@@ -92,6 +97,6 @@ export class SqlitePeer {
     })
     await Promise.all([working, write()])
     assert.equal(await this.call('receipts'), this.written, 'an acknowledged write was lost')
-    return longestMs
+    return waits
   }
 }
