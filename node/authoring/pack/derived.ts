@@ -202,7 +202,7 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
   return untried.length === 0
     ? []
     : [
-        `${to}: not checked, because the form has no example values for ${names}; add "examples" to the form, or add a specification`
+        `${to}: not checked on example values, because the form has none for ${names}; add "examples" to the form, or add a specification`
       ]
 }
 

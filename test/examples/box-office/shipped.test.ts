@@ -21,7 +21,9 @@ describe('examples/box-office', function () {
       [1, 2, 3].map((version) => join(EXAMPLE, `v${version}`))
     )
     // The forms have no example values, but the tests below check them against their specifications.
-    const others = packed.flatMap(({ warnings }) => warnings).filter((text) => !text.includes(': not checked,'))
+    const others = packed
+      .flatMap(({ warnings }) => warnings)
+      .filter((text) => !text.includes(': not checked on example values,'))
     assert.deepEqual(others, [])
     files = packed.map(({ file }) => file)
   })
