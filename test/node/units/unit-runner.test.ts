@@ -297,10 +297,11 @@ describe('a server under its own unit', function () {
     await serve(next)
   })
 
-  it('X34: a failed unit stays down, unless a restart has been ordered', async () => {
+  it('X34: a failed unit stays down, unless a restart has been ordered and has not expired', async () => {
     const first = await takeOver()
     host.end('exit-code')
     await first.ended
+    unit.restartDueUntil = performance.now()
     const watching = await warm(1, true)
     watching.serve()
     await until(() => readiness?.overdue === true)
