@@ -42,8 +42,12 @@ export async function adoptUnderLoad(site: Site): Promise<void> {
 export async function abortWrongHook(site: Site, edit: (text: string) => string): Promise<Member> {
   await site.upstart(['inject', await site.pack('v2', 2, edit)])
   const isHalted = (record: ObjectRecord | undefined) => record?.version === 2 && record.reason.includes('"ready" hook')
-  await site.until('a member is not ready', async () => (await site.records()).some(isHalted))
-  const first = site.members[(await site.records()).findIndex(isHalted)]!
+  let at = -1
+  await site.until('a member is not ready', async () => {
+    at = (await site.records()).findIndex(isHalted)
+    return at >= 0
+  })
+  const first = site.members[at]!
   // Only the primary of Redis accepts writes, and it is not the first member.
   await untilWritten(site, site.system.example === 'redis' ? undefined : first)
   await site.signed('abort', '2')

@@ -91,7 +91,13 @@ export const REDIS: System = {
   variables: (_, { members }) => ({ MEMBERS: members.map(({ address }) => address).join(' ') }),
   async prepare(member, site) {
     const [primary] = site.members
-    const settings = ['protected-mode no', 'appendonly yes', 'appendfsync always', 'repl-diskless-sync-delay 0']
+    const settings = [
+      'protected-mode no',
+      'appendonly yes',
+      'appendfsync always',
+      'shutdown-on-sigterm force',
+      'repl-diskless-sync-delay 0'
+    ]
     if (member !== primary) settings.push(`replicaof ${primary!.address} 6379`)
     await site.run([], 'mkdir', join(member.home, 'data'))
     writeFileSync(join(member.home, 'data/redis.conf'), `${settings.join('\n')}\n`)

@@ -12,6 +12,6 @@ for _ in $MEMBERS; do primary=$(redis-cli -h $primary info | grep -oP '^master_h
 redis-cli -h $primary role | grep -qx master || { echo "$primary is not the primary"; exit 75; }
 # The other replicas must not depend on this member, and every role has to survive a restart.
 for member in $MEMBERS; do
-  [ $member = $primary ] || redis-cli -e -h $member replicaof $primary 6379 || exit 75
+  redis-cli -h $member role | grep -qx master || redis-cli -e -h $member replicaof $primary 6379 || exit 75
   redis-cli -e -h $member config rewrite || exit 75
 done
