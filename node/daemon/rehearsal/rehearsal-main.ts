@@ -1,6 +1,6 @@
 /**
  * The entry point of the process in which a peer rehearses. The processes of the rehearsed versions inherit its
- * priority. Comparing a large state would block the daemon, and a crash here must not take the peer down.
+ * niceness. Comparing a large state would block the daemon, and a crash here must not take the peer down.
  */
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { Worker } from '../../../test/harness/worker.ts'
-import { ask, Site, Traffic, useJournal } from '../../../test/node/daemon/rehearsal/site.ts'
+import { ask, BOUND_MS, Site, Traffic, useJournal } from '../../../test/node/daemon/rehearsal/site.ts'
 import { spreadOf } from './calls/alternating.ts'
 import { atLeast, atMost, printed, type Row } from './calls/table.ts'
 
@@ -72,7 +72,8 @@ async function measureP99(port: number, goesOn: (count: number) => boolean): Pro
   await using _ = new Traffic(async () => {
     const begun = performance.now()
     await ask(port, 'GET', '/entries/first').catch(done.reject)
-    if (goesOn(times.length)) times.push(performance.now() - begun)
+    const tookMs = performance.now() - begun
+    if (goesOn(times.length)) times.push(tookMs)
     else done.resolve()
   }, 2)
   await done.promise
@@ -91,8 +92,10 @@ async function measureLatency(site: Site): Promise<Row[]> {
   await site.upstart('inject v2.upgrade')
   const begun = performance.now()
   // Polling the peer's status would delay the requests that are being measured.
-  const duringMs = await measureP99(port, () => site.readRehearsals().results.length === 0)
-  const result = site.readRehearsals().results[0]!
+  const isRehearsing = () => site.readRehearsals().results.length === 0 && performance.now() < begun + 2 * BOUND_MS
+  const duringMs = await measureP99(port, isRehearsing)
+  const [result] = site.readRehearsals().results
+  if (result === undefined) throw new Error('the peer has not logged the result of its rehearsal')
   const seconds = ((performance.now() - begun) / 1000).toFixed(0)
   console.log(`${values.mib} MiB were rehearsed in ${seconds} s: ${JSON.stringify(result)}`)
   console.log(`p99 before: ${beforeMs.toFixed(2)} ms, during the rehearsal: ${duringMs.toFixed(2)} ms\n`)

@@ -65,11 +65,11 @@ try {
   await fleet.close()
 }
 
-const baselineMs = spreadOf(waits.get(BASELINE)!.map(({ longestMs }) => longestMs)).median
+const baselineMs = (field: keyof Waits): number => spreadOf(waits.get(BASELINE)!.map((one) => one[field])).median
 const rowOf = (what: string, name: string, field: keyof Waits): Row => ({
   what: `${what}: ${name}`,
   baseline: BASELINE,
-  ...atMost(1.5, spreadOf(waits.get(name)!.map((one) => one[field] / baselineMs)))
+  ...atMost(1.5, spreadOf(waits.get(name)!.map((one) => one[field] / baselineMs(field))))
 })
 const rows = [
   rowOf('longest wait', UPGRADE, 'longestMs'),
