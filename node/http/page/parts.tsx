@@ -2,6 +2,7 @@
 import type { ComponentChildren } from 'preact'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { colourOf } from './colours.ts'
+import { splitAtCommands } from './command-parts.ts'
 
 /** Shows a relative time, with the absolute time as a tooltip. */
 export function Ago({ at, now }: { at: number; now: number }) {
@@ -18,15 +19,13 @@ export function Ago({ at, now }: { at: number; now: number }) {
 export const sentence = (text: string): string =>
   /^\S+ …/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1)
 
-const COMMAND = /(\bupstart(?:-peer)? [a-z-].*?(?=, then |, or |\)|$))/
-
 /** Shows a fix with one line per clause, and formats its commands as code. */
 export function Fix({ text }: { text: string }) {
   return (
     <ul class="fix">
       {text.split('; ').map((way) => (
         <li key={way}>
-          {way.split(COMMAND).map((part, at) => (at % 2 === 1 ? <code key={part}>{part}</code> : part))}
+          {splitAtCommands(way).map((part, at) => (at % 2 === 1 ? <code key={part}>{part}</code> : part))}
         </li>
       ))}
     </ul>
