@@ -123,6 +123,7 @@ export const namesIn = (status: Pick<Status, 'peers'>, ids: readonly string[]): 
   formatSome(ids.map((id) => nameIn(status, id)))
 
 /** Matches the short peer ids in the core's messages. */
+// The ellipsis is escaped, because a single non-ASCII character makes V8 store the prebuilt daemon with two bytes per character.
 const SHORT = /\u2026([1-9A-HJ-NP-Za-km-z]{6,8})(?![1-9A-HJ-NP-Za-km-z])/g
 const SHORTEST = 6
 
