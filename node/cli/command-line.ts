@@ -9,7 +9,7 @@ import { Exit, exitCodeOf, printMessage, processTerminal, type Terminal, writeFa
 import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { fleetCommands } from './fleet/fleet-commands.ts'
-import { contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
+import { CONTEXT_FILE, contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
 import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
 import { HostDefaults } from './host-defaults.ts'
 import { rootCommands } from './keys/root.ts'
@@ -17,7 +17,7 @@ import { signCommands } from './keys/sign.ts'
 import { adoptCommands } from './local/adopt.ts'
 import { localPeerCommands } from './local/local-commands.ts'
 import { membershipCommands } from './members/membership.ts'
-import { hasOption } from './options.ts'
+import { hasOption, rootOption } from './options.ts'
 import { injectCommands } from './rollout/inject.ts'
 import { pauseCommands } from './rollout/pauses.ts'
 import { turnCommands } from './rollout/turn-commands.ts'
@@ -180,6 +180,12 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   if (early !== undefined)
     return new Refusal('Usage', `${text} before the command`, {
       fix: `put it after the command: upstart ${early} …`,
+      cause: error
+    })
+  // A new user has never seen a root file, because the context file normally supplies it.
+  if (missing === rootOption().flags)
+    return new Refusal('Usage', `${text} (or set ${variable})`, {
+      fix: `run this command in a directory with ${CONTEXT_FILE}, which "upstart fleet new NAME" creates`,
       cause: error
     })
   const fix = variable !== undefined ? ` (or set ${variable})` : isPeer ? '; this command uses --peer ADDRESS' : ''

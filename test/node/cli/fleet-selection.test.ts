@@ -66,6 +66,14 @@ describe('the context file', function () {
     assert.deepEqual(reached, [{ peers: [OTHER], ticket: undefined }])
   })
 
+  it('C60: without it, a command that needs a fleet says how to create one', async () => {
+    for (const command of ['deploy', 'status']) {
+      const { code, error } = await upstart(`${command} --context none`)
+      assert.equal(code, 2)
+      assert.match(error, /--root.*UPSTART_ROOT.*upstart-fleet\.yaml.*"upstart fleet new NAME"/s)
+    }
+  })
+
   it('C60: "leave" without a name does not take the first host', async () => {
     assert.deepEqual([(await upstart('leave')).code, reached], [2, []])
   })
