@@ -99,7 +99,7 @@ try {
   if (values.json) console.log(JSON.stringify({ peers, ours, bare, ratio }))
   else {
     console.log('| of one process in a minute | ours | bare libp2p | ratio |\n|---|---|---|---|')
-    console.log(`| processor | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
+    console.log(`| CPU time | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
     console.log(`| wake-ups | ${ours.wakeups} | ${bare.wakeups} | ${ratio.wakeups} |`)
     console.log(`| sent | ${ours.bytes} B | ${bare.bytes} B | ${ratio.bytes} |`)
   }

@@ -13,7 +13,7 @@ const USAGE = `scripts/mutation core|examples|authors|check
   examples              the shipped SOs and TFs of the sets, each broken in one place; \`upstart check\` must find each
   authors               defects that authors make, in the other examples; the check of \`pack\` must name the method of each
   check                 designs of upgrades, right and wrong, whose verdict is known; \`upstart check\` must agree.
-                        --full: the longest histories on every right design, some ten minutes of one processor
+                        --full: the longest histories on every right design, about ten minutes of CPU time
 
 Each command prints a Markdown table, or one JSON object with --json.
 `
@@ -81,7 +81,7 @@ async function check(json: boolean, _: string[], full: boolean): Promise<number>
     print(`\nIntSet → ColorSet, exhaustively: ${histories} histories, ${calls} calls`)
     print(
       table([
-        ['processor', `${processorSeconds.toFixed(1)} s`],
+        ['CPU time', `${processorSeconds.toFixed(1)} s`],
         ['clock', `${seconds.toFixed(1)} s`]
       ])
     )

@@ -54,7 +54,7 @@ for (const name of values.only.split(',')) {
   const begun = process.cpuUsage().user
   laws.push(law(sizes))
   const spentS = (process.cpuUsage().user - begun) / 1e6
-  if (process.stderr.isTTY) console.error(`${name}: ${spentS.toFixed(0)} s of processor time`)
+  if (process.stderr.isTTY) console.error(`${name}: ${spentS.toFixed(0)} s of CPU time`)
 }
 if (values.json) console.log(JSON.stringify(laws.map(({ plot: _, ...law }) => law)))
 else console.log(tableOf(laws))
