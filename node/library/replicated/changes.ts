@@ -7,7 +7,7 @@ import { serialize } from 'node:v8'
 import type { Entry } from './acceptor.ts'
 import { type Ballot, higher, NO_BALLOT } from './ballot.ts'
 import type { News, NewsQuery, PlacedRows, Positions } from './member.ts'
-import { majorityOf, noMajority, poll } from './quorum.ts'
+import { majorityOf, NoMajority, poll } from './quorum.ts'
 
 /** The maximum number of keys in one response. */
 const MAX_CHANGES = 500
@@ -70,7 +70,7 @@ export async function changedCells<E extends Entry>(
   const news = heard.filter(isKnown)
   if (news.length < majorityOf(asked.length)) {
     await poll(asked, hasLog)
-    if (heard.length < majorityOf(asked.length)) throw noMajority(failures)
+    if (heard.length < majorityOf(asked.length)) throw new NoMajority(failures)
     // The reader will now list all keys, and the listing may miss a value that has reached only one member. Positions that are
     // still valid are therefore not advanced.
     return {

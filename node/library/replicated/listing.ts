@@ -1,7 +1,8 @@
 /** Lists the keys of a group by merging pages from a majority of its members (SPEC E8). */
 import { compareKeys } from '../../../src/versions/key-order.ts'
 import type { Entry, Page, PageQuery } from './acceptor.ts'
-import { majorityOf, noMajority, poll } from './quorum.ts'
+import { majorityOf, NoMajority, poll } from './quorum.ts'
+import { untilMajority } from './register.ts'
 
 const MAX_LISTED = 500
 
@@ -11,18 +12,21 @@ const MAX_LISTED = 500
  * If a majority holds the same row and `plain` accepts its entry, that entry is used directly. Otherwise the key is read with
  * `read`. The members' pages may end at different keys. Only keys up to the lowest of those final keys are used, and the next
  * pages start from there.
+ * @param retry repeats the request for a page while too few members respond
  */
 export async function collect<E extends Entry>(
   query: { prefix?: string; after?: string; limit?: number },
   ask: (query: PageQuery) => Promise<Page<E>>[],
   read: (cell: string) => Promise<E | null>,
   hasValue: (entry: E) => boolean,
-  plain: (entry: E) => boolean = () => true
+  plain: (entry: E) => boolean = () => true,
+  retry: <R>(request: () => Promise<R>) => Promise<R> = untilMajority
 ): Promise<[cell: string, entry: E][]> {
   const limit = Math.max(1, Math.min(query.limit ?? MAX_LISTED, MAX_LISTED))
   const found: [string, E][] = []
   for (let after: string | null = query.after ?? ''; after !== null && found.length < limit; ) {
-    const pages: Page<E>[] = await majorityOfPages(ask({ prefix: query.prefix ?? '', after }))
+    const asked: PageQuery = { prefix: query.prefix ?? '', after }
+    const pages: Page<E>[] = await retry(() => majorityOfPages(ask(asked)))
     const reach =
       pages
         .map((page) => page.next)
@@ -48,5 +52,5 @@ async function majorityOfPages<E extends Entry>(answers: Promise<Page<E>>[]): Pr
   const needed = majorityOf(answers.length)
   const { good, failures } = await poll(answers, ({ joined }) => joined)
   if (good.length >= needed) return good.slice(0, needed)
-  throw noMajority(failures)
+  throw new NoMajority(failures)
 }

@@ -3,8 +3,12 @@ import { CallError } from '../../../src/errors.ts'
 
 export const majorityOf = (members: number): number => Math.floor(members / 2) + 1
 
-export const noMajority = ([cause]: readonly unknown[]): CallError =>
-  new CallError('OutcomeUnknown', 'fewer than a majority of the group responded; try again', { cause })
+/** Too few members responded to one request. `untilMajority` retries the request. */
+export class NoMajority extends CallError {
+  constructor([cause]: readonly unknown[]) {
+    super('OutcomeUnknown', 'fewer than a majority of the group responded; try again', { cause })
+  }
+}
 
 export interface Poll<T> {
   good: T[]

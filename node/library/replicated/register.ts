@@ -5,7 +5,7 @@
 import { CallError } from '../../../src/errors.ts'
 import type { Entry, Row, Vote } from './acceptor.ts'
 import { type Ballot, type Clock, NO_BALLOT } from './ballot.ts'
-import { majorityOf, poll } from './quorum.ts'
+import { majorityOf, NoMajority, poll } from './quorum.ts'
 
 /**
  * Sends a message to every member of the group. Each method returns one promise per member, and the local member's promise
@@ -118,6 +118,11 @@ export class Register<E extends Entry> {
     throw new CallError('OutcomeUnknown', text, { cause: failure })
   }
 
+  /** Repeats a read-only request while too few members respond, for at most `patienceMs`. */
+  untilMajority<R>(request: () => Promise<R>): Promise<R> {
+    return untilMajority(request, this.#clock.now, this.#pause)
+  }
+
   /**
    * Returns the rows of a majority that voted yes. Without a majority it returns the failure, and advances the clock past any
    * competing ballot.
@@ -127,6 +132,26 @@ export class Register<E extends Entry> {
     if (good.length >= majorityOf(answers.length)) return { rows: good.map((vote) => (vote.yes ? vote.row : null)) }
     for (const vote of bad) if (!vote.yes) this.#clock.observe(vote.ballot)
     return { failure: failures[0] ?? new Error('another member made a competing proposal') }
+  }
+}
+
+/**
+ * Repeats a read-only request for as long as a change would wait for a majority. A member does not vote right after it has
+ * started, so a majority can briefly be missing during any upgrade or restart.
+ */
+export async function untilMajority<R>(
+  request: () => Promise<R>,
+  now: () => number = () => Date.now(),
+  pause: (maxMs: number) => Promise<void> = randomPause
+): Promise<R> {
+  const givesUpAt = now() + Register.patienceMs
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await request()
+    } catch (error) {
+      if (!(error instanceof NoMajority) || now() >= givesUpAt) throw error
+    }
+    await pause(Math.min(MAX_BACKOFF_MS, 2 ** attempt))
   }
 }
 

@@ -133,13 +133,15 @@ export class Values<State> {
     ask: (query: PageQuery) => Promise<Page<StoredEntry>>[]
   ): Promise<[key: string, value: State][]> {
     const read = (cell: string) => this.#register.read(cell)
-    const found = await collect(query, ask, read, (entry) => valueIn(entry, this.#form) !== undefined)
+    const hasValue = (entry: StoredEntry) => valueIn(entry, this.#form) !== undefined
+    const retry = <R>(request: () => Promise<R>) => this.#register.untilMajority(request)
+    const found = await collect(query, ask, read, hasValue, undefined, retry)
     return found.map(([key, entry]) => [key, this.#valueIn(entry)!])
   }
 
   async changes(query: ChangesQuery, port: Omit<ChangesPort<StoredEntry>, 'read'>): Promise<Changes<State>> {
     const read = (cell: string, seen: Ballot) => this.#register.read(cell, seen)
-    const { cells, more, after } = await changedCells(query, { ...port, read })
+    const { cells, more, after } = await this.#register.untilMajority(() => changedCells(query, { ...port, read }))
     const changes: Changes<State> = { after, listAgain: cells === undefined, more, changed: [], deleted: [] }
     for (const [key, entry] of cells ?? []) {
       const value = entry === null ? undefined : this.#valueIn(entry)

@@ -78,6 +78,16 @@ describe('examples/kv, lost proposals', () => {
     }
   })
 
+  it('E8: a listing asks again while too few members vote', async () => {
+    const entry = { stamp: '', value: 'v', calls: [] }
+    let requests = 0
+    const pages = () => {
+      const page: Page = { rows: [['k', { ballot: '1', entry }]], next: null, joined: ++requests > 1, clock: '' }
+      return [Promise.resolve(page)]
+    }
+    assert.deepEqual(await collect({}, pages, () => Promise.resolve(null), hasValue), [['k', entry]])
+  })
+
   it('K16: a compare-and-set that reported "not written" does not take effect later', async () => {
     const fleet = await Fleet.create()
     try {

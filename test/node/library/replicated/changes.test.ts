@@ -126,6 +126,22 @@ describe('the change feed of a replicated group', () => {
     )
   })
 
+  it('E7: listings and requests for changes wait for a majority that is briefly missing, but not forever', async () => {
+    const world = await startGroup(3)
+    const [a, b, c] = world.nodes as [Node, Node, Node]
+    await world.run(
+      (async () => {
+        await write(a, 'k')
+        for (const node of [b, c]) node.kill()
+        await assert.rejects(a.list!(), { name: 'OutcomeUnknown' })
+        await assert.rejects(a.changes!(undefined), { name: 'OutcomeUnknown' })
+        const restart = world.pause(500).then(() => [b, c].map((node) => node.start()))
+        const [listed, { listAgain }] = await Promise.all([a.list!(), a.changes!(undefined), restart])
+        assert.deepEqual([listed, listAgain], [[['k', 'there']], true])
+      })()
+    )
+  })
+
   it('E14: a response without changes reads no keys, however many there are', async () => {
     const world = await startGroup(3)
     const [a] = world.nodes as [Node]
