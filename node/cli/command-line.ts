@@ -182,17 +182,15 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
       fix: `put it after the command: upstart ${early} …`,
       cause: error
     })
+  const help = `see "upstart ${named === undefined ? 'help' : `${named.name} --help`}"`
   // A new user has never seen a root file, because the context file normally supplies it.
   if (missing === rootOption().flags)
     return new Refusal('Usage', `${text} (or set ${variable})`, {
-      fix: `run this command in a directory with ${CONTEXT_FILE}, which "upstart fleet new NAME" creates`,
+      fix: `run this command in a directory with ${CONTEXT_FILE}, which "upstart fleet new NAME" creates, or ${help}`,
       cause: error
     })
   const fix = variable !== undefined ? ` (or set ${variable})` : isPeer ? '; this command uses --peer ADDRESS' : ''
-  return new Refusal('Usage', `${text}${fix}`, {
-    fix: `see "upstart ${named === undefined ? 'help' : `${named.name} --help`}"`,
-    cause: error
-  })
+  return new Refusal('Usage', `${text}${fix}`, { fix: help, cause: error })
 }
 
 /**
