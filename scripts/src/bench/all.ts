@@ -47,7 +47,7 @@ const commit = execFileSync('git', ['describe', '--always', '--dirty'], { cwd: R
 const [load] = loadavg()
 const [processor] = cpus()
 process.stdout.write(
-  `${new Date().toISOString().slice(0, 10)}, commit ${commit}, ${cpus().length} × ${processor?.model ?? 'unknown processor'}, ` +
+  `${new Date().toISOString().slice(0, 10)}, commit ${commit}, ${cpus().length} × ${processor?.model ?? 'unknown CPU'}, ` +
     `${Math.round(totalmem() / 2 ** 30)} GB, node ${process.version}\n`
 )
 if (load! > BUSY) process.stdout.write(`The load average was ${load!.toFixed(1)} at the start: other programs ran.\n`)

@@ -107,7 +107,7 @@ class RawTransfer {
 const FIGURES = {
   ms: 'all have it, ms',
   unpackedMs: 'and unpacked it, ms',
-  cpuMsPerGb: 'processor ms a GB',
+  cpuMsPerGb: 'CPU ms per GB',
   copies: 'copies sent by the source'
 } as const
 const KINDS = ['ours', 'noise', 'tls'] as const

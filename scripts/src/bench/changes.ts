@@ -94,7 +94,7 @@ for (const [name, askers, way] of ways) {
 }
 await group.close()
 const lines = [
-  ['', 'calls', 'questions among members', 'values', 'processor'],
+  ['', 'calls', 'questions among members', 'values', 'CPU time'],
   ['---', '---', '---', '---', '---'],
   ...rows
 ]

@@ -73,6 +73,6 @@ export function printed(rows: readonly Row[], figures: readonly Figure[]): strin
   ])
   const tables = [aligned([['what', 'held against', 'target', 'found: median (least to most)', ''], ...ratios])]
   if (absolute.length > 0)
-    tables.push(aligned([['load', 'contender', 'calls/s', 'p50 µs', 'p99 µs', 'processor µs a call'], ...absolute]))
+    tables.push(aligned([['load', 'contender', 'calls/s', 'p50 µs', 'p99 µs', 'CPU µs per call'], ...absolute]))
   return tables.join('\n\n')
 }
