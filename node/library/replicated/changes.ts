@@ -70,7 +70,8 @@ export async function changedCells<E extends Entry>(
   const news = heard.filter(isKnown)
   if (news.length < majorityOf(asked.length)) {
     await poll(asked, hasLog)
-    if (heard.length < majorityOf(asked.length)) throw new NoMajority(failures)
+    const voters = heard.filter((one) => one === undefined || one.votes)
+    if (voters.length < majorityOf(asked.length)) throw new NoMajority(failures)
     // The reader will now list all keys, and the listing may miss a value that has reached only one member. Positions that are
     // still valid are therefore not advanced.
     return {

@@ -142,6 +142,18 @@ describe('the change feed of a replicated group', () => {
     )
   })
 
+  it('E7: members that respond but do not vote yet are no majority for a request for changes', async () => {
+    const news = (peer: string, votes: boolean) => Promise.resolve({ peer, votes, log: null, more: false })
+    const ask = (votes: boolean) =>
+      changedCells({}, {
+        members: () => ['a', 'b', 'c'],
+        askNews: () => [news('a', true), news('b', votes), news('c', false)],
+        pause: async () => undefined
+      } as any)
+    await assert.rejects(ask(false), { name: 'OutcomeUnknown' })
+    assert.equal((await ask(true)).cells, undefined)
+  })
+
   it('E14: a response without changes reads no keys, however many there are', async () => {
     const world = await startGroup(3)
     const [a] = world.nodes as [Node]
