@@ -202,7 +202,7 @@ function untriedNotes({ definition: { to }, object }: Succession): string[] {
   return untried.length === 0
     ? []
     : [
-        `${to}: not checked on example values, because the form has none for ${names}; add "examples" to the form, or add a specification`
+        `${to}: not checked on example values, because the form has none for ${names}. Its laws can be tested only on values that generated calls happen to store; add "examples" to the form, or add a specification`
       ]
 }
 

@@ -92,7 +92,7 @@ describe('modules that are derived from a form', () => {
 
   it('forms without example values are reported', () => {
     const { untried } = derive(succession({ form: { laws: { ...laws, untried: ['note/'] } } }))
-    assert.match(untried[0]!, /^Notes: not checked on example values, .*'note\/'; add "examples"/)
+    assert.match(untried[0]!, /^Notes: not checked on example values, .*'note\/'\. .*; add "examples"/)
   })
 
   describe('together with hand-written adapters', () => {
