@@ -30,7 +30,7 @@ import { Player, type Round, type Target } from './player.ts'
 import { withPublicNames } from './public-names.ts'
 import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
 import { isCall, routeOf, type Sample } from './samples.ts'
-import { currentOf, isHostFailure, Stage } from './stage.ts'
+import { currentOf, isHostFailure, MIGRATION, Stage } from './stage.ts'
 
 /** Further runs of the old version make it unlikely that a random value is the same in all of them. */
 const MAX_CONTROL_RUNS = 3
@@ -54,7 +54,7 @@ class Rehearsal {
   readonly #writes: readonly Sample[]
   /** The findings of the form and of failed steps. */
   readonly #findings: Finding[] = []
-  readonly #skipped = new Set<string>()
+  #skipped = new Set<string>()
   readonly #legs: { upgrade: Leg; rollback: Leg | null } = { upgrade: emptyLeg(), rollback: null }
   #oldFailure: Leg['failure'] = null
   #converted: RehearsalReport['converted'] = null
@@ -79,14 +79,17 @@ class Rehearsal {
   }
 
   async run(): Promise<RehearsalReport> {
-    const { scope, signal } = this.#plan
+    const { scope, signal, isIsolated } = this.#plan
     try {
       await using _ = this.#inspector
       if (scope === 'conversions') await this.#tryForm()
       else await this.#tryVersions()
     } catch (error) {
       if (signal?.aborted !== true) throw error
-      this.#skipped.add(`everything from the step "${this.#stage.step}" on, because the rehearsal had to stop`)
+      const why = isIsolated ? 'reached its time limit' : 'had to stop'
+      // A peer publishes only the first few lines, and this one matters most.
+      const stop = `everything from the step "${this.#stage.step}" on, because the rehearsal ${why}`
+      this.#skipped = new Set([stop, ...this.#skipped])
     }
     return await this.#report()
   }
@@ -100,6 +103,7 @@ class Rehearsal {
     const isUpgraded = await this.#migrate('upgrade', snapshot, upgraded)
     this.#isUpgraded = isUpgraded
     if (isUpgraded) await this.#countData(upgraded)
+    else await this.#countWithoutStart(upgraded)
     const isRestored = isUpgraded && rollback !== undefined && (await this.#migrate('rollback', upgraded, restored))
     if (isRestored) this.#evidence.restored = await this.#compareData(restored)
     if (rollback === undefined) this.#skipped.add('the stored values, which can only be compared after a rollback')
@@ -200,6 +204,24 @@ class Rehearsal {
     const run = { version: after === 'upgrade' ? next : rollback!, from, directory, isMigrationOnly }
     const use = this.#reading(after, this.#recorder(after))
     return this.#try(after, () => this.#stage.run({ ...run, leg: this.#legs[after]!, use }))
+  }
+
+  /**
+   * A failed start may be excused, because a peer's rehearsal has no network. The migration must not go untested then. It runs
+   * again, because the failed start may have left the data half changed.
+   */
+  async #countWithoutStart(failed: string): Promise<void> {
+    const { snapshot: from, next: version, isIsolated } = this.#plan
+    if (!isIsolated || !this.#hasFailed('upgrade') || this.#stage.step === MIGRATION) return
+    await this.#stage.remove(failed)
+    const directory = await this.#stage.newDirectory()
+    if (await this.#try('upgrade', () => this.#stage.run({ version, from, directory, isMigrationOnly: true })))
+      await this.#countData(directory)
+    await this.#stage.remove(directory)
+  }
+
+  #hasFailed(moment: Moment): boolean {
+    return this.#findings.some(({ kind, after }) => kind === 'failure' && after === moment)
   }
 
   async #rollBackWrites(from: string, directory: string): Promise<void> {
@@ -316,7 +338,7 @@ class Rehearsal {
     return {
       findings: findings.sort((a, b) => Number(b.halts) - Number(a.halts)),
       compared: this.#countCompared(judgement),
-      skipped: [...this.#skipped, ...this.#listGaps(judgement)],
+      skipped: [...this.#skipped, ...this.#listUnreached(), ...this.#listGaps(judgement)],
       ignored: judgement.ignored,
       lacking: [...this.#player.lacking],
       collections: this.#counted?.collections ?? [],
@@ -352,8 +374,29 @@ class Rehearsal {
     return [
       ...skipped,
       ...(missed > 0 && this.#isUpgraded && !this.#oldFailure ? [`${formatCount(missed, 'request')}, ${why}`] : []),
-      ...(unreadable > 0 ? [`${formatCount(unreadable, 'database')} that SQLite cannot read`] : [])
+      ...(unreadable > 0 ? [`${formatCount(unreadable, 'database')} that SQLite cannot read`] : []),
+      ...this.#listUnsampled()
     ]
+  }
+
+  /** Lists what a failed step has left untested. On a peer, such a step may be excused, so that the roll-out continues. */
+  #listUnreached(): string[] {
+    const { isIsolated, scope } = this.#plan
+    if (!isIsolated || scope === 'conversions') return []
+    if (this.#isUpgraded)
+      return this.#hasFailed('rollback') && this.#evidence.restored === undefined
+        ? ['the stored values, because the rollback failed on the copy']
+        : []
+    const data = this.#counted === undefined ? 'the stored data' : 'the stored values'
+    return this.#hasFailed('upgrade') ? [`the responses and ${data}, because the upgrade failed on the copy`] : []
+  }
+
+  #listUnsampled(): string[] {
+    const { isIsolated, scope, reads, writes } = this.#plan
+    if (!isIsolated || scope !== 'all') return []
+    if (reads.length + writes.length === 0) return ['responses, because the peer had no requests to replay']
+    if (reads.length === 0) return ['reads, because the peer had none to replay']
+    return writes.length === 0 ? ['writes, because the peer had none to replay'] : []
   }
 }
 

@@ -21,6 +21,7 @@ import type { Target } from './player.ts'
 import type { Leg } from './report.ts'
 
 export const CONVERSION = 'conversion of all entries'
+export const MIGRATION = 'transform'
 /** The maximum number of output lines that a failure includes. */
 const MAX_SAID = 1000
 
@@ -123,12 +124,13 @@ export class Stage {
     }
     const steps: Record<TrialStep, string> = {
       import: 'import of the new code',
-      migration: 'transform',
+      migration: MIGRATION,
       start: `start of versions ${version.links.map((link) => link.version).join(', ')}`,
       health: 'health probe'
     }
     await this.#withTrial({ version, directory, from }, { ...isolated, call }, steps, async (trial) => {
-      await trial.warm()
+      // The object's code may need the network as soon as it is imported.
+      if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
       if (leg !== undefined)
         Object.assign(leg, { transformMs: trial.transformMs, newStateBytes: await sizeOf(directory) })

@@ -36,7 +36,7 @@ export interface PackOptions extends SigningOptions {
 }
 
 /** `--strict` guards a release, so it gets the default effort of `upstart check`. */
-const effortOf = ({ effort, strict }: Pick<PackOptions, 'effort' | 'strict'>): string =>
+export const effortOf = ({ effort, strict }: Pick<PackOptions, 'effort' | 'strict'>): string =>
   effort ?? (strict === true ? 'normal' : 'short')
 
 /**

@@ -75,6 +75,7 @@ function describeRehearsals(rehearsals: readonly PeerRehearsal[]): string[] {
   const count = (has: (result: PeerRehearsal['result']) => boolean): number =>
     rest.filter(({ result }) => has(result)).length
   const [found, empty] = [count(({ findings }) => findings.length > 0), count(({ compared }) => compared === undefined)]
-  const summary = `${found} with findings, ${empty} that compared nothing; --json lists them all`
+  const partial = count(({ compared, skipped }) => compared !== undefined && skipped.length > 0)
+  const summary = `${found} with findings, ${partial} that skipped a part, ${empty} that compared nothing; --json lists them all`
   return [...lines, `  ${formatCount(rest.length, 'more rehearsal')}: ${summary}`]
 }

@@ -1,0 +1,60 @@
+/** Which versions ask peers for a rehearsal. */
+import assert from 'node:assert/strict'
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
+import { unpackBundle } from '../../../../node/bundles/archive.ts'
+import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
+import { readRehearsalSettings } from '../../../../node/rehearsal/settings.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
+import { INT_SET, writeSources } from './sets.ts'
+
+describe('the settings for rehearsals in a bundle', function () {
+  this.timeout(60_000)
+  const init = { fleet: testFleet().trust.fleet, expiresMs: FAR }
+  let directory: string
+  let count = 0
+  const newPath = () => join(directory, String(++count))
+  before(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'upstart-settings-'))
+    const source = await writeSources(newPath(), INT_SET)
+    await packWithRollback({ ...init, source, parents: [], out: join(directory, '1.upgrade') })
+  })
+  after(() => removeDirectory(directory))
+
+  async function peersOf(path: string) {
+    const [file, code] = [await openUpgradeFile(path), newPath()]
+    await unpackBundle(file.bundle(), code, file.envelope.content.bundle).finally(() => file.close())
+    return (await readRehearsalSettings(code, 'IntSet')).peers
+  }
+
+  async function packSecond(isRehearsed: boolean, choice = ''): Promise<string> {
+    const files = [join(directory, '1.upgrade')]
+    const first = await openUpgradeFile(files[0]!)
+    await first.close()
+    const definition = `import { defineUpgrade } from 'upstart-peer'
+export default defineUpgrade({ version: 2, description: 'sets',
+  classes: { IntSet: { object: './int-set.ts', past: 'subtype', ${choice} } } })
+`
+    const source = await writeSources(newPath(), { ...INT_SET, 'upgrade.ts': definition })
+    const out = `${newPath()}.upgrade`
+    await packWithRollback({ ...init, source, parents: [first.envelope], files, isRehearsed, out })
+    return out
+  }
+
+  it('ask the canaries to rehearse a version, but not its rollback', async () => {
+    const [path, out] = [await packSecond(true), `${newPath()}.upgrade`]
+    const file = await openUpgradeFile(path)
+    await writeRollback({ upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers: async () => [] })
+    await file.close()
+    assert.deepEqual([await peersOf(path), await peersOf(out)], ['canaries', undefined])
+  })
+
+  it("follow the author's choice", async () => {
+    assert.equal(await peersOf(await packSecond(true, "rehearse: 'none'")), 'none')
+    assert.equal(await peersOf(await packSecond(false, "rehearse: 'all'")), 'all')
+  })
+})
