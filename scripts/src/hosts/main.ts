@@ -24,7 +24,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
 
   --on PLACE   the scenario to run (default: production)
       production   Set up three hosts and upgrade them to version 2 with six commands. Under load, renew the tickets,
-                   replace a host and update the release. Then run the rest of docs/production.md.
+                   replace a host and update the release. Then run the manual's other commands for such a fleet.
       maintenance  Under load, replace the certificate of an etcd cluster, reboot all hosts, maintain two hosts at the
                    same moment, and change a setting. At most one member may be down at a time.
       units        Upgrade Redis, PostgreSQL and NATS under Debian's own units, with kills and reboots at each step.

@@ -58,7 +58,7 @@ const stopsOf = (): { title: string; stops: number; commands: string[] }[] => [
     stops: 3,
     commands: [
       `before=(${HOSTS.map(bootIdOf).join(' ')})`,
-      ...commandsUnder('Reboot hosts', {}, 'production'),
+      ...commandsUnder('Reboot hosts', {}, 'hosts'),
       ...HOSTS.map((host, at) => `test "${bootIdOf(host)}" != "\${before[${at}]}"`)
     ]
   },
