@@ -29,7 +29,7 @@ import { type UnitProgram, type UnitRecipe, unitProgramSchema } from './unit-rec
 export type ModulePath = `./${string}`
 
 /**
- * A migration that is a program in any language (docs/programs.md). Arguments that start with "./" refer to files next to
+ * A migration that is a program in any language (docs/writing-programs.md). Arguments that start with "./" refer to files next to
  * `upgrade.ts`, and `pack` adds those files to the bundle.
  */
 export interface TransformCommand {

@@ -205,7 +205,7 @@ export function formatClassUpgrade({ name, models, ways, ...permissions }: Runni
   const file = fileNameOf(name)
   const spec =
     models === null
-      ? `      // The specification for "upstart check". See docs/tutorial.md.
+      ? `      // The specification for "upstart check". See docs/specifications.md.
       // spec: './${file}-spec.ts',`
       : `      spec: './${file}-spec.ts',`
   return `    ${name}: {

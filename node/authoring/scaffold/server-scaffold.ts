@@ -94,7 +94,7 @@ export function writeFirstUnit({ version, name, unit, packages, port, label }: F
   const server = `    ${name}: {
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
 ${formatFields({ unit, packages: unlessEmpty(packages) }, OF_RECIPE)}        // Exit with 0 only when this member has caught up with its cluster. The next member stops once this hook keeps succeeding.
-${formatFields({ ready }, OF_RECIPE)}        // docs/systemd-units.md describes the other hooks: check, alive, leader, beforeStop and finish.
+${formatFields({ ready }, OF_RECIPE)}        // docs/server-recipes.md describes the other hooks: check, alive, leader, beforeStop and finish.
       },
 ${schedule}    }`
   return { 'upgrade.ts': upgradeFile(version, `${name}, as ${unit} runs it`, [server]) }
