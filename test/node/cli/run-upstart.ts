@@ -2,6 +2,12 @@
 import { run } from '../../../node/cli/command-line.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 
+interface Surroundings {
+  release?: string
+  columns?: () => number | undefined
+  progress?: (text: string, share?: number) => void
+}
+
 export interface Ended {
   code: number
   out: string
@@ -12,7 +18,7 @@ export interface Ended {
 export async function runUpstart(
   args: readonly string[],
   connect: Connect = () => Promise.reject(new Error('this command needs no peer')),
-  { release = '1.2.3', columns = () => undefined }: { release?: string; columns?: () => number | undefined } = {}
+  { release = '1.2.3', columns = () => undefined, progress = () => {} }: Surroundings = {}
 ): Promise<Ended> {
   const said = { out: '', error: '' }
   const terminal = {
@@ -22,7 +28,8 @@ export async function runUpstart(
     error: (text: string) => {
       said.error += text
     },
-    columns
+    columns,
+    progress
   }
   return { code: await run(args, { connect, release, terminal }), ...said }
 }

@@ -1,0 +1,101 @@
+/** A peer that cannot rehearse says why, reports no finding, and leaves no copies. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import fs, { existsSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import os from 'node:os'
+import { join } from 'node:path'
+import { mock } from 'node:test'
+import { rehearseOnPeer } from '../../../../node/daemon/rehearsal/peer-rehearsal.ts'
+import { UpgradeLog } from '../../../../src/upgrade/log.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+import { testManifest } from '../../../src/upgrade/fleet.ts'
+
+const MIB = 1024 * 1024
+const NO_SPACE = 'the disk has too little space for the copies'
+
+function twoVersions() {
+  const [fleet, first, second] = ['0', '1', '2'].map((digit) => digit.repeat(64)) as [string, string, string]
+  const manifest = testManifest(fleet)
+  const classes = [{ ...manifest.classes[0]!, from: 'IntSet' }]
+  const next = testManifest(fleet, { version: 2, parent: first, classes })
+  const entry = { version: 2, hash: second, parent: first, manifest: next, bytes: new Uint8Array() }
+  const log = new UpgradeLog(fleet)
+  log.add({ version: 1, hash: first, parent: fleet, manifest, bytes: new Uint8Array() })
+  log.add(entry)
+  return { entry, schema: log.schemaOf(second) }
+}
+
+describe('the limits of a rehearsal on a peer', () => {
+  let work: string
+  let snapshots: number
+  beforeEach(() => {
+    work = mkdtempSync(join(os.tmpdir(), 'upstart-limits-'))
+    mkdirSync(join(work, 'state'))
+    writeFileSync(join(work, 'state/data'), Buffer.alloc(MIB, 1))
+    snapshots = 0
+  })
+  afterEach(async () => {
+    mock.restoreAll()
+    syncBuiltinESMExports()
+    await removeDirectory(work)
+  })
+
+  function setFreeSpace(bytes: number): void {
+    mock.method(fs, 'statfsSync', () => ({ bavail: bytes, bsize: 1 }))
+    syncBuiltinESMExports()
+  }
+
+  /** Runs a rehearsal whose snapshot writes a file, calls `meanwhile`, and never finishes. Returns what the peer skipped. */
+  async function skippedBy(change: object, meanwhile = () => {}): Promise<readonly string[]> {
+    const directory = join(work, 'rehearsal')
+    const snapshot = async (to: string, signal: AbortSignal) => {
+      snapshots += 1
+      mkdirSync(to)
+      writeFileSync(join(to, 'data'), 'a copy')
+      meanwhile()
+      if (!signal.aborted) await once(signal, 'abort')
+      signal.throwIfAborted()
+    }
+    const { result } = await rehearseOnPeer({
+      ...twoVersions(),
+      ...{ object: 'IntSet', from: { version: 1, directory: join(work, 'state'), future: [] }, host: { directory } },
+      ...{ settings: { hasForm: false }, scope: 'all', limitMs: 600_000, hasSandbox: true },
+      ...{ pastOf: () => [], bundlePath: async () => work, log: () => {}, snapshot },
+      signal: new AbortController().signal,
+      ...change
+    } as any)
+    assert.deepEqual([result.findings, result.level, result.compared], [[], undefined, undefined])
+    assert.equal(existsSync(directory), false)
+    return result.skipped
+  }
+
+  it('runs none of the code of a class without a form if the host has no sandbox', async () => {
+    const skipped = await skippedBy({ hasSandbox: false })
+    assert.deepEqual(skipped, ['responses and migrations were not tested, because this host has no sandbox'])
+    assert.equal(snapshots, 0)
+  })
+
+  it('takes no snapshot if four copies of the state would use up the reserve', async () => {
+    setFreeSpace((128 + 3) * MIB)
+    assert.deepEqual(await skippedBy({}), [NO_SPACE])
+    assert.equal(snapshots, 0)
+  })
+
+  it('stops if the disk fills up', async () => {
+    assert.deepEqual(await skippedBy({}, () => setFreeSpace(127 * MIB)), [NO_SPACE])
+    assert.equal(snapshots, 1)
+  })
+
+  it('stops if the memory runs out', async () => {
+    const skipped = await skippedBy({}, () => {
+      mock.method(os, 'freemem', () => 127 * MIB)
+      syncBuiltinESMExports()
+    })
+    assert.deepEqual(skipped, ['the host has too little free memory'])
+  })
+
+  it('stops at the time limit, even if a step never finishes', async () => {
+    assert.deepEqual(await skippedBy({ limitMs: 1_000 }), ['the rehearsal did not finish within 1s'])
+  })
+})
