@@ -70,6 +70,11 @@ function readCall(payload: Uint8Array): CallFrame {
   const { value, end } = decodeFirst(payload)
   const fields = value as any[]
   const [id, className, version, method, callId, timeoutMs, flags, entry, object, by, simulates] = fields
+  const isFrame =
+    (fields.length === REQUIRED_FIELDS || fields.length === ALL_FIELDS) &&
+    isWithin(id, 1, Number.MAX_SAFE_INTEGER) &&
+    isWithin(flags, 0, HELD + OBSERVERS_ONLY)
+  if (!isFrame) throw new Refusal('Malformed', 'malformed call: its id, flags or number of fields is invalid')
   const frame: CallFrame = {
     kind: 'call',
     id,
@@ -86,11 +91,7 @@ function readCall(payload: Uint8Array): CallFrame {
     by: by ?? undefined,
     simulates: simulates ?? undefined
   }
-  const isFrame =
-    (fields.length === REQUIRED_FIELDS || fields.length === ALL_FIELDS) &&
-    isWithin(frame.id, 1, Number.MAX_SAFE_INTEGER) &&
-    isWithin(flags, 0, HELD + OBSERVERS_ONLY)
-  const fault = isFrame ? faultIn(frame) : 'its id, flags or number of fields is invalid'
+  const fault = faultIn(frame)
   if (fault !== undefined) throw new Refusal('Malformed', `malformed call: ${fault}`)
   return frame
 }

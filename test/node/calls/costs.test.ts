@@ -296,6 +296,7 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
         0,
         1.5,
         2 ** 53,
+        2n ** 60n,
         86_400_001,
         '',
         'then',
