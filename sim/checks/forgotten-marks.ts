@@ -90,9 +90,9 @@ function isRepeatable(effect: Effect, states: ReadonlyMap<string, string>): bool
 
 const isEmpty = (pieces: Uint8Array): boolean => pieces.every((byte) => byte === 0)
 
-/** Serialises an object's state without the time that its schedule has accumulated. */
+/** Serialises an object's state without the time that its schedule and its `simulate` conditions have accumulated. */
 const withoutProgress = (state: unknown): string =>
-  JSON.stringify({ ...(state as ObjectState), progress: {}, progressOf: '' })
+  JSON.stringify({ ...(state as ObjectState), progress: {}, progressOf: '', simulations: undefined })
 
 /** Creates peers that record their inputs, and replays the recordings after the run. */
 export class ForgottenMarks {
