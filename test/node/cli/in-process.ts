@@ -1,5 +1,8 @@
 /** Runs `upstart` or `upstart-peer` inside the test process, and returns the output and the exit code. */
 import { pino } from 'pino'
+// esbuild starts its service in the directory in which it was loaded. If a command loaded it first, that would be a
+// temporary directory, and later test files in the same process could not build after its removal.
+import 'esbuild'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { createClient } from '../../../node/client.ts'
 import { readConfiguration } from '../../../node/config/configuration-loader.ts'
