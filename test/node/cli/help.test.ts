@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+// esbuild must be loaded outside the temporary directory, for the reason that `in-process.ts` gives.
+import 'esbuild'
 import { programOf, run } from '../../../node/cli/command-line.ts'
 import { FLEET_ENTRIES } from '../../../node/cli/fleet/fleet-help.ts'
 import { commandsOf, ENTRIES } from '../../../node/cli/help.ts'
