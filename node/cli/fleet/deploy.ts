@@ -7,7 +7,7 @@
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
@@ -183,9 +183,16 @@ class Deployment {
         'StaleParent',
         `${directory} is version ${version}, but the fleet needs version ${head.version + 1} next`,
         {
-          fix: `run "upstart deploy ${join(service, `v${head.version + 1}`)}" first`
+          fix: this.#adviseOnNumber() ?? `run "upstart deploy ${join(service, `v${head.version + 1}`)}" first`
         }
       )
+  }
+
+  /** If the directory is named after the version that the fleet needs next, only the number in its definition is wrong. */
+  #adviseOnNumber(): string | undefined {
+    const { directory } = this.#sources
+    const next = this.#status.head.version + 1
+    return basename(directory) === `v${next}` ? `write "version: ${next}" in the definition in ${directory}` : undefined
   }
 
   /** Fetches the upgrade files of earlier versions that are missing locally. @returns The flags that pass those files to `pack`. */
@@ -253,7 +260,9 @@ class Deployment {
     }
     const problem = `the fleet already has a version ${version}, but it does not match ${directory}: either the code differs, or it was packed with different flags or by a different release`
     throw new Refusal('StaleParent', problem, {
-      fix: `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
+      fix:
+        this.#adviseOnNumber() ??
+        `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
     })
   }
 

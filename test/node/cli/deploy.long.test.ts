@@ -64,6 +64,16 @@ describe('upstart deploy', function () {
     await restore()
   })
 
+  it('C63: it points out a version number that disagrees with its directory', async () => {
+    for (const wrong of [1, 3]) {
+      const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', `version: ${wrong},`)
+      const { error } = await fleet.upstart('deploy shop', 1)
+      await restore()
+      assert.equal(error.name, 'StaleParent', error.message)
+      assert.match(error.message, /write "version: 2" in the definition in shop\/v2$/)
+    }
+  })
+
   it('C63: it refuses a version without a rollback', async () => {
     const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', 'version: 2, replaces: [1],')
     const { error } = await fleet.upstart('deploy shop', 1)
