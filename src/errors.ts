@@ -3,6 +3,7 @@
  * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it.
  */
 import { findPhrase, PHRASES } from './earlier-releases.ts'
+import { formatRemedy, type Remedy } from './remedy.ts'
 
 /** What an error means and what to do about it. docs/signals.md is generated from these tables. */
 export interface ErrorMeaning {
@@ -377,11 +378,19 @@ export class Refusal extends Error {
   readonly code: RefusalName
   /** What to do about the problem. It is undefined if the problem already makes that clear, or if nothing can be done. */
   readonly fix: string | undefined
-  constructor(name: RefusalName, problem: string, options: { fix?: string | undefined; cause?: unknown } = {}) {
-    super(options.fix === undefined ? problem : `${problem}; ${options.fix}`, options)
+  /** The fix as data. It is undefined if the fix is only a sentence. */
+  readonly remedy: Remedy | undefined
+  constructor(
+    name: RefusalName,
+    problem: string,
+    options: { fix?: string | Remedy | undefined; cause?: unknown } = {}
+  ) {
+    const fix = typeof options.fix === 'object' ? formatRemedy(options.fix) : options.fix
+    super(fix === undefined ? problem : `${problem}; ${fix}`, options)
     this.name = name
     this.code = name
-    this.fix = options.fix
+    this.fix = fix
+    this.remedy = typeof options.fix === 'object' ? options.fix : undefined
   }
 
   /** What is wrong, without the fix. */

@@ -4,11 +4,12 @@
  *
  * A failure prints one line with the cause and the fix, and exits with a non-zero code. Only the finding of a check may span
  * several lines. With `--json`, a failure prints `{ "error": { name, message } }`, and the error of a failed call also has the
- * field `executed`.
+ * field `executed`. A refusal whose fix contains commands also has the field `remedy`.
  */
 
 import type { Command } from 'commander'
 import { CallError, type Executed, Refusal } from '../../src/errors.ts'
+import type { Remedy } from '../../src/remedy.ts'
 import { CONTROLLING, escaped } from '../os/control-characters.ts'
 import { blamingDisk } from '../os/system-errors.ts'
 import { bar, coloured, cut, oneLine } from '../os/text-layout.ts'
@@ -113,12 +114,16 @@ export const EXIT_CODES = { done: 0, 'rolled back': 3, aborted: 4, 'waits for yo
 export const jsonLine = (value: unknown): string => `${escaped(JSON.stringify(value))}\n`
 
 /** Describes an error for output. File system and network errors are identified by their code, and our own errors by their name. */
-export function failureOf(thrown: unknown): { name: string; message: string; executed?: Executed } {
+export function failureOf(thrown: unknown): { name: string; message: string; executed?: Executed; remedy?: Remedy } {
   const error = blamingDisk(thrown)
   if (error instanceof CallError) return { name: error.name, message: oneLine(error.message), executed: error.executed }
   // The finding of a check may contain a table.
   if (error instanceof Refusal)
-    return { name: error.name, message: error.code === 'CheckFailed' ? error.message : oneLine(error.message) }
+    return {
+      name: error.name,
+      message: error.code === 'CheckFailed' ? error.message : oneLine(error.message),
+      ...(error.remedy === undefined ? {} : { remedy: error.remedy })
+    }
   const { name, message, code } = error as NodeJS.ErrnoException
   return { name: code ?? name ?? 'Error', message: oneLine(message ?? String(error)) }
 }

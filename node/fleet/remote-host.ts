@@ -6,9 +6,9 @@
 import { createReadStream, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse } from 'yaml'
+import { quoteWords } from '../../src/shell-words.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import type { Configuration } from '../config/settings.ts'
-import { quoteWords } from '../os/shell-words.ts'
 import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 import { type Input, type Source, Ssh } from './ssh.ts'
 

@@ -12,7 +12,7 @@ import { once } from 'node:events'
 import type { Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { Refusal } from '../../src/errors.ts'
-import { quoteWords } from '../os/shell-words.ts'
+import { quoteWords } from '../../src/shell-words.ts'
 import { MarkedOutput } from './marked-output.ts'
 
 /** The exit code with which ssh reports its own failures, as opposed to those of the remote command. */

@@ -1,7 +1,7 @@
 /** Finds private keys that `git add -A` would stage. A key that reaches a repository is copied to every clone, and stays in its history. */
 import { existsSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { quoted } from '../os/shell-words.ts'
+import { quoted } from '../../src/shell-words.ts'
 
 function isInWorkTree(directory: string): boolean {
   return existsSync(join(directory, '.git')) || (dirname(directory) !== directory && isInWorkTree(dirname(directory)))

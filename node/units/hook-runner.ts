@@ -1,10 +1,10 @@
 /** Runs the hooks of a unit for the peer, under the account that root's file names (SPEC X32). */
 import { homedir } from 'node:os'
 import type { Duplex } from 'node:stream'
+import { quoteWords } from '../../src/shell-words.ts'
 import type { HookName, ServerCommand } from '../../src/upgrade/server-recipe.ts'
 import { readMessages, writeMessage } from '../agent/requests.ts'
 import { hostVariables } from '../library/program/host-variables.ts'
-import { quoteWords } from '../os/shell-words.ts'
 import { commandWords, type HookExit, runHook } from '../runtime/server/hook.ts'
 import { PROBES } from '../runtime/server/server-facts.ts'
 

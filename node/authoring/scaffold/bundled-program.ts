@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative } from 'node:path'
-import { quoted } from '../../os/shell-words.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { isFile, isInside } from '../pack/file-trees.ts'
 import { adviseOnHostCode, findStarted } from '../pack/started-program.ts'
 import type { RunningService } from './running-service.ts'

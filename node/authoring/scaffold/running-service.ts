@@ -2,7 +2,7 @@
 
 import { lstatSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { quoted } from '../../os/shell-words.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { isFile, isInside, SYSTEM } from '../pack/file-trees.ts'
 import { isInterpreter, wordsOf } from '../pack/started-program.ts'
 import type { ServiceFacts } from './service-facts.ts'

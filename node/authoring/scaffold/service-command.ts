@@ -1,6 +1,6 @@
 /** Formats the command of an existing service as a shell command line, replacing passwords in its arguments with variables. */
 
-import { quoted } from '../../os/shell-words.ts'
+import { quoted } from '../../../src/shell-words.ts'
 
 /** Escapes a string for use inside double quotes. Dollar signs are not escaped. */
 const inQuotes = (text: string): string => text.replace(/[\\"`]/g, String.raw`\$&`)

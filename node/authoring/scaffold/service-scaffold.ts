@@ -1,9 +1,9 @@
 /** Generates the first version of an existing service, which runs a copy of the service's directory unchanged. */
 import { basename } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { isOwnHost } from '../../config/http-address.ts'
 import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../os/listening-ports.ts'
-import { quoted } from '../../os/shell-words.ts'
 import { isInterpreter } from '../pack/started-program.ts'
 import {
   dataElsewhere,

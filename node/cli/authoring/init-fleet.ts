@@ -4,9 +4,9 @@
  */
 import { existsSync } from 'node:fs'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import type { HostSetup } from '../../authoring/scaffold/running-service.ts'
 import { type InstalledPeer, readInstalledPeer } from '../../fleet/installed-peer.ts'
-import { quoted } from '../../os/shell-words.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, canConnect, fetchStatus } from '../connection.ts'
 import { findConfigurationFile } from '../host-defaults.ts'

@@ -5,6 +5,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import { nameSchema } from '../../../src/names.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { isInside } from '../../authoring/pack/file-trees.ts'
 import { DIRECT_CLIENTS } from '../../authoring/pack/server-checks.ts'
 import { bundleProgram, findSystemProgram } from '../../authoring/scaffold/bundled-program.ts'
@@ -20,7 +21,6 @@ import {
   withoutNpm
 } from '../../authoring/scaffold/service-facts.ts'
 import { factsOfUnit } from '../../authoring/scaffold/unit-facts.ts'
-import { quoted } from '../../os/shell-words.ts'
 import type { Terminal } from '../command-output.ts'
 
 export interface ServiceOptions {

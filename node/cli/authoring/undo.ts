@@ -3,6 +3,7 @@
  * with that version (SPEC U12).
  */
 import { attempt, Refusal } from '../../../src/errors.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
@@ -10,7 +11,6 @@ import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { quoted } from '../../os/shell-words.ts'
 import { type Answer, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { readSigners, type SigningOptions } from '../options.ts'

@@ -1,9 +1,9 @@
 /** Runs other commands of `upstart` as the steps of a larger command (SPEC C61), and prints each step to stderr as a user would type it. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
+import { quoteWords } from '../../../src/shell-words.ts'
 import type { FleetContext, SigningRole } from '../../fleet/context-file.ts'
 import type { Status } from '../../operator/status.ts'
-import { quoteWords } from '../../os/shell-words.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, Exit, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type Connection, toUnreachable, withConnection } from '../connection.ts'

@@ -6,11 +6,11 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { Source } from '../../files/mirror.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
 import { addressesOf, addressesOn, isPortTaken } from '../../os/listening-ports.ts'
-import { quoted } from '../../os/shell-words.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import {
   type Outcome,

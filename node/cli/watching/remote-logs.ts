@@ -3,10 +3,10 @@ import { createInterface } from 'node:readline'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { quoteWords } from '../../../src/shell-words.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
 import { Ssh } from '../../fleet/ssh.ts'
 import type { OutputLine } from '../../host/output-log.ts'
-import { quoteWords } from '../../os/shell-words.ts'
 
 /**
  * Without a terminal, ssh does not end the remote command when its connection closes, and a quiet log would keep it waiting

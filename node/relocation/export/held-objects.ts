@@ -4,8 +4,8 @@
  */
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
-import { quoted } from '../../os/shell-words.ts'
 import { type InstalledObject, readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
 
 export interface HeldObject {

@@ -11,7 +11,7 @@ import { buffer, text } from 'node:stream/consumers'
 import { MarkedOutput } from '../../../node/fleet/marked-output.ts'
 import { RemoteHost } from '../../../node/fleet/remote-host.ts'
 import { Ssh } from '../../../node/fleet/ssh.ts'
-import { quoteWords } from '../../../node/os/shell-words.ts'
+import { quoteWords } from '../../../src/shell-words.ts'
 
 /** The destination selects how the login behaves. */
 const SSH = `while [ "$1" != -- ]; do shift; done
