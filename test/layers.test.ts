@@ -71,6 +71,7 @@ const LAYERS = {
     'node/cli'
   ],
   sim: [
+    'sim/toy',
     'sim',
     'sim/random',
     'sim/kernel',
