@@ -29,9 +29,12 @@ export const COMMON_ANSWER = {
   answer: 'response of the peer that accepted it, or null',
   signatures: 'number of signatures',
   threshold: 'number of signatures needed',
-  notes: 'additional remarks, as sentences'
+  notes: 'additional remarks, as sentences',
+  obstacles: 'what will keep it from taking effect, each with `kind`, `text`, `peers`, `fix` and `remedy`',
+  remedy: 'the advice in the text, as a list of options'
 }
-const { hash, path, version, fleet, peer, data, answer, signatures, threshold, notes } = COMMON_ANSWER
+const { hash, path, version, fleet, peer, data, answer, signatures, threshold, notes, obstacles, remedy } =
+  COMMON_ANSWER
 
 /** The output fields of every command that signs a statement. */
 export const STATEMENT_ANSWER: Entry['answer'] = {
@@ -44,7 +47,9 @@ export const STATEMENT_ANSWER: Entry['answer'] = {
   'answer?': answer,
   'path?': path,
   'signatures?': signatures,
-  'notes?': notes
+  'notes?': notes,
+  'obstacles?': obstacles,
+  'remedy?': remedy
 }
 const chains =
   'for each changed class, the check without a specification: `findings` (`severity`, `text`, `history`), the number of responses `compared`, `methods` (with a `gap` if one was not exercised), and other `gaps`'
@@ -299,7 +304,9 @@ const ROLL_OUT: Record<string, Entry> = {
       'already?': 'true if the peer already had the statement, or if it changes nothing',
       'injected?': 'false if the statement was not sent because it would have no effect',
       'notes?':
-        'anything that prevents peers from installing it, such as a label in the schedule that no known peer has'
+        'anything that prevents peers from installing it, such as a label in the schedule that no known peer has',
+      'obstacles?': obstacles,
+      'remedy?': remedy
     }
   },
   approve: statement('approve a waiting upgrade', {
@@ -331,6 +338,7 @@ const ROLL_OUT: Record<string, Entry> = {
       done: 'number of members that were restarted',
       of: 'number of members',
       members: 'ids of the members that were restarted',
+      'remedy?': remedy,
       continued: 'whether the command continued an interrupted restart',
       'reason?': 'why the restart is not complete',
       'peer?': 'id of the member that failed or cannot be reached'

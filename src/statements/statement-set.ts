@@ -230,7 +230,7 @@ export interface PauseSubject {
 
 type PauseScope = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
 
-const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
+export const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
   (scope.peer === undefined || scope.peer === subject.peer) &&
   (scope.class === undefined || subject.classes.includes(scope.class)) &&
   Object.entries(scope.labels ?? {}).every(([label, value]) => subject.labels[label] === value)

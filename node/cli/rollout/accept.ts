@@ -1,6 +1,7 @@
 /** Implements `accept`, which lets a roll-out continue after a rehearsal has halted it. */
 import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
+import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
@@ -15,8 +16,7 @@ const CONSEQUENCES = {
 } as const
 
 export async function accept(connect: Connect, upgrade: string, options: StatementOptions): Promise<Answer> {
-  let lines: string[] = []
-  const answer = await makeStatement(connect, options, async (ask) => {
+  const answer = await makeStatement(connect, options, async (ask, { describe }) => {
     const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
     const version = status.log.find((one) => one.hash === hash)?.version ?? 0
     const found = listRehearsals(status, version).filter(({ result }) => result.findings.length > 0)
@@ -30,12 +30,15 @@ export async function accept(connect: Connect, upgrade: string, options: Stateme
           : { none: `no known peer has a finding about version ${version === 0 ? shortHash(hash) : version}` }
       return { settled: settledAnswer(command, effect)! }
     }
-    lines = [
+    const lines = [
       `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`,
       ...halting.flatMap(({ peer, result }) => result.findings.map((one) => `  ${nameOf(peer)}: ${one}`))
     ]
+    describe(lines.join('\n'))
     return command
   })
   if (answer.json['injected'] !== true) return answer
-  return { ...answer, text: lines.join('\n'), next: [`upstart wait ${upgrade}`] }
+  const wait = upstart`wait ${upgrade}`
+  const json = { ...answer.json, remedy: advise('wait', 'follow the roll-out', wait) }
+  return { ...answer, json, next: [formatCommand(wait)] }
 }

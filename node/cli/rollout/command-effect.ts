@@ -6,13 +6,16 @@
 
 import type { z } from 'zod'
 import { shortHash } from '../../../src/names.ts'
+import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { statementBodySchema } from '../../../src/statements/statement.ts'
 import { acceptanceTarget, FINDING_LEVELS } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { endOf, endText } from '../../operator/upgrade-end.ts'
+import { endOf } from '../../operator/upgrade-end.ts'
+import { replaceVersion } from '../../operator/version-remedies.ts'
 import type { Answer } from '../command-output.ts'
+import { findEnd } from './version-obstacles.ts'
 
 /** A statement without the fields that all statements share. If `note` is omitted, the value of `--note` is used. */
 export type Content =
@@ -29,9 +32,10 @@ export type Content =
 export interface CommandEffect {
   already?: string
   none?: string
+  remedy?: Remedy
 }
 
-type Command<What extends Content['what']> = Extract<Content, { what: What }>
+export type Command<What extends Content['what']> = Extract<Content, { what: What }>
 type UpgradeCommand = Extract<Content, { target: string | null }>
 
 const ACTS: CommandEffect = {}
@@ -62,6 +66,17 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
 export const findFinished = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
   command.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === command.target) : undefined
 
+/** Like `findFinished`, but for the `approve` that `upstart accept` sends. */
+export const findAccepted = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
+  command.what === 'approve'
+    ? log.find(({ hash }) => FINDING_LEVELS.some((one) => acceptanceTarget(hash, one) === command.target))
+    : undefined
+
+function effectUnlessEnded(status: Status, { hash }: LoggedUpgrade): CommandEffect {
+  const end = findEnd(status, hash)
+  return end === undefined ? ACTS : { none: end.text, remedy: end.remedy }
+}
+
 /**
  * The only case in which `finish` has no effect is when the version has been replaced. Members that run an aborted version can
  * still finish it.
@@ -79,25 +94,29 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   const finished = findFinished(command, status)
   if (finished !== undefined) return finishEffect(finished, status)
   const { log, fork, peer } = status
-  const isAccepting = ({ hash }: LoggedUpgrade) => FINDING_LEVELS.some((one) => acceptanceTarget(hash, one) === target)
-  const accepted = what === 'approve' ? log.find(isAccepting) : undefined
-  if (accepted !== undefined) return endOf(status, accepted) === undefined ? ACTS : { none: endText(status, accepted)! }
+  const accepted = findAccepted(command, status)
+  if (accepted !== undefined) return effectUnlessEnded(status, accepted)
   const upgrade = log.find(({ hash }) => hash === target)
   // An emergency abort may reach this peer before the upgrade does, so the abort is always sent.
   if (upgrade === undefined)
     return what === 'abort' || fork.some(({ hash }) => hash === target)
       ? ACTS
       : {
-          none: `${nameOf({ peer })} does not know upgrade ${shortHash(target)}; "upstart history" lists the upgrades that it knows`
+          none: `${nameOf({ peer })} does not know upgrade ${shortHash(target)}`,
+          remedy: advise('inspect', 'list the upgrades that it knows', upstart`history`)
         }
   const done = DONE[what]?.(command, upgrade, status)
-  if (done !== undefined) return { already: done }
+  if (done !== undefined)
+    return {
+      already: done,
+      ...(what === 'abort' ? { remedy: [replaceVersion(status, upgrade.version, 'to continue')] } : {})
+    }
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
   const end = endOf(status, upgrade)
   // A version can be aborted even if an earlier aborted version already blocks it, because its own abort stays in effect after
   // the earlier version is replaced.
-  if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return { none: endText(status, upgrade)! }
+  if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return effectUnlessEnded(status, upgrade)
   return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
 
@@ -119,7 +138,7 @@ const DONE: Partial<Record<UpgradeCommand['what'], Done>> = {
   abort: (_, upgrade, status) => {
     const end = endOf(status, upgrade)
     if (end?.by !== 'abort' || end.version !== upgrade.version) return undefined
-    return `version ${upgrade.version} is already aborted; to continue, inject a version that replaces it: upstart init --running`
+    return `version ${upgrade.version} is already aborted`
   },
   retire: (command, { version }, { log }) => {
     const isStrict = !(command as Command<'retire'>).callers
@@ -184,14 +203,12 @@ function departureEffect({ peer }: Command<'leave'>, { peers, peer: asked, leavi
 }
 
 /** Returns the result to print instead of sending a statement that would change nothing, or undefined if the statement should be sent. */
-export function settledAnswer(command: Content, { already, none }: CommandEffect): Answer | undefined {
-  const { what } = command
-  if (already !== undefined)
-    return { json: { what, statement: command, already: true, notes: [already] }, text: `${already}; nothing was sent` }
-  if (none === undefined) return undefined
-  return {
-    json: { what, statement: command, injected: false, notes: [none] },
-    text: `no effect: ${none}; nothing was sent`,
-    code: NO_EFFECT
-  }
+export function settledAnswer(command: Content, { already, none, remedy }: CommandEffect): Answer | undefined {
+  const reason = already ?? none
+  if (reason === undefined) return undefined
+  const fix = remedy === undefined ? '' : `; ${formatRemedy(remedy)}`
+  const json = { what: command.what, statement: command, notes: [`${reason}${fix}`], ...(remedy && { remedy }) }
+  const text = `${reason}; nothing was sent${fix}`
+  if (already !== undefined) return { json: { ...json, already: true }, text }
+  return { json: { ...json, injected: false }, text: `no effect: ${text}`, code: NO_EFFECT }
 }

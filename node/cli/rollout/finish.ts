@@ -4,6 +4,7 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
@@ -12,6 +13,7 @@ import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { conflict } from '../options.ts'
 import { pollOutcome, type WaitOptions } from '../watching/wait.ts'
+import { findOutage } from './peer-obstacles.ts'
 import { type AskStatus, findEntryHash, makeStatement, type StatementOptions } from './statement.ts'
 
 export interface FinishOptions extends StatementOptions, WaitOptions {
@@ -50,7 +52,9 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
     const hash = await findEntryHash(name, ask)
     const named = log.find((one) => one.hash === hash)
     if (named !== undefined) return named
-    throw new Refusal('Usage', `${name} is not in the peer's upgrade log`, { fix: 'see "upstart history"' })
+    throw new Refusal('Usage', `${name} is not in the peer's upgrade log`, {
+      fix: advise('inspect', 'list the versions', upstart`history`)
+    })
   }
   const standing = log.filter((one) => listObjects(one).length > 0 && !log.some((by) => by.replaces.includes(one.hash)))
   const isOpen = (one: LoggedUpgrade): boolean =>
@@ -67,7 +71,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   const { version, hash } = upgrade
   if (listObjects(upgrade).length === 0)
     throw new Refusal('Usage', `version ${version} has no server with a "finish" hook, so there is nothing to finish`, {
-      fix: `to wait for its roll-out, run: upstart wait ${version}`
+      fix: advise('wait', 'to wait for its roll-out, run', upstart`wait ${version}`)
     })
   const successor = status.log.find(({ replaces }) => replaces.includes(hash))
   if (successor !== undefined)
@@ -75,7 +79,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
       'Usage',
       `version ${version} has been replaced by version ${successor.version}, so it cannot be finished`,
       {
-        fix: `follow that version with: upstart wait ${successor.version}`
+        fix: advise('wait', 'follow that version with', upstart`wait ${successor.version}`)
       }
     )
   if (upgrade.ordered?.includes('finish') === true) return
@@ -90,7 +94,14 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   if (members.length === 0 || missing.length > 0) {
     const who = members.length === 0 ? 'no known peer runs it' : `${namePeers(missing)} must upgrade first`
     throw new Refusal('Usage', `version ${version} is not running on all members yet: ${who}`, {
-      fix: `wait for the roll-out with "upstart wait ${version}", and then run this command again`
+      fix: [
+        option(
+          'wait',
+          null,
+          step('wait for the roll-out', upstart`wait ${version}`),
+          step('finish it', upstart`finish ${version}`)
+        )
+      ]
     })
   }
   if (members.every((one) => recordOf(one).version > version))
@@ -109,6 +120,7 @@ interface Reading {
   text: string
   done: number
   of: number
+  remedy?: Remedy
 }
 
 /**
@@ -130,6 +142,12 @@ function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
   if (pending.length === 0) return { ...counts, outcome: 'done', text: share }
   if (successor !== undefined)
     return { ...counts, outcome: 'waits for you', text: `${share}, and was replaced by version ${successor.version}` }
+  // A member that serves between its crashes may still run the hook, or may have recovered.
+  const [outage] = members.flatMap((one) =>
+    recordOf(one).serving ? [] : (findOutage(status, one.peer, one.object) ?? [])
+  )
+  if (outage !== undefined)
+    return { ...counts, outcome: 'waits for you', text: `${share}; ${outage.text}`, remedy: outage.remedy }
   const failing = pending.find((one) => recordOf(one).why?.kind === 'hook')
   const shown = failing ?? pending.find(({ peer }) => peer.missed) ?? pending[0]!
   const reason = shown.peer.missed ? 'it cannot be reached' : recordOf(shown).reason || 'it has not run the hook yet'
@@ -153,18 +171,22 @@ export async function finish(
     const members = listMembers(status, upgrade)
     const count = members.length === 1 ? '1 member runs' : `${members.length} members run`
     follows(`${count} the "finish" hook, and "upstart undo" is refused from now on`)
-    const down = members.filter((one) => one.peer.missed || !recordOf(one).serving)
+    // Members that will not become ready by themselves are reported as obstacles.
+    const down = members.filter(
+      (one) => !one.peer.missed && !recordOf(one).serving && findOutage(status, one.peer, one.object) === undefined
+    )
     if (down.length > 0)
       note(`the hook runs only when all members are ready, so it waits for ${namePeers(down.map(({ peer }) => peer))}`)
     return { what: 'approve', target: finishTarget(upgrade.hash) }
   })
   const json = { ...answer.json, version: upgrade.version }
   if (options.wait !== true) return { ...answer, json }
-  const { outcome, text, done, of } = await pollOutcome(connect, options, terminal, (status) =>
+  const { outcome, text, done, of, remedy } = await pollOutcome(connect, options, terminal, (status) =>
     readFinish(status, upgrade)
   )
   return {
-    json: { ...json, outcome, done, of, reason: text },
+    json: { ...json, outcome, done, of, reason: text, ...(remedy && { remedy }) },
+    next: remedy === undefined ? [] : [formatRemedy(remedy)],
     text: `${answer.text}\n${outcome === 'done' ? text : `${outcome}: ${text}`}`,
     code: EXIT_CODES[outcome]
   }

@@ -5,17 +5,15 @@
 import type { Command } from 'commander'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
-import { namedPeers, unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
+import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import { isRoot, parseRoot } from '../../../src/trust/root.ts'
 import { documentKind, type Envelope, parseStatement } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
 import { openUpgradeFile, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
-import { endText } from '../../operator/upgrade-end.ts'
 import { ofFile } from '../../os/system-errors.ts'
 import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
 import {
@@ -28,6 +26,7 @@ import {
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
 import { findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { findObstacles, findUpgradeObstacles, withObstacles } from './obstacles.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -38,11 +37,13 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
   ofFile(path, () => refuseLapsed(trust, 'entry', bytes))
   if (!trust.expired(bytes, Date.now())) return entry
   const { version, expires } = trust.root
-  const why =
-    expires <= Date.now()
-      ? `root ${version} of the fleet has expired, so no upgrade can be injected; create the next root with "upstart root rotate"`
-      : 'the upgrade has expired, so it can no longer be injected; pack and sign it again with a later --expires'
-  throw new Refusal('Expired', `${path}: ${why}`)
+  if (expires > Date.now())
+    throw new Refusal('Expired', `${path}: the upgrade has expired, so it can no longer be injected`, {
+      fix: 'pack and sign it again with a later --expires'
+    })
+  throw new Refusal('Expired', `${path}: root ${version} of the fleet has expired, so no upgrade can be injected`, {
+    fix: renewRoot(version)
+  })
 }
 
 /**
@@ -58,47 +59,10 @@ function checkOffline(check: () => unknown): (connection: Connection) => Promise
   return (connection) => connection.trust().catch((cause: unknown) => Promise.reject(lacking ?? cause))
 }
 
-/** If the fleet uses groups, warns about peers that have no group, because a rolling schedule will block those peers (SPEC S20). */
-function outsideGroups({ classes }: Manifest, { peers, rosters }: Status): string[] {
-  const isRolling = classes.some(({ schedule }) => schedule.constraints.some(({ kind }) => kind === 'rolling'))
-  if (!isRolling || rosters.length === 0) return []
-  const held = peers.filter(({ group, left, gone, objects }) => {
-    const hasState = Object.values(objects).some(({ version }) => version > 0)
-    return group === null && !left && gone !== true && hasState
-  })
-  if (held.length === 0) return []
-  const names = formatSome(held.map(nameOf))
-  return [
-    `the schedule limits upgrades per group, which blocks ${names}; these peers have no group, so restart them with --group`
-  ]
-}
-
-/**
- * Returns notes on what may prevent peers from starting the upgrade. The upgrade may already have ended, peers may have no
- * group, or a schedule may use a label that no peer has, which is usually a typo (SPEC S47).
- */
-async function obstacleNotes({ envelope }: UpgradeFile, hash: string, connection: Connection): Promise<string[]> {
-  const { classes } = envelope.content
-  const status = await connection.status().catch(toRefusal)
-  // A private fleet accepts signed documents from anyone, but shows its status only to ticket holders. The upgrade was injected
-  // successfully, so a failure to fetch the status is reported only as a note.
-  if (status instanceof Refusal) return [`could not check whether peers will start the upgrade: ${status.message}`]
-  const logged = status.log.find((one) => one.hash === hash)
-  const end = logged === undefined ? undefined : endText(status, logged)
-  if (end !== undefined) return [end]
-  const isFinal = logged?.rollback === false && classes.some(({ from }) => from !== null)
-  const notes = [
-    ...(isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []),
-    ...outsideGroups(envelope.content, status)
-  ]
-  if (classes.every(({ schedule }) => namedPeers(schedule).length === 0)) return notes
-  const { peers } = status
-  const labels = peers.filter(({ left, gone }) => !left && gone !== true).map((one) => one.labels)
-  const fix = 'add the label to these peers (upstart-peer --label), or replace the upgrade'
-  const unknown = classes.flatMap(({ to, schedule }) =>
-    unknownPeers(schedule, labels).map((text) => `${to}: ${text}; ${fix}`)
-  )
-  return [...notes, ...unknown]
+function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: Status | Refusal): string[] {
+  const logged = status instanceof Refusal ? undefined : status.log.find((one) => one.hash === hash)
+  const isFinal = logged?.rollback === false && !logged.aborted && content.classes.some(({ from }) => from !== null)
+  return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
 async function injectUpgrade(
@@ -116,8 +80,10 @@ async function injectUpgrade(
     const answer = await connection.injectUpgrade(file, (done, of) =>
       terminal.progress?.(`sending version ${version}`, done / of)
     )
-    const notes = [...describeServers(file.envelope.content), ...(await obstacleNotes(file, hash, connection))]
-    return withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
+    const status = await connection.status().catch(toRefusal)
+    const notes = [...describeServers(file.envelope.content), ...describeFinality(file, status)]
+    const sent = withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
+    return withObstacles(sent, await findUpgradeObstacles(connection, file.envelope, status))
   })
 }
 
@@ -131,8 +97,9 @@ async function injectRoot(
   return await withConnection(connect, options, async (connection) => {
     const trust = await connection.trust()
     ofFile(path, () => trust.withRoot(bytes))
+    const obstacles = await findObstacles(connection, { what: 'root' }, await connection.status().catch(toRefusal))
     const answer = await connection.injectRoot(bytes)
-    return { json: { kind: 'root', version, hash, answer }, text: `${answer}; root ${hash}` }
+    return withObstacles({ json: { kind: 'root', version, hash, answer }, text: `${answer}; root ${hash}` }, obstacles)
   })
 }
 
@@ -154,15 +121,17 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
-      return { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
+      const unsent = { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
+      return json['already'] === true ? withObstacles(unsent, await findObstacles(connection, content, status)) : unsent
     }
     const answer = await connection.injectStatement(bytes)
     const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
-    return {
+    const sent = {
       json: { kind: 'statement', what: content.what, hash, answer, ...already },
       text: `${answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; statement ${hash}`
     }
+    return withObstacles(sent, await findObstacles(connection, content, status))
   })
 }
 
@@ -219,7 +188,9 @@ async function fetchCommand(
     const status = await connection.status()
     const { head, log } = status
     if (head.version === 0)
-      throw new Refusal('Usage', 'the fleet has no upgrade yet', { fix: 'write the first one with "upstart init"' })
+      throw new Refusal('Usage', 'the fleet has no upgrade yet', {
+        fix: advise('repair', 'write the first one', upstart`init DIRECTORY`)
+      })
     const hash = upgrade === undefined ? head.hash : await findEntryHash(upgrade, async () => status)
     const version = log.find((one) => one.hash === hash)?.version
     const path = options.out ?? `v${version ?? hash.slice(0, 8)}.upgrade`

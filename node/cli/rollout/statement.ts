@@ -10,6 +10,7 @@ import { explain } from '../../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
@@ -30,6 +31,7 @@ import {
   writeWhole
 } from '../options.ts'
 import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { findObstacles, withObstacles } from './obstacles.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -49,9 +51,11 @@ export interface Making {
   /** The current time, in milliseconds since the Unix epoch. */
   readonly now: number
   /** Adds a note for the operator to the output. This does not prevent the statement from being created. */
-  note(text: string): void
+  note(text: string, remedy?: Remedy): void
   /** Adds a clause to the output that describes a consequence of the statement. */
   follows(text: string): void
+  /** Replaces the usual description of the statement after it has been sent. */
+  describe(text: string): void
 }
 
 /** The result to print instead of making a statement that would change nothing. */
@@ -138,8 +142,38 @@ async function checkSignatures(trust: Trust, bytes: Uint8Array, path: string): P
   if (refusal.code !== 'UnderThreshold') throw refusal
   await writeWhole(path, bytes)
   throw new Refusal('UnderThreshold', `${refusal.problem}, so it was not sent`, {
-    fix: `have another key holder run "upstart sign ${path} --key KEYFILE", and then run "upstart inject ${path}"`
+    fix: [
+      option(
+        'proceed',
+        null,
+        step('have another key holder sign it', upstart`sign ${path} --key KEYFILE`),
+        step('send it', upstart`inject ${path}`)
+      )
+    ]
   })
+}
+
+/** Collects what a command wants to tell the operator while it builds its statement. */
+class Remarks {
+  readonly notes: string[] = []
+  readonly consequences: string[] = []
+  description: string | undefined
+  readonly #remedy: Remedy = []
+
+  readonly writers: Omit<Making, 'keys' | 'now'> = {
+    note: (text, remedy) => {
+      this.notes.push(remedy === undefined ? text : `${text}; ${formatRemedy(remedy)}`)
+      this.#remedy.push(...(remedy ?? []))
+    },
+    follows: (text) => void this.consequences.push(text),
+    describe: (text) => {
+      this.description = text
+    }
+  }
+
+  addTo({ json, text }: Answer): Answer {
+    return withNotes({ json: this.#remedy.length === 0 ? json : { ...json, remedy: this.#remedy }, text }, this.notes)
+  }
 }
 
 export async function makeStatement(
@@ -160,8 +194,7 @@ export async function makeStatement(
       'the statement has no signature: pass --sign KEYFILE, or --out FILE to have others sign the file'
     )
   const make = async (connection: Connection | null): Promise<Answer> => {
-    const notes: string[] = []
-    const consequences: string[] = []
+    const remarks = new Remarks()
     let asked: ReturnType<AskStatus> | undefined
     const ask: AskStatus = async () => {
       if (connection === null)
@@ -169,15 +202,9 @@ export async function makeStatement(
       asked ??= connection.status().then(async (one) => ({ ...one, keyNames: await keyNamesFor(options) }))
       return await asked
     }
-    const now = connection === null ? Date.now() : chooseSigningTime(await ask(), notes)
+    const now = connection === null ? Date.now() : chooseSigningTime(await ask(), remarks.notes)
     const keys = signers.map(({ keyid }) => keyid).sort()
-    const making = {
-      keys,
-      now,
-      note: (text: string) => void notes.push(text),
-      follows: (text: string) => void consequences.push(text)
-    }
-    const said = await content(ask, making)
+    const said = await content(ask, { keys, now, ...remarks.writers })
     if ('settled' in said) return said.settled
     // A statement that is written to a file may be sent much later, so there is no point in checking what effect it would have
     // now.
@@ -185,7 +212,8 @@ export async function makeStatement(
       connection === null || options.out !== undefined
         ? undefined
         : settledAnswer(said, predictEffect(said, await ask()))
-    if (settled !== undefined) return settled
+    const warn = async (answer: Answer) => withObstacles(answer, await findObstacles(connection!, said, await ask()))
+    if (settled !== undefined) return settled.json['already'] === true ? await warn(settled) : settled
     const common = { format: 1, fleet: openTrust(rootBytes).fleet, sequence: sequenceAt(now), note: options.note }
     const body = statementBodySchema.safeParse({ ...common, ...said })
     if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
@@ -200,21 +228,22 @@ export async function makeStatement(
     if (options.out !== undefined) {
       await writeWhole(options.out, bytes)
       const text = `${options.out} written: statement ${hash}, ${formatCount(signers.length, 'signature')}`
-      return withNotes({ json: { ...json, path: options.out, signatures: signers.length }, text }, notes)
+      return remarks.addTo({ json: { ...json, path: options.out, signatures: signers.length }, text })
     }
     // These checks mirror the peer's checks, so that an invalid statement is never sent.
     const trust = await connection!.trust()
     if (body.data.what === 'revoke' && !trust.isPrivate)
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
-        fix: 'to take a peer out, use "upstart leave"'
+        fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${body.data.peer}`)
       })
     await checkSignatures(trust, bytes, `${body.data.what}-${shortHash(hash)}.json`)
     const answer = await connection!.injectStatement(bytes)
     const { log } = await ask()
     const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
     const what = describeStatement(body.data, versionOf, findFinished(said, { log })?.version)
-    const parts = [withoutHash(answer), ...consequences, `statement ${shortHash(hash)}`]
-    return withNotes({ json: { ...json, injected: true, answer }, text: `${what}: ${parts.join('; ')}` }, notes)
+    const parts = [withoutHash(answer), ...remarks.consequences, `statement ${shortHash(hash)}`]
+    const text = remarks.description ?? `${what}: ${parts.join('; ')}`
+    return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))
   }
   return options.peer === undefined ? make(null) : connected(connect, rootBytes, options.peer, make)
 }

@@ -5,6 +5,7 @@
 import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { isGone } from '../../operator/peer-status.ts'
+import { leaveVersion } from '../../operator/version-remedies.ts'
 import { type Terminal, withAction } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
@@ -103,7 +104,7 @@ const IDLE: Readonly<Record<string, (shown: Shown) => string | undefined>> = {
   abort: ({ version, objects }) =>
     objects.length === 0 || objects.some((one) => one.version < version)
       ? undefined
-      : `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}: upstart init --running`
+      : `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}`
 }
 
 const peersIn = (objects: readonly { peer: string }[]): number => new Set(objects.map(({ peer }) => peer)).size
@@ -157,7 +158,11 @@ async function describeEffect(
     return
   }
   const idle = IDLE[what]?.({ ...shown, objects })
-  if (idle !== undefined) making.note(idle)
+  if (idle !== undefined && what === 'abort') {
+    const { log, ...known } = await status()
+    const after = log.map((one) => (one.hash === target ? { ...one, aborted: true } : one))
+    making.note(idle, leaveVersion({ ...known, log: after }, shown.version, null))
+  } else if (idle !== undefined) making.note(idle)
   else if (objects.length > 0) making.follows(CONSEQUENCES[what]!({ ...shown, objects }))
 }
 

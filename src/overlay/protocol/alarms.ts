@@ -1,7 +1,15 @@
 /** The alarms that a peer raises, each with its meaning and its fix. docs/signals.md is generated from this table. */
 import { type ErrorMeaning, REFUSALS, type RefusalName } from '../../errors.ts'
+import { option, type Remedy, step, upstart } from '../../remedy.ts'
 
 export type AlarmMeaning = Omit<ErrorMeaning, 'retry'>
+
+/** Returns the remedy for a root that expires. @param version the version of that root, if it is known */
+export function renewRoot(version?: number): Remedy {
+  const file = version === undefined ? 'next.root.json' : `${version + 1}.root.json`
+  const sign = step('have the holders of the root keys sign the next root', upstart`root rotate --out ${file}`)
+  return [option('repair', null, sign, step('send it', upstart`inject ${file}`))]
+}
 
 const OWN_ALARMS = {
   UpgradeFailed: {

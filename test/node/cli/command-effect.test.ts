@@ -10,9 +10,16 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createArchive } from '../../../node/bundles/archive.ts'
+import { programOf } from '../../../node/cli/command-line.ts'
+import { findObstacles, findUpgradeObstacles } from '../../../node/cli/rollout/obstacles.ts'
+import type { Obstacle } from '../../../node/cli/rollout/peer-obstacles.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
 import { holdersByRole, signRoot } from '../../../src/trust/root.ts'
+import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
+import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
+import { finishTarget } from '../../../src/upgrade/server.ts'
 import { FAR, testFleet, testManifest, testSigner } from '../../src/upgrade/fleet.ts'
 import { CoreConnection } from './core-connection.ts'
 import { runUpstart } from './run-upstart.ts'
@@ -66,6 +73,14 @@ function row(line: string, unknown: string, cells: string, more: Pick<Order, 'li
   return { line, unknown, cells: cells.split(/ +/), ...more }
 }
 
+/** The commands that sign, but have no row above, each with the way in which it reports obstacles. */
+const WITHOUT_ROW = {
+  'only writes a file, which "inject" sends': ['pack', 'sign', 'root new'],
+  'runs commands that have a row, and waits for their effect': ['deploy', 'host add', 'host remove'],
+  'waits for the effect, and ends with the cause': ['restart', 'renew', 'findings'],
+  'has a test of its own below': ['accept', 'finish']
+}
+
 /** Builds the bundle of version 2, with a rollback to version 1. */
 async function withRollback(fleet: string, first: string): Promise<Uint8Array> {
   const none = '0'.repeat(64)
@@ -101,7 +116,10 @@ describe('the effects of operator commands', function () {
   after(() => rm(directory, { recursive: true }))
 
   /** Creates a fleet of two peers that run version 1, with version 2 pending. */
-  async function begin({ after }: Order, state: State): Promise<{ core: CoreConnection; other: string }> {
+  async function begin(
+    { after }: Pick<Order, 'after'>,
+    state: State
+  ): Promise<{ core: CoreConnection; other: string }> {
     const core = new CoreConnection(fleet, { aheadMs: state === 'clock late' ? 1_800_000 : 0 })
     const first = core.upgrade()
     if (after === 'failure') core.failing.add(2)
@@ -193,4 +211,144 @@ describe('the effects of operator commands', function () {
         STATES.map((state, index) => `${state}: ${expected[index]}`)
       )
     })
+
+  describe('C12: obstacles', () => {
+    const kinds = (obstacles: Obstacle[] = []): string[] => obstacles.map(({ kind }) => kind)
+    const running = (core: CoreConnection): number => core.status().objects['IntSet']!.version
+    const ofEntry = async (core: CoreConnection, hash: string) =>
+      findUpgradeObstacles(await core.connect(), parseEntry(core.peer.log.get(hash)!.bytes))
+    async function follow(core: CoreConnection, obstacles: Obstacle[]): Promise<void> {
+      for (const { command } of obstacles.flatMap(({ remedy }) => remedy[0]!.steps)) {
+        const { code, text } = await give(core, '', command!.argv.slice(1).join(' '))
+        assert.equal(code, 0, text)
+      }
+    }
+
+    it('every command that signs is accounted for', () => {
+      const signing = programOf()
+        .commands.flatMap((one) => [one, ...one.commands])
+        .filter(({ options }) => options.some(({ long }) => long === '--sign-with'))
+        .map((one) => `${one.parent!.name()} ${one.name()}`.replace('upstart ', ''))
+      const others = signing.filter((name) => !ORDERS.some(({ line }) => `${line} `.startsWith(`${name} `)))
+      assert.deepEqual(others.sort(), Object.values(WITHOUT_ROW).flat().sort())
+    })
+
+    // A ticket is not sent to the fleet, and a hold of another peer does not concern the unreachable one.
+    for (const order of ORDERS.filter(({ line }) => !/^(admit|hold other|undo)/.test(line)))
+      it(`${order.line} names a peer that it cannot reach`, async () => {
+        const { core, other } = await begin(order, 'open')
+        const { objects } = core.status().peers.find(({ peer }) => peer === other)!
+        const lost = core.hear(202, { objects, labels: { region: 'eu' } })
+        const before = order.line.startsWith('leave') ? 'roster --group g' : order.after
+        if (before !== undefined && before !== 'failure') await give(core, other, before)
+        core.unreachable.add(lost)
+        const { code, answer, text } = await give(core, other, order.line)
+        const found = (answer.obstacles as Obstacle[] | undefined)?.find(({ kind }) => kind === 'unreachable')
+        assert.deepEqual([code, found?.peers], [0, [lost]], text)
+      })
+
+    for (const [lines, expected, version] of [
+      ['approve 2', [], 2],
+      ['hasten 2', [], 2],
+      ['pause 1 && approve 2', [], 2],
+      ['pause --class Other --force && approve 2', [], 2],
+      ['pause && approve 2', ['pause'], 2],
+      ['pause && approve 2 && approve 2', ['pause'], 2],
+      ['pause && approve 2 --out approval.json && inject approval.json', ['pause'], 2],
+      ['hold region=eu && hasten 2', ['hold'], 2],
+      ['pause && hold region=eu && resume', ['hold', 'approval'], 2],
+      ['pause && hold region=eu && release region=eu', ['pause', 'approval'], 2]
+    ] as const)
+      it(`${lines}: ${expected.join(' and ') || 'nothing'} keeps the peer from upgrading`, async () => {
+        const { core, other } = await begin({}, 'open')
+        const { obstacles = [] } = (await give(core, other, lines)).answer
+        assert.deepEqual([kinds(obstacles), running(core)], [expected, expected.length === 0 ? version : 1])
+        await follow(core, obstacles)
+        assert.equal(running(core), version)
+      })
+
+    it('the text has a warning with the remedy', async () => {
+      const { core, other } = await begin({}, 'open')
+      await give(core, other, 'pause')
+      const flags = ['--root', at('root.json'), '--peer', '/ip4/127.0.0.1/tcp/1', '--sign', at('operator')]
+      const { out } = await runUpstart(['approve', '2', ...flags], core.connect)
+      assert.match(out, /^warning: a pause keeps the peers from installing version 2; lift it: upstart resume \w+$/m)
+    })
+
+    it('an upgrade waits for whatever holds an earlier version, unless it replaces that version', async () => {
+      for (const [after, kind] of [
+        ['', 'approval'],
+        ['failure', 'rolled-back'],
+        ['abort 2', 'aborted']
+      ] as const) {
+        const { core, other } = await begin({ after }, 'open')
+        if (kind === 'aborted') await give(core, other, after)
+        assert.deepEqual([kinds(await ofEntry(core, core.upgrade())), running(core)], [[kind], 1])
+        assert.deepEqual([kinds(await ofEntry(core, core.upgrade({}, [2, 3]))), running(core)], [[], 4])
+      }
+    })
+
+    it('a retry and an acceptance do not name what they clear', async () => {
+      const { core, other } = await begin({ after: 'failure' }, 'open')
+      assert.deepEqual(kinds((await give(core, other, 'pause && hasten 2')).answer.obstacles), ['pause', 'rolled-back'])
+      const status = core.status()
+      status.fleetProblems!.find(({ kind }) => kind === 'rolled-back')!.kind = 'rehearsal-finding'
+      const acceptance = { what: 'approve', target: acceptanceTarget(status.head.hash, 'data') } as const
+      assert.deepEqual(kinds(await findObstacles(await core.connect(), acceptance, status)), ['pause'])
+      assert.deepEqual(kinds((await give(core, other, 'retry 2')).answer.obstacles), ['pause'])
+    })
+
+    it('the approval of a forked version names the fork', async () => {
+      const { core } = await begin({}, 'open')
+      const manifest = { ...core.peer.log.at(2)!.manifest, description: 'a rival' }
+      const bytes = signEntry(manifest, FAR, fleet.release.slice(0, 2))
+      const [from] = core.status().peers.filter(({ self }) => !self)
+      core.step({
+        type: 'message',
+        from: from!.peer,
+        message: { kind: 'delta', entries: [bytes], statements: [], records: [], more: false }
+      })
+      assert.deepEqual(kinds((await give(core, '', `approve ${parseEntry(bytes).hash}`)).answer.obstacles), ['fork'])
+    })
+
+    it('a rolling upgrade needs a roster that lists the peer', async () => {
+      const { core, other } = await begin({}, 'open')
+      const hash = core.upgrade(
+        { schedule: { ...FREELY, constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }] } },
+        [2]
+      )
+      assert.deepEqual([kinds(await ofEntry(core, hash)), running(core)], [['roster'], 1])
+      await give(core, other, 'roster --group g --members other')
+      const obstacles = await ofEntry(core, hash)
+      assert.deepEqual(obstacles[0]!.peers, [core.peer.id])
+      await follow(core, obstacles)
+      assert.deepEqual(await ofEntry(core, hash), [])
+    })
+
+    it('an unfinished server holds the next version, and a crashing member holds "finish"', async () => {
+      const { core, other } = await begin({}, 'open')
+      await give(core, other, 'approve 2')
+      const next = { what: 'approve', target: core.upgrade({ schedule: MANUAL }) } as const
+      const [status, connection] = [core.status(), await core.connect()]
+      const second = status.log[1]!
+      second.servers = [{ object: 'IntSet', ports: [], finish: true, undo: null, downgradeTo: null }]
+      assert.deepEqual(kinds(await findObstacles(connection, next, status)), ['unfinished'])
+      second.ordered!.push('finish')
+      assert.deepEqual(await findObstacles(connection, next, status), [])
+      status.peers.find(({ self }) => self)!.objects['IntSet']!.crashes = 3
+      const finish = { what: 'approve', target: finishTarget(second.hash) } as const
+      assert.deepEqual(kinds(await findObstacles(connection, finish, status)), ['unhealthy'])
+    })
+
+    it('a status or a schedule that cannot be read does not count as "no obstacle"', async () => {
+      const { core } = await begin({}, 'open')
+      const refusal = new Refusal('NotAdmitted', 'no ticket')
+      const closed = { status: () => Promise.reject(refusal), upgrade: () => Promise.reject(refusal) }
+      for (const status of [refusal, core.status()])
+        assert.deepEqual(
+          kinds(await findObstacles(closed, { what: 'hasten', target: core.peer.log.head.hash }, status)),
+          ['unchecked']
+        )
+    })
+  })
 })

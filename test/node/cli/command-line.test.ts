@@ -107,10 +107,25 @@ describe('upstart', function () {
   it('inject lists the peers that a rolling schedule blocks because they have no group', async () => {
     const { status } = fleet
     const inject = () => json('inject', at('v2.upgrade'), '--root', at('root.json'), '--peer', ADDRESS)
+    const second = {
+      ...status.log[0]!,
+      version: 2,
+      hash: (await inject()).hash,
+      classes: [{ name: 'ColorSet', object: 'IntSet', calls: {} }]
+    }
+    fleet.status = {
+      ...status,
+      log: [...status.log, second],
+      pauses: [],
+      rosters: [{ group: 'g', number: 4, members: MEMBERS }]
+    }
     assert.equal((await inject()).notes, undefined)
-    fleet.status = { ...status, peers: status.peers.map((one, index) => (index === 0 ? one : { ...one, group: null })) }
+    fleet.status = {
+      ...fleet.status,
+      peers: status.peers.map((one, index) => (index === 0 ? one : { ...one, group: null }))
+    }
     assert.match((await inject()).notes[0], /blocks …\w{8}\b.*--group/)
-    fleet.status = { ...fleet.status, rosters: [] }
+    fleet.status = { ...fleet.status, rosters: [], peers: status.peers.map((one) => ({ ...one, group: null })) }
     assert.equal((await inject()).notes, undefined)
     fleet.status = status
   })
@@ -314,7 +329,7 @@ describe('upstart', function () {
     const args = ['inject', at('v2.upgrade'), '--root', at('root.json'), '--peer', ADDRESS]
     const { code, out } = await runUpstart(args, connect)
     assert.equal(code, 0)
-    assert.match(out, /^accepted; entry [0-9a-f]{64}\nnote: .*this client has no ticket/)
+    assert.match(out, /^accepted; entry [0-9a-f]{64}\nwarning: .*this client has no ticket/)
   })
 
   it('C1: an option before its command gets the advice to move it', async () => {

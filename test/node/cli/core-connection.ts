@@ -30,6 +30,8 @@ export class CoreConnection {
   readonly #aheadMs: number
   readonly #bundles = new Map<string, Uint8Array>()
   #sequence = 0
+  /** The peers that the status shows as unreachable. */
+  readonly unreachable = new Set<string>()
 
   /** @param aheadMs How far the clock of the fleet is ahead of the clock of the command line. */
   constructor(fleet: TestFleet, { aheadMs = 0 } = {}) {
@@ -150,6 +152,7 @@ export class CoreConnection {
       sandbox: { bwrap: null, reason: '', fix: '' } as never,
       problems: [],
       joined: true,
+      isUnreachable: (peer) => this.unreachable.has(peer) || this.peer.neighbours.isUnreachable(peer),
       failure: () => undefined,
       rollbackIn: () => undefined,
       alarms: [],

@@ -1,0 +1,205 @@
+/**
+ * Tells the operator what will keep an upgrade, a statement or a root from taking effect (SPEC C12). An obstacle never stops a
+ * command or changes its exit code, because the document stays valid and applies as soon as the obstacle is gone.
+ */
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
+import { findMembers } from '../../operator/server-rollback.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import type { Answer } from '../command-output.ts'
+import type { Connection } from '../connection.ts'
+import { type Command, type Content, findAccepted, findFinished } from './command-effect.ts'
+import { findOutage, findUnreachable, type Obstacle } from './peer-obstacles.ts'
+import { findEnd, findVersionObstacles, isHeldBy, listInstallations, type Manifests } from './version-obstacles.ts'
+
+type Source = Pick<Connection, 'status' | 'upgrade'>
+
+/** Adds a warning for each obstacle to the text, and the field `obstacles` to the JSON. The field is omitted if there are none. */
+export function withObstacles(answer: Answer, found: readonly Obstacle[]): Answer {
+  if (found.length === 0) return answer
+  const obstacles = found.map((one) => ({ ...one, fix: formatRemedy(one.remedy) }))
+  const lines = obstacles.map(({ text, fix }) => `${text}; ${fix}`)
+  // Earlier releases reported some obstacles as notes, so programs may look for them there.
+  const notes = [...((answer.json['notes'] as string[] | undefined) ?? []), ...lines]
+  const text = [answer.text, ...lines.map((line) => `warning: ${line}`)].join('\n')
+  return { ...answer, json: { ...answer.json, notes, obstacles }, text }
+}
+
+/** A private fleet accepts signed documents from anyone, but shows its status only to ticket holders. */
+const unchecked = (what: string, { message }: Refusal): Obstacle => ({
+  kind: 'unchecked',
+  text: `could not check ${what}: ${message}`,
+  peers: [],
+  remedy: advise('inspect', 'check the fleet', upstart`status`)
+})
+
+/** @param known the status after the injection, if the caller has already asked for it */
+export async function findUpgradeObstacles(
+  source: Source,
+  { hash, content }: { hash: string; content: Manifest },
+  known?: Status | Refusal
+): Promise<Obstacle[]> {
+  const status = known ?? (await source.status().catch(toRefusal))
+  if (status instanceof Refusal) return [unchecked('whether peers will start the upgrade', status)]
+  return await findOnTheWay(source, status, hash, new Map([[hash, content]]))
+}
+
+/** @param hash the entry that peers should reach, or null for every version */
+async function findOnTheWay(
+  source: Source,
+  status: Status,
+  hash: string | null,
+  known?: Manifests
+): Promise<Obstacle[]> {
+  const end = findEnd(status, hash ?? status.fork[0]?.hash ?? status.head.hash)
+  const obstacles = end === undefined ? [] : [end]
+  const pending = listInstallations(status, selectUpgrades(status, hash))
+  const manifests = new Map(known)
+  for (const upgrade of new Set(pending.map((one) => one.upgrade))) {
+    if (manifests.has(upgrade.hash)) continue
+    const fetched = await source.upgrade(upgrade.hash).catch(toRefusal)
+    if (fetched instanceof Refusal) {
+      obstacles.push(unchecked(`the schedule of version ${upgrade.version}`, fetched))
+      break
+    }
+    manifests.set(upgrade.hash, fetched.envelope.content)
+  }
+  return [...obstacles, ...findVersionObstacles(status, pending, manifests)]
+}
+
+const selectUpgrades = ({ log }: Status, hash: string | null): LoggedUpgrade[] =>
+  log.filter((one) => hash === null || one.hash === hash)
+
+const NOT_RECEIVED = 'so the command does not apply there until the connection is back'
+
+/** @param status the status before the document was sent. Afterwards the peer may have left, or may no longer admit the operator. */
+export async function findObstacles(
+  source: Source,
+  command: Content | { what: 'root' },
+  status: Status | Refusal
+): Promise<Obstacle[]> {
+  if (status instanceof Refusal) return [unchecked('whether the command will take effect', status)]
+  switch (command.what) {
+    case 'approve':
+    case 'hasten':
+    case 'retry':
+      return await findAfterDecision(source, command, status)
+    case 'resume': {
+      const target = status.pauses.find(({ hash }) => hash === command.lifts)?.target ?? null
+      const pauses = status.pauses.filter(({ hash }) => hash !== command.lifts)
+      return await findOnTheWay(source, { ...status, pauses }, target)
+    }
+    case 'pause':
+      return findUnpaused(command, status)
+    case 'roster':
+      return findAgainstRoster(command, status)
+    case 'exclude':
+    case 'leave': {
+      const group =
+        command.what === 'exclude'
+          ? command.group
+          : (status.peers.find(({ peer }) => peer === command.peer)?.group ?? undefined)
+      const others = status.peers.filter((one) => one.group === group && one.peer !== command.peer)
+      return findUnreachable(status, others, NOT_RECEIVED)
+    }
+    case 'revoke': {
+      const others = status.peers.filter(({ peer }) => peer !== command.peer)
+      return findUnreachable(status, others, NOT_RECEIVED)
+    }
+    case 'abort':
+    case 'retire':
+    case 'forget':
+    case 'root':
+      return findUnreachable(status, status.peers, NOT_RECEIVED)
+  }
+}
+
+/** The kinds of failures that a retry clears. */
+const RETRIED = new Set(['rolled-back', 'rehearsal-finding', 'killed'])
+
+/** Finds what still holds a version back, apart from what the decision itself clears. */
+async function findAfterDecision(
+  source: Source,
+  command: Extract<Content, { target: string }>,
+  status: Status
+): Promise<Obstacle[]> {
+  const finished = findFinished(command, status)
+  if (finished !== undefined) return findUnready(finished, status)
+  const accepted = findAccepted(command, status)
+  if (accepted !== undefined) {
+    const found = await findOnTheWay(source, status, accepted.hash)
+    return found.filter(({ kind, version }) => kind !== 'rehearsal-finding' || version !== accepted.version)
+  }
+  const { what, target } = command
+  if (what === 'retry') {
+    const retried = selectUpgrades(status, target)[0]?.version
+    const isCleared = ({ kind, version, peers }: Obstacle): boolean =>
+      RETRIED.has(kind) && version === retried && peers.every((peer) => (command.peer ?? peer) === peer)
+    return (await findOnTheWay(source, status, target)).filter((one) => !isCleared(one))
+  }
+  const order: 'hasten' | 'approve' = what === 'hasten' ? what : 'approve'
+  const log = status.log.map((one) =>
+    one.hash === target ? { ...one, ordered: [...(one.ordered ?? []), order] } : one
+  )
+  return await findOnTheWay(source, { ...status, log }, target)
+}
+
+/** Finds the members for which the `finish` hooks of a version have to wait. */
+function findUnready({ servers = [], version }: LoggedUpgrade, status: Status): Obstacle[] {
+  const rule = 'and the hook runs only when all members are ready'
+  return servers.flatMap(({ object, finish }) => {
+    const members = findMembers(status, object).filter(({ objects }) => objects[object]!.version === version)
+    const isDone = members.every(
+      (one) => one.finish?.[object]?.version === version && one.finish[object].step === 'done'
+    )
+    if (!finish || isDone) return []
+    const outages = members.flatMap((peer) => findOutage(status, peer, object) ?? [])
+    return [
+      ...findUnreachable(status, members, rule),
+      ...outages.map((one) => ({ ...one, text: `${one.text}, ${rule}` }))
+    ]
+  })
+}
+
+/** A pause stops neither a peer that does not receive it, nor an upgrade that has already stopped the old version. */
+function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacle[] {
+  const held = listInstallations(status, selectUpgrades(status, target)).filter((one) =>
+    isHeldBy({ target, of: of ?? null }, one)
+  )
+  const begun = held.filter(({ peer, object, upgrade }) => {
+    const record = peer.objects[object]
+    return (
+      !peer.missed &&
+      record?.target === upgrade.version &&
+      isSwitching(record) &&
+      !['warming', 'returning'].includes(record.phase)
+    )
+  })
+  return [
+    ...[...Map.groupBy(begun, ({ upgrade }) => upgrade.version)].map(([version, some]) => {
+      const peers = [...new Set(some.map(({ peer }) => peer.peer))]
+      const text = `the upgrade to version ${version} has already begun on ${namesIn(status, peers)}, and continues there`
+      const remedy = [
+        option('abort', 'if the version is faulty', step('stop it permanently', upstart`abort ${version}`))
+      ]
+      return { kind: 'begun', text, peers, remedy }
+    }),
+    ...findUnreachable(status, [...new Set(held.map(({ peer }) => peer))], NOT_RECEIVED)
+  ]
+}
+
+function findAgainstRoster({ group, members }: Command<'roster'>, status: Status): Obstacle[] {
+  const listed = status.peers.filter(({ peer }) => members.includes(peer))
+  const peers = listed.filter((one) => one.group !== group || isGone(one)).map(({ peer }) => peer)
+  const text = `no permits will be granted by ${namesIn(status, peers)}, which the fleet does not count in group ${group}`
+  const remedy = [
+    option('repair', 'if they belong to the group', step(`start them with --group ${group}`)),
+    option('repair', 'if they do not', step('sign a roster without them', upstart`roster --group ${group}`))
+  ]
+  return [
+    ...(peers.length === 0 ? [] : [{ kind: 'group', text, peers, remedy }]),
+    ...findUnreachable(status, listed, NOT_RECEIVED)
+  ]
+}

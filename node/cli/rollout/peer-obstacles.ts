@@ -1,0 +1,68 @@
+/** The obstacles that lie with peers and their groups, whatever has been signed: unreachable peers, faults and rosters (SPEC C12). */
+import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { findCase } from '../../operator/fleet-health.ts'
+import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
+
+/** Something that keeps a signed document from taking effect, on some peers or on all. */
+export interface Obstacle {
+  /** A constant word for programs. If the status lists the obstacle as a problem, this is the kind of that problem. */
+  kind: string
+  text: string
+  /** The version that has failed, if the obstacle is a failure. */
+  version?: number | undefined
+  /** The ids of the peers that it concerns. The list is empty if it concerns the whole fleet. */
+  peers: string[]
+  remedy: Remedy
+}
+
+/** Returns the remedy of a problem in the status. Peers of earlier releases give only a sentence. */
+export const remedyOf = (problem: { fix: string; remedy?: Remedy } | undefined): Remedy =>
+  problem?.remedy ?? advise('inspect', 'see the cause and its fix', upstart`status`)
+
+/** @param consequence a clause that follows "cannot be reached" */
+export function findUnreachable(status: Status, among: readonly PeerStatus[], consequence: string): Obstacle[] {
+  const peers = among.filter((one) => one.missed && !isGone(one)).map(({ peer }) => peer)
+  if (peers.length === 0) return []
+  const text = `${namesIn(status, peers)} cannot be reached, ${consequence}`
+  const problem = status.fleetProblems?.find(({ kind, subject }) => kind === 'unreachable' && subject.peer === peers[0])
+  return [{ kind: 'unreachable', text, peers, remedy: remedyOf(problem) }]
+}
+
+/** Describes an object that is down with a fault or keeps crashing. Returns undefined for any other object. */
+export function findOutage(status: Status, peer: PeerStatus, object: string): Obstacle | undefined {
+  const found = peer.missed ? undefined : findCase(peer, object, peer.objects[object]!)
+  if (found?.symptom !== 'down' && found?.symptom !== 'crashing') return undefined
+  const problem = status.fleetProblems?.find(
+    ({ kind, subject }) => kind === 'unhealthy' && subject.peer === peer.peer && subject.object === object
+  )
+  const text = `${object} of ${nameOf(peer)} ${found.reason}`
+  return { kind: 'unhealthy', text, peers: [peer.peer], remedy: remedyOf(problem) }
+}
+
+/** Finds the peers that cannot get the permit that they need, because of their group or its roster (SPEC S20). */
+export function findRosterObstacles(status: Status, needing: readonly PeerStatus[]): Obstacle[] {
+  return [...Map.groupBy(needing, ({ group }) => group)].flatMap(([group, members]): Obstacle[] => {
+    const all = members.map(({ peer }) => peer)
+    if (group === null) {
+      const text = `the schedule limits upgrades per group, which blocks ${namesIn(status, all)}; these peers have no group`
+      const remedy = advise('repair', 'restart them with --group')
+      return status.rosters.length === 0 ? [] : [{ kind: 'group', text, peers: all, remedy }]
+    }
+    const sign = step('sign a roster', upstart`roster --group ${group}`)
+    const found = (text: string, peers = all) => [
+      { kind: 'roster', text, peers, remedy: [option('repair', null, sign)] }
+    ]
+    const roster = status.rosters.find((one) => one.group === group)
+    // A peer that is alone in its fleet needs no permit.
+    if (roster === undefined)
+      return status.peers.filter((one) => !isGone(one)).length > 1
+        ? found(`group ${group} has no roster, and so cannot give permits`)
+        : []
+    if (roster.disputed === true)
+      return found(`group ${group} has two rosters with number ${roster.number}, and so cannot give permits`)
+    const omitted = all.filter((peer) => !roster.members.includes(peer) || roster.excluded?.includes(peer) === true)
+    const text = `${namesIn(status, omitted)} cannot get a permit under roster ${roster.number} of group ${group}`
+    return omitted.length === 0 ? [] : found(text, omitted)
+  })
+}

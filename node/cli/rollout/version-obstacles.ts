@@ -1,0 +1,209 @@
+/**
+ * Finds what will keep a version from reaching the peers until an operator acts (SPEC C12). A record names only the first reason
+ * why its peer waits, and no record mentions a version that was injected a moment ago. Whatever follows from the upgrade log,
+ * the statements and the schedule is therefore derived from those. Failures come from the problems in the status.
+ */
+import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
+import { type Condition, childrenOf } from '../../../src/schedule/schedule.ts'
+import { isHold } from '../../../src/statements/describe.ts'
+import { appliesTo } from '../../../src/statements/statement-set.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { isGone, isPlacedElsewhere, namesIn } from '../../operator/peer-status.ts'
+import type { DescribedProblem } from '../../operator/problems/problem.ts'
+import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
+import { endOf } from '../../operator/upgrade-end.ts'
+import { replaceVersion } from '../../operator/version-remedies.ts'
+import { oneLine } from '../../os/text-layout.ts'
+import { findRosterObstacles, findUnreachable, type Obstacle, remedyOf } from './peer-obstacles.ts'
+
+/** An upgrade of one object that one peer has yet to install. */
+export interface Installation {
+  peer: PeerStatus
+  object: string
+  upgrade: LoggedUpgrade
+  /** The names of the class before and after the upgrade. */
+  classes: string[]
+  /** The version that the object runs just before, or undefined for its first installation on this peer. */
+  from: LoggedUpgrade | undefined
+}
+
+/** The manifests that could be read, by the hash of their entry. */
+export type Manifests = ReadonlyMap<string, Manifest>
+
+const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
+  upgrade?.classes.find((one) => one.object === object)?.name
+
+const peersOf = (some: readonly Installation[]): string[] => [...new Set(some.map(({ peer }) => peer.peer))]
+
+/** Lists the installations that lead to these upgrades. They include earlier versions, because a peer skips only replaced ones. */
+export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
+  const open = status.log.filter((one) => endOf(status, one) === undefined)
+  const goals = open.filter((one) => wanted.includes(one))
+  const newest = new Map(goals.flatMap((one) => one.classes.map(({ object }) => [object, one.version] as const)))
+  return [...newest].flatMap(([object, goal]) => {
+    const lineage = status.log.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
+    const versions = open.filter((one) => lineage.includes(one))
+    return status.peers.flatMap((peer) => {
+      const record = peer.objects[object]
+      // A peer that knows a class and has no record of it does not host it.
+      const mayHost = record === undefined ? peer.head.version < lineage[0]!.version : !isPlacedElsewhere(record)
+      if (isGone(peer) || !mayHost) return []
+      const running = record?.version ?? 0
+      const path = running === 0 ? versions.slice(-1) : versions.filter(({ version }) => version > running)
+      return path.map((upgrade, at) => ({
+        ...{ peer, object, upgrade },
+        classes: [lineage[lineage.indexOf(upgrade) - 1], upgrade].flatMap((one) => classIn(one, object) ?? []),
+        from: path[at - 1] ?? lineage.find(({ version }) => version === running)
+      }))
+    })
+  })
+}
+
+/** Returns why no peer will ever install the entry with this hash, or undefined if peers may install it. */
+export function findEnd(status: Status, hash: string): Obstacle | undefined {
+  const upgrade = status.log.find((one) => one.hash === hash)
+  if (upgrade === undefined) {
+    const version = status.fork[0]?.version
+    if (version === undefined) return undefined
+    const text = `two upgrades were signed as version ${version}, so no peer will install either of them`
+    return { kind: 'fork', text, peers: [], remedy: [replaceVersion(status, version, 'to replace both')] }
+  }
+  const end = endOf(status, upgrade)
+  if (end === undefined) return undefined
+  if (end.by === 'replacement') {
+    const text = `version ${upgrade.version} has been replaced by version ${end.version}, so no peer will install it`
+    return { kind: 'replaced', text, peers: [], remedy: advise('inspect', 'see what the peers run', upstart`status`) }
+  }
+  const also = end.version === upgrade.version ? '' : `, along with version ${upgrade.version}`
+  const text = `version ${end.version} is aborted${also}, so no peer will install it`
+  return { kind: 'aborted', text, peers: [], remedy: [replaceVersion(status, end.version, 'to continue')] }
+}
+
+export const isHeldBy = (
+  { target, of }: Pick<PauseStatus, 'target' | 'of'>,
+  { upgrade, peer, classes }: Installation
+): boolean =>
+  (target === null || target === upgrade.hash) && appliesTo(of ?? {}, { peer: peer.peer, labels: peer.labels, classes })
+
+export function findVersionObstacles(
+  status: Status,
+  pending: readonly Installation[],
+  manifests: Manifests
+): Obstacle[] {
+  const scheduleOf = ({ upgrade, classes }: Installation) =>
+    manifests.get(upgrade.hash)?.classes.find(({ to }) => to === classes.at(-1))?.schedule
+  const rolling = pending.filter(
+    (one) => one.from !== undefined && scheduleOf(one)?.constraints.some(({ kind }) => kind === 'rolling')
+  )
+  const groups = new Set(rolling.flatMap(({ peer }) => peer.group ?? []))
+  const behind = new Set(pending.map(({ peer }) => peer))
+  const fellows = status.peers.filter(({ group }) => group !== null && groups.has(group))
+  const conditional = pending.filter(({ upgrade }) => upgrade.ordered?.includes('hasten') !== true)
+  const unapproved = conditional.filter((one) => {
+    const when = scheduleOf(one)?.when
+    return one.upgrade.ordered?.includes('approve') !== true && when !== undefined && needsApproval(when, one.classes)
+  })
+  const labels = status.peers.filter((one) => !isGone(one)).map((one) => one.labels)
+  return [
+    ...status.pauses.flatMap((pause) => describePause(status, pause, pending)),
+    ...findFailures(status, pending, fellows),
+    ...findUnfinished(status, pending),
+    ...[...Map.groupBy(unapproved, ({ upgrade }) => upgrade.version)].map(([version, some]) => ({
+      kind: 'approval',
+      text: `the schedule of version ${version} requires an approval`,
+      peers: peersOf(some),
+      remedy: advise('proceed', 'approve it', upstart`approve ${version}`)
+    })),
+    // A label that no peer has is usually a typo (SPEC S47).
+    ...[...Map.groupBy(conditional, scheduleOf)].flatMap(([schedule, some]) =>
+      (schedule === undefined ? [] : unknownPeers(schedule, labels)).map((text) => ({
+        kind: 'label',
+        text: `${some[0]!.classes.at(-1)}: ${text}`,
+        peers: peersOf(some),
+        remedy: adviseOnLabel(status, some[0]!.upgrade.version)
+      }))
+    ),
+    ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
+    ...findUnreachable(status, fellows, 'which counts as down in a group that upgrades member by member'),
+    ...findUnreachable(
+      status,
+      [...behind].filter((one) => !fellows.includes(one)),
+      'so the roll-out cannot be completed'
+    )
+  ]
+}
+
+const adviseOnLabel = (status: Status, version: number): Remedy => [
+  option('repair', 'if a peer lacks the label', step('add it (upstart-peer --label)', null, ITS_HOST)),
+  replaceVersion(status, version, 'if the schedule is wrong')
+]
+
+/** Whether a condition cannot be met without an approval. */
+function needsApproval(condition: Condition, classes: readonly string[]): boolean {
+  if (condition.kind === 'manual' || condition.kind === 'not') return condition.kind === 'manual'
+  const needs = childrenOf(condition, classes).map((one) => needsApproval(one, classes))
+  return condition.kind === 'any' ? !needs.includes(false) : needs.includes(true)
+}
+
+function describePause(status: Status, pause: PauseStatus, pending: readonly Installation[]): Obstacle[] {
+  const held = pending.filter((one) => isHeldBy(pause, one))
+  if (held.length === 0) return []
+  const [kind, peers] = [isHold(pause) ? 'hold' : 'pause', peersOf(held)]
+  const note = pause.note === '' ? '' : ` (${oneLine(pause.note)})`
+  const whom = pause.of === null ? 'the peers' : namesIn(status, peers)
+  const text = `a ${kind}${note} keeps ${whom} from installing version ${held[0]!.upgrade.version}`
+  return [{ kind, text, peers, remedy: advise('proceed', 'lift it', upstart`resume ${pause.hash.slice(0, 16)}`) }]
+}
+
+/** A server with a `finish` hook leaves a version only when that version is finished or replaced (SPEC X9). */
+function findUnfinished({ log }: Status, pending: readonly Installation[]): Obstacle[] {
+  const waiting = pending.filter(
+    ({ from, object }) =>
+      from?.servers?.some((one) => one.object === object && one.finish) === true &&
+      from.ordered?.includes('finish') !== true &&
+      from !== log.find((one) => classIn(one, object) !== undefined) &&
+      !log.some(({ replaces }) => replaces.includes(from.hash))
+  )
+  return [...Map.groupBy(waiting, ({ from }) => from!.version)].map(([version, some]) => ({
+    kind: 'unfinished',
+    text: `version ${some[0]!.upgrade.version} cannot start until version ${version} is finished`,
+    peers: peersOf(some),
+    remedy: advise(
+      'proceed',
+      `once all members run version ${version}, give up its rollback`,
+      upstart`finish ${version}`
+    )
+  }))
+}
+
+/** The kinds of problems that stop the roll-out of the version in their subject. */
+const STOPPING = new Set(['halted', 'rolled-back', 'rehearsal-finding', 'blocked', 'postponed'])
+
+/** @param fellows the members of the groups whose permits the installations need */
+function findFailures(status: Status, pending: readonly Installation[], fellows: readonly PeerStatus[]): Obstacle[] {
+  const stops = ({ kind, subject: { peer, object, version }, facts }: DescribedProblem): boolean => {
+    const ofObject = pending.filter((one) => (object ?? one.object) === one.object)
+    if (kind === 'overdue-turn') return fellows.some((one) => one.peer === peer)
+    if (kind === 'adoption') return ofObject.some((one) => one.peer.peer === peer)
+    if (kind === 'disk') return facts['full'] === true && ofObject.some((one) => one.peer.peer === peer)
+    if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)
+    if (!ofObject.some(({ upgrade }) => upgrade.version === version)) return false
+    if (kind === 'unhealthy')
+      return (status.halts ?? []).some((one) => one.object === object && one.version === version)
+    // Labels and rosters are derived from the schedule instead.
+    return kind === 'held' ? facts['wait'] !== 'label' && facts['wait'] !== 'permit' : STOPPING.has(kind)
+  }
+  // Releases up to 0.2.0 list only concerns.
+  const found =
+    status.fleetProblems?.filter(stops).map((one) => ({ ...one, version: one.subject.version })) ??
+    (status.concerns ?? [])
+      .filter(({ kind }) => kind === 'halt' || kind === 'failed')
+      .filter(({ version }) => pending.some(({ upgrade }) => upgrade.version === version))
+      .map((one) => ({ ...one, kind: one.kind === 'halt' ? 'halted' : 'rolled-back', version: one.version! }))
+  return [...Map.groupBy<string, (typeof found)[number]>(found, ({ text }) => text).values()].map((alike) => {
+    const { kind, text, cause, version } = alike[0]!
+    const peers = [...new Set(alike.flatMap((one) => one.peers))]
+    return { kind, version, text: cause === null ? text : `${text}: ${cause}`, peers, remedy: remedyOf(alike[0]) }
+  })
+}
