@@ -28,3 +28,15 @@ export function formatSome(names: readonly string[], most = 3): string {
   const listed = names.slice(0, most).join(', ')
   return names.length > most ? `${listed} and ${names.length - most} more` : listed
 }
+
+/** A longer word, such as a path, is cut rather than dropped. */
+const LONGEST_WORD = 30
+
+/** Shortens a string to at most `most` characters. It ends after a whole word, with an ellipsis. */
+export function shortenAtWord(text: string, most: number): string {
+  if (text.length <= most) return text
+  if (most < 1) return ''
+  const space = text.lastIndexOf(' ', most - 1)
+  const end = space > 0 && most - space <= LONGEST_WORD ? space : most - 1
+  return `${text.slice(0, end).toWellFormed()}…`
+}

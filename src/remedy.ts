@@ -45,7 +45,7 @@ export interface RemedyCommand {
 }
 
 export interface RemedyStep {
-  /** What to do, as an imperative clause. */
+  /** What to do, as an imperative clause. It may be empty if the problem and the command say it all. */
   text: string
   /** The command that does it, or null if the step is done by hand. */
   command: RemedyCommand | null
@@ -117,14 +117,17 @@ export function describeSteps({ when, steps }: RemedyOption): { words: string; c
     const lead = at > 0 ? 'then ' : when === null ? '' : `${when}, `
     const where =
       place.at === 'operator' ? '' : `on ${place.name === null ? 'its host' : `the host of ${place.name}`}, `
-    return { words: `${lead}${where}${text}`, command }
+    return { words: `${lead}${where}${text}${command === null || text === '' ? '' : ': '}`, command }
   })
 }
 
 export const formatOption = (one: RemedyOption): string =>
   describeSteps(one)
-    .map(({ words, command }) => (command === null ? words : `${words}: ${formatCommand(command)}`))
+    .map(({ words, command }) => (command === null ? words : words + formatCommand(command)))
     .join('; ')
 
 /** Returns a remedy on one line. This is the released `fix` string. */
 export const formatRemedy = (remedy: Remedy): string => remedy.map(formatOption).join('; ')
+
+/** Returns a remedy together with its released projection. */
+export const withFix = (remedy: Remedy): { remedy: Remedy; fix: string } => ({ remedy, fix: formatRemedy(remedy) })

@@ -39,7 +39,7 @@ const HALTED = { member: 'up', leaderWaits: 'always', endedBy: 'operator' } as c
 const HELD = { member: 'up', leaderWaits: 'never', endedBy: 'operator' } as const
 const COHORT = { ...UNCERTAIN, awaitsRecords: true, awaitsCohort: true, namesSomePeers: true } as const
 
-const WAIT_KINDS = {
+export const WAIT_KINDS = {
   // The conditions of a schedule.
   immediately: PASSING,
   after: PASSING,

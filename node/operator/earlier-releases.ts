@@ -1,6 +1,8 @@
 /** Interprets the wait reasons in records from peers that run earlier releases (SPEC J3). */
+
 import { findPhrase } from '../../src/earlier-releases.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { advise, type Remedy } from '../../src/remedy.ts'
 import { withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 
 /**
@@ -17,5 +19,9 @@ export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>
  */
 export function lastingReason(reason: string): string {
   const whole = reason.replace(/\banother \w+ of (\w+)/, 'for $1')
-  return / (rolled back|is unhealthy)(: |;)/.test(whole) ? withoutDeadline(whole) : whole
+  return / (rolled back|failed to install it|is unhealthy)(: |;)/.test(whole) ? withoutDeadline(whole) : whole
 }
+
+/** Releases up to 0.3.0 report a fix only as a sentence. */
+export const remedyOf = ({ fix, remedy }: { fix: string; remedy?: Remedy | undefined }): Remedy =>
+  remedy ?? advise('repair', fix)

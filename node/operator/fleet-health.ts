@@ -99,7 +99,7 @@ export const healthOfVersion = (
  */
 export function describeFault(known: VersionHealth): string | undefined {
   const { failed, run, well, cases } = known
-  if (failed > 0) return `${formatCount(failed, 'peer')} rolled back from it`
+  if (failed > 0) return `${formatCount(failed, 'peer')} failed to install it`
   const isSick = cases.some(({ symptom }) => symptom !== 'failing')
   return isSick ? `it has a fault on ${run - well} of the ${run} peers that run it` : undefined
 }

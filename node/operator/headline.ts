@@ -1,25 +1,54 @@
 /** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
 
 import { formatCount, formatSome } from '../../src/format.ts'
+import { remedyOf } from './earlier-releases.ts'
 import { isCatchingUp, isGone, isStayingReady, nameOf } from './peer-status.ts'
+import type { ObjectTally } from './rollout-timeline.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
+import { unobservedIn } from './unobserved.ts'
 
 /** The phases in which an object is actively upgrading rather than waiting. */
 const MOVING = new Set(['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
 
 export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst]: readonly Concern[]): Headline {
   if (worst !== undefined) {
-    const { grade: state, text, cause, fix } = worst
-    return { state, text, cause, fix, leftMs: null }
+    const { text, cause } = worst.heading ?? worst
+    return { state: worst.grade, text, cause, fix: worst.fix, remedy: remedyOf(worst), leftMs: null }
   }
-  const calm = { cause: null, fix: null, leftMs: null }
+  return describeProgress(status)
+}
+
+/** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself. */
+export function verdictOf(status: Status): string {
+  const count = status.concerns?.length ?? 0
+  if (count > 0) return count === 1 ? '1 thing needs you' : `${count} things need you`
+  return unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
+}
+
+/** A count of zero alone would read like an outage, so the text then says which version the peers still run. */
+function describeShare(name: string, { peers, versions: [newest, ...older] }: ObjectTally): string {
+  if (newest!.run > 0 || newest!.unreachable)
+    return `${newest!.run.toLocaleString('en')} of ${formatCount(peers, 'peer')} run ${name}`
+  const running = older
+    .filter(({ run }) => run > 0)
+    .map(({ run, version }) => `${formatCount(run, 'peer still runs', 'peers still run')} version ${version}`)
+  return [`${name} is not installed yet`, ...running].join('; ')
+}
+
+/** Describes the progress of the newest upgrade, whatever problems the fleet has. */
+export function describeProgress(status: Omit<Status, 'concerns' | 'headline'>): Headline {
+  const calm = { cause: null, fix: null, remedy: [], leftMs: null }
   const { tally, peers } = status
   // Skip classes that no peer hosts yet, and versions that a peer claims but that were never signed.
   const signed = new Set(status.log.map(({ version }) => version))
+  const aborted = new Set(status.log.filter((one) => one.aborted).map(({ version }) => version))
   const hosted = tally.objects
     .filter((one) => one.peers > 0)
-    .map((one) => ({ ...one, versions: one.versions.filter(({ version }) => signed.has(version)) }))
+    .map((one) => ({
+      ...one,
+      versions: one.versions.filter(({ version, run }) => signed.has(version) && (run > 0 || !aborted.has(version)))
+    }))
   const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
@@ -38,7 +67,7 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
       cause
     }
   }
-  const text = `${newest.run.toLocaleString('en')} of ${formatCount(behind.peers, 'peer')} run ${name}`
+  const text = describeShare(name, behind)
   const staying = peers.find((peer) => !isGone(peer) && Object.values(peer.objects).some(isStayingReady))
   if (staying !== undefined) {
     const { reason } = Object.values(staying.objects).find(isStayingReady)!

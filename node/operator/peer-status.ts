@@ -77,7 +77,7 @@ export function exclusionCommand(peer: string, rosters: Status['rosters']): stri
 }
 
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
-export const CLOCK_FIX = 'synchronize the clock on its host (chrony, systemd-timesyncd)'
+export const CLOCK_FIX = 'synchronize the clock (chrony, systemd-timesyncd)'
 
 /** Appends the remaining time to each future timestamp in a reason. Reasons from earlier releases already include the remaining time. */
 const withTimeLeft = (reason: string, now: number): string =>

@@ -1,5 +1,7 @@
 /** Reads from a status what peers have rehearsed, and which old states they keep. */
+
 import { formatSome } from '../../src/format.ts'
+import { formatCommand, upstart } from '../../src/remedy.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
 import type { RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
 import { isGone, nameOf } from './peer-status.ts'
@@ -34,17 +36,6 @@ export function canUndo({ log }: Pick<Status, 'log'>, version: number): boolean 
   return newest?.version === version && newest.rollback === true
 }
 
-/**
- * Recommends the rollback wherever there is one. The corrected version is then an ordinary upgrade, which has canaries and a
- * rollback of its own. A version that replaces the faulty version has no canaries, and often has no rollback.
- */
-export function fixForFinding(version: number, isUndoable = false): string {
-  const correction = isUndoable
-    ? `withdraw it with "upstart undo", and correct it with "upstart init --again ${version}"`
-    : `stop it with "upstart abort ${version}", and replace it with "upstart init --running"`
-  return `see examples with "upstart findings PEER". If the version is faulty, ${correction}. If the difference is intended: upstart accept ${version}`
-}
-
 /** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
 export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {
   const kept = peers.flatMap((peer) =>
@@ -54,6 +45,6 @@ export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string
     const { object, version } = states[0]!
     const hosts = formatSome(states.map(({ peer }) => nameOf(peer)))
     const until = formatTime(1000 * Math.min(...states.map((one) => one.until)))
-    return `the state of ${object} at version ${version} is kept in DIR/previous on ${hosts} until ${until}; to delete it now: upstart discard ${object} --data DIR`
+    return `the state of ${object} at version ${version} is kept in DIR/previous on ${hosts} until ${until}; to delete it now, run there: ${formatCommand(upstart`discard ${object}`)}`
   })
 }

@@ -9,7 +9,7 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import { expectedEnd, withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 import type { WaitKind } from '../../src/wait-kinds.ts'
 import { findCase } from './fleet-health.ts'
-import { isCatchingUp, isPlacedElsewhere, isStayingReady, isSwitching, nameOf } from './peer-status.ts'
+import { isCatchingUp, isGone, isPlacedElsewhere, isStayingReady, isSwitching, nameOf } from './peer-status.ts'
 import { isHaltedByRehearsal } from './rehearsal-status.ts'
 import { isHalted } from './rollout-halts.ts'
 import type { PeerStatus, Status, Symptom } from './status.ts'
@@ -39,7 +39,14 @@ const PHASES: Readonly<Record<Exclude<PhaseName, 'idle' | 'waiting'>, string>> =
   transforming: 'migrating its data',
   proving: 'checking the new version',
   activating: 'starting the new version',
-  returning: 'rolling back'
+  returning: 'returning to its previous version'
+}
+
+/** A server has no calls that pass through the peer, and most of its versions only replace programs or packages. */
+const SERVER_PHASES: typeof PHASES = {
+  ...PHASES,
+  draining: 'stopping its server',
+  activating: 'installing and starting the new version'
 }
 
 /** The kinds of waits that need no details. For any other kind, including those of later releases, the peer's reason is shortened. */
@@ -101,7 +108,7 @@ export class Activities {
     if (record === undefined) return unaware
     const { version, phase, reason, serving } = record
     const share = peer.self ? this.#status.objects[object]?.progress : undefined
-    if (isSwitching(record)) return { state: 'active', text: PHASES[phase as keyof typeof PHASES] ?? phase, share }
+    if (isSwitching(record)) return { state: 'active', text: this.#describePhase(object, record), share }
     const fault = this.#findFault(peer, object, record)
     if (fault !== undefined) return { state: 'failed', text: fault }
     if (isCatchingUp(record)) return { state: 'active', text: 'waiting for its server to be ready' }
@@ -113,6 +120,32 @@ export class Activities {
     if (record.why?.kind === 'rehearsal') return { state: 'active', text: 'rehearsing on a copy of its data' }
     if (reason === '') return { state: 'waiting', text: 'waiting' }
     return { state: 'waiting', share, ...this.#describeWait(peer, object, record) }
+  }
+
+  /**
+   * Describes an object for a table of the whole fleet, in which the newest version in force is the goal.
+   * @param object an empty string for a peer that hosts no object
+   */
+  inFleet(peer: PeerStatus, object: string): Activity {
+    if (isGone(peer)) return { state: 'done', text: peer.left ? 'has left' : 'excluded: no peer waits for it' }
+    const wanted = this.#status.log.findLast(
+      ({ aborted, classes }) => !aborted && classes.some((one) => one.object === object)
+    )
+    const activity: Activity =
+      object === '' && !peer.missed
+        ? { state: 'done', text: 'hosts no object yet' }
+        : this.of(peer, object, wanted?.version ?? 0)
+    const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
+    if (activity.state === 'failed' || (peer.faults ?? []).length === 0) return { ...activity, text }
+    return { state: 'failed', text: `${text}; its host has a problem` }
+  }
+
+  #describePhase(object: string, { phase, version, target }: ObjectRecord): string {
+    const { servers = [], migrates } = this.#status.log.find((one) => one.version === (target || version)) ?? {}
+    const isServer = servers.some((one) => one.object === object)
+    // Every upgrade passes through this phase, even if it leaves the data as it is.
+    if (phase === 'transforming' && !(migrates?.includes(object) ?? !isServer)) return 'switching to the new version'
+    return (isServer ? SERVER_PHASES : PHASES)[phase as keyof typeof PHASES] ?? phase
   }
 
   /** A planned stop is not a fault, unless the fleet has a problem that names the peer, such as a turn that takes too long. */
@@ -134,7 +167,7 @@ export class Activities {
     if (failure !== undefined && record.target === 0)
       return isHaltedByRehearsal(peer, object, failure.version)
         ? `failed its rehearsal of version ${failure.version}`
-        : `rolled back from version ${failure.version}`
+        : `failed to install version ${failure.version}`
     const isBlamed = halts.some(
       (one) => one.object === object && one.version === record.version && one.peers.includes(peer.peer)
     )

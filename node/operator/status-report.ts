@@ -18,8 +18,9 @@ import { entranceOf } from './entrances.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
 import { lastCallAt } from './last-calls.ts'
+import { continuesByItself } from './outlook.ts'
 import { namer, readableObjects } from './peer-status.ts'
-import { assess, fixForFault } from './problems/assessment.ts'
+import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
 import { toSettings } from './problems/setting-problems.ts'
 import { withHaltedReasons } from './rollout-halts.ts'
@@ -80,11 +81,12 @@ export interface StatusInit
 }
 
 export function statusOf(init: StatusInit): Status {
-  const status = withNames(withHaltedReasons(applyUndoRules(plainStatus(init))))
+  const status = withFaultFixes(withNames(withHaltedReasons(applyUndoRules(plainStatus(init)))))
   const { health, fleetProblems, concerns } = assess(status, init.problems, init.onsets)
   const rollouts = rolloutSteps(init.peer, status)
   return {
     headline: headlineOf(status, concerns),
+    continuesByItself: continuesByItself({ ...status, fleetProblems }),
     concerns,
     fleetProblems,
     rollouts,
@@ -219,6 +221,7 @@ function parsed(root: TrustedRoot): ParsedRoot {
 function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
+  const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
   return {
     version,
     hash,
@@ -228,11 +231,12 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),
+    migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? versionUsage(peer, entry) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
       name: to,
-      object: log.schema.find(to, version)?.object ?? to,
+      object: objectOf(to),
       calls
     }))
   }
@@ -330,7 +334,7 @@ function peerStatus(
     ...(rehearsals === undefined ? {} : { rehearsals }),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),
-    faults: (faults ?? []).map((fault) => ({ ...fault, fix: fixForFault(fault) })),
+    faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),
     ...(appliesMinReady === undefined ? {} : { appliesMinReady }),
     incarnation: record.incarnation,

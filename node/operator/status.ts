@@ -10,6 +10,7 @@ import type {
 import type { ReportedPort } from '../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
+import type { Remedy } from '../../src/remedy.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import type { RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
@@ -204,6 +205,8 @@ export interface LoggedUpgrade {
   ordered?: ('approve' | 'hasten' | 'forget' | 'retire' | 'finish')[]
   /** The classes that run as servers. Peers of earlier releases omit this field. */
   servers?: LoggedServer[]
+  /** The objects whose data the upgrade migrates. Releases up to 0.3.0 omit this field. */
+  migrates?: string[]
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */
@@ -376,6 +379,10 @@ export interface Concern {
   cause: string | null
   /** What to do, with the command. */
   fix: string
+  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
+  remedy?: Remedy
+  /** The text and the cause, arranged so that the text quotes no error and no setting. Releases up to 0.3.0 omit this field. */
+  heading?: { text: string; cause: string | null }
   /** The ids of up to 8 affected peers. */
   peers: string[]
   object: string | null
@@ -400,6 +407,8 @@ export interface Unobserved {
   text: string
   /** How to get the missing information. */
   fix: string
+  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
+  remedy?: Remedy
   /** The ids of the affected peers, if they are known. */
   peers: string[]
 }
@@ -437,6 +446,8 @@ export interface Headline {
   cause: string | null
   /** What to do, or null if nothing needs an operator's attention. */
   fix: string | null
+  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
+  remedy?: Remedy
   /** The estimated milliseconds until all peers run the newest version, or null unless the roll-out is progressing. */
   leftMs: number | null
 }
@@ -452,6 +463,11 @@ export interface ExpiringTicket {
 export interface Status {
   /** The fleet's most severe concern, or the progress of its newest upgrade. Peers of earlier releases omit this field. */
   headline?: Headline
+  /**
+   * Whether an upgrade or a planned stop on a known peer will go on without an operator. If it is false, the fleet is at rest or
+   * stuck, and `fleetProblems` tells which. Releases up to 0.3.0 omit this field.
+   */
+  continuesByItself?: boolean
   /** The steps of each upgrade in progress. Peers of earlier releases omit this field. */
   rollouts?: RolloutSteps[]
   /** Everything that needs an operator's attention, most severe first. Releases up to 0.2.0 omit this field. */

@@ -1,7 +1,10 @@
 /** Interprets the turns in a status (SPEC X21): which stops are planned, and how a turn is described to operators. */
+
 import { hasBegun, type Turn } from '../../src/overlay/protocol/turn.ts'
+import { formatOption } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { exclusionCommand, isGone, nameOf } from './peer-status.ts'
+import { removePeer } from './peer-remedies.ts'
+import { isGone, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 /** A turn that takes longer than this is a problem, and no longer explains why its host is down. */
@@ -34,7 +37,7 @@ export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'ro
     if (!missed || basis !== 'permit') return [line]
     return [
       line,
-      `     only if that host never comes back, free the group with: ${exclusionCommand(peer.peer, rosters)}`
+      `     ${formatOption(removePeer({ rosters, peers }, peer.peer, 'only if that host never comes back'))}`
     ]
   })
 }

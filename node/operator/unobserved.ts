@@ -1,9 +1,24 @@
 /** Lists what the queried peer cannot know about its fleet (SPEC C51). A report that finds no problems must mention these gaps. */
-import { formatCount } from '../../src/format.ts'
+
+import { formatCount, shortPeer } from '../../src/format.ts'
+import { advise, option, type Remedy, type RemedyOption, step, upstart, withFix } from '../../src/remedy.ts'
+import { hostOf, peerArgument, removePeer } from './peer-remedies.ts'
 import { isGone, namesIn } from './peer-status.ts'
 import type { PeerStatus, Status, Unobserved } from './status.ts'
 
-const INSTALL = 'install the newest release of upstart-peer there'
+const install = (when: string): RemedyOption =>
+  option('repair', when, step('install the newest release of upstart-peer there'))
+
+/** Each peer has to be asked separately, so only the first few get a command. */
+const MAX_ASKED = 2
+
+const askDirectly = (status: Status, ids: readonly string[]): Remedy =>
+  ids.slice(0, MAX_ASKED).flatMap((id) => {
+    const [address] = status.peers.find(({ peer }) => peer === id)!.addresses
+    if (address === undefined) return advise('inspect', 'ask the peer', upstart`status`, hostOf(status, id))
+    const full = address.endsWith(`/p2p/${id}`) ? address : `${address}/p2p/${id}`
+    return advise('inspect', `ask ${peerArgument(status, id)} directly`, upstart`status --peer ${full}`)
+  })
 
 /** Returns the gaps in a status. Earlier releases do not report gaps, so a status from such a release counts as a gap in itself. */
 export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | 'peer'>): Unobserved[] =>
@@ -11,7 +26,7 @@ export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | '
     {
       kind: 'release',
       text: "the queried peer runs an earlier release, so it may not report all of the other peers' problems and listeners",
-      fix: `ask another peer, or ${INSTALL}`,
+      ...withFix([...advise('inspect', 'ask another peer'), install('to close the gap')]),
       peers: [peer]
     }
   ]
@@ -30,24 +45,26 @@ function incompleteReports(status: Status): Unobserved[] {
   const earlier = partial.filter(hasAnnex).map(({ peer }) => peer)
   const silent = partial.filter((one) => !hasAnnex(one)).map(({ peer }) => peer)
   const overflowing = others.filter(({ reportsAll }) => reportsAll === false).map(({ peer }) => peer)
-  const ask = 'query them directly with "upstart status --peer ADDRESS"'
   const gaps: Unobserved[] = [
     {
       kind: 'release',
       text: `problems and listeners of ${namesIn(status, earlier)} may be missing, because an earlier release is running there`,
-      fix: `${ask}, or ${INSTALL}`,
+      ...withFix([...askDirectly(status, earlier), install('to close the gap')]),
       peers: earlier
     },
     {
       kind: 'release',
       text: `problems and listeners of ${namesIn(status, silent)} are missing, because no report has arrived from there`,
-      fix: `${ask}. If release 0.1.0 is running there, which may send no reports, ${INSTALL}`,
+      ...withFix([
+        ...askDirectly(status, silent),
+        install('if release 0.1.0 is running there, which may send no reports')
+      ]),
       peers: silent
     },
     {
       kind: 'overflow',
       text: `problems and listeners of ${namesIn(status, overflowing)} are missing, because there are too many to send`,
-      fix: ask,
+      ...withFix(askDirectly(status, overflowing)),
       peers: overflowing
     }
   ]
@@ -59,7 +76,14 @@ function beyondView({ tally }: Status): Unobserved[] {
   const all = Math.max(tally.known, ...tally.objects.map(({ peers }) => peers))
   const known = all > tally.known ? `${tally.known} of about ${formatCount(all, 'peer')}` : `${tally.known} peers`
   const text = `the queried peer knows only ${known}, so it does not see the problems and listeners of the others`
-  return [{ kind: 'view', text, fix: 'scrape the metrics of every peer, and use the alert rules', peers: [] }]
+  return [
+    {
+      kind: 'view',
+      text,
+      ...withFix(advise('inspect', 'scrape the metrics of every peer, and use the alert rules')),
+      peers: []
+    }
+  ]
 }
 
 /** Reports peers without a known record. If the fleet is larger than the view, that is normal, and `beyondView` reports it instead. */
@@ -67,7 +91,7 @@ function unseenPeers(status: Status): Unobserved[] {
   const { joined, tally, rosters, peers } = status
   if (joined === false) {
     const text = 'the queried peer has not joined its fleet yet, so it knows nothing about other peers'
-    return [{ kind: 'unseen', text, fix: 'ask another peer', peers: [] }]
+    return [{ kind: 'unseen', text, ...withFix(advise('inspect', 'ask another peer')), peers: [] }]
   }
   const known = new Set(peers.map(({ peer }) => peer))
   const unseen = rosters.flatMap(({ members, excluded = [] }) =>
@@ -75,6 +99,9 @@ function unseenPeers(status: Status): Unobserved[] {
   )
   if (tally.by !== 'records' || unseen.length === 0) return []
   const text = `the queried peer has no record of ${namesIn(status, unseen)}, although a roster lists them`
-  const fix = 'start the missing peers, or sign a roster without them: upstart roster --group GROUP'
-  return [{ kind: 'unseen', text, fix, peers: unseen }]
+  const remedy = [
+    ...advise('repair', 'start the missing peers'),
+    ...unseen.slice(0, MAX_ASKED).map((peer) => removePeer(status, peer, `if ${shortPeer(peer)} does not come back`))
+  ]
+  return [{ kind: 'unseen', text, ...withFix(remedy), peers: unseen }]
 }

@@ -52,7 +52,7 @@ groups:
         expr: max by (job) (upstart_concerns{kind="failed"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: 'Peers rolled back from a new version'
+          summary: 'Peers failed to install a new version'
           description: >-
             These peers serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or run
             upstart abort VERSION to stop the upgrade on all peers.

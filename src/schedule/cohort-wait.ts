@@ -81,7 +81,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     const failures = haltingFailures(cohort, rules)
     const first = failures[0]
     if (first === undefined) continue
-    const what = first.state === 'failed' ? 'rolled back' : 'is unhealthy'
+    const what = first.state === 'failed' ? 'failed to install it' : 'is unhealthy'
     const sentence = `waits for ${describe(cohort, rules)}; ${nameAndReason(first, what)}`
     return waits(without(evaluation.progress, path, counting), sentence, undefined, failures)
   }

@@ -155,7 +155,7 @@ function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | un
   const [failed, tried] = [evidence.failed + beside, evidence.tried + beside]
   if (limit === undefined || !isAbove(failed, tried + mayRun, limit)) return undefined
   const others = mayRun === 0 ? '' : `, and ${mayRun} others may have tried it`
-  const finding = `${failed} of ${tried} ${of} that tried the version rolled back${others} (limit ${formatPercent(limit / MILLION)})`
+  const finding = `${failed} of ${tried} ${of} that tried the version failed to install it${others} (limit ${formatPercent(limit / MILLION)})`
   return halt('rolled-back', finding, culpritsOf(evidence, 'failed'), sparesNone)
 }
 

@@ -1,6 +1,7 @@
 /** Describes operators' statements in words, for the command line and the dashboard. */
 
 import { shortPeer } from '../format.ts'
+import { formatCommand, type RemedyCommand, upstart } from '../remedy.ts'
 import { decodeRestartOrder } from './restart-target.ts'
 import type { StatementBody } from './statement.ts'
 
@@ -67,12 +68,14 @@ export const isHold = ({ of, note }: Pause): boolean =>
   (of?.peer ?? of?.labels) !== undefined && (note === HOLD || note.startsWith(`${HOLD}: `))
 
 /** Returns the command that lifts a pause. */
-export function endOfPause(pause: Pause & { readonly hash: string }): string {
+export function commandToLift(pause: Pause & { readonly hash: string }): RemedyCommand {
   const { of } = pause
   const [label] = Object.entries(of?.labels ?? {})
-  if (!isHold(pause)) return `upstart resume ${pause.hash.slice(0, 16)}`
-  return `upstart release ${label === undefined ? of!.peer!.slice(-8) : label.join('=')}`
+  if (!isHold(pause)) return upstart`resume ${pause.hash.slice(0, 16)}`
+  return upstart`release ${label === undefined ? of!.peer!.slice(-8) : label.join('=')}`
 }
+
+export const endOfPause = (pause: Parameters<typeof commandToLift>[0]): string => formatCommand(commandToLift(pause))
 
 /** Describes the peers and classes that a pause applies to. The result is empty if it applies to all of them. */
 export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>['of']): string {

@@ -1,21 +1,28 @@
 /** Implements `doctor` (SPEC J4), which finds problems with a peer or its host and suggests a fix for each. */
+
 import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import type { Clock } from '../../operator/doctor/clocks.ts'
 import type { Finding } from '../../operator/doctor/finding.ts'
 import type { Asked } from '../../operator/doctor/peer-checks.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, failureOf, type Terminal, withAction } from '../command-output.ts'
 import { askEach, type Connect, type Connection, type ConnectionOptions, connected } from '../connection.ts'
 import { dataOption, peerOption, readRoot, rootOption } from '../options.ts'
+import { remedyLines } from '../remedy-text.ts'
 
 /** The maximum number of neighbours whose clocks are compared with the peer's clock. */
 const MAX_NEIGHBOURS = 5
 /** The maximum number of unreachable members that the command tries to contact from this host. */
 const MAX_UNREACHED = 3
-const SILENT = 'run "upstart doctor --data DIR" on its host; if the peer is running, open its port in the firewall'
+const SILENT = [
+  ...advise('inspect', 'find the cause', upstart`doctor`, ITS_HOST),
+  option('repair', 'if the peer is running', step('open its port in the firewall'))
+]
 const MARKS = { good: 'ok  ', poor: 'look', bad: 'BAD ' } as const
 
 interface DoctorOptions extends Partial<ConnectionOptions> {
@@ -64,8 +71,16 @@ async function findingsOfPeer(
     // A usage error is not a finding about the peer.
     if (name === 'Usage') throw error
     if (error instanceof Refusal && name !== 'Unreachable' && error.fix !== undefined)
-      return { findings: [{ about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix }] }
-    return { findings: [{ about: 'answer', grade: 'bad', text: `${name}: ${message}`, mend: SILENT }] }
+      return {
+        findings: [
+          { about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix, remedy: error.remedy }
+        ]
+      }
+    return {
+      findings: [
+        { about: 'answer', grade: 'bad', text: `${name}: ${message}`, mend: formatRemedy(SILENT), remedy: SILENT }
+      ]
+    }
   }
   const { listenerFindings } = await import('../../operator/doctor/listener-checks.ts')
   const findings = await Promise.all([peerFindings(asked), listenerFindings(asked.own.status)])
@@ -78,9 +93,11 @@ function formatFindings(findings: readonly Finding[], columns: number): string {
   const width = Math.max(...findings.map(({ about }) => about.length))
   const indent = MARKS.good.length + width + 3
   const inColumn = (text: string): string => wrapped(text, columns - indent).replaceAll('\n', `\n${' '.repeat(indent)}`)
-  const lines = findings.flatMap(({ about, grade, text, mend }) => {
+  const lines = findings.flatMap(({ about, grade, text, mend, remedy }) => {
     const line = `${MARKS[grade]} ${about.padEnd(width)}  ${inColumn(text)}`
-    return mend === null ? [line] : [line, `${' '.repeat(indent)}${inColumn(`fix: ${mend}`)}`]
+    return mend === null
+      ? [line]
+      : [line, ...remedyLines(remedyOf({ fix: mend, remedy }), columns, `${' '.repeat(indent)}fix: `)]
   })
   const count = (wanted: Finding['grade']): number => findings.filter(({ grade }) => grade === wanted).length
   const counts = [

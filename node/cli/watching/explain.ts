@@ -4,21 +4,24 @@
  */
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import { unreachedMembers } from '../../operator/doctor/reachability.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
 import { findCase } from '../../operator/fleet-health.ts'
-import { isGone, nameIn, namer } from '../../operator/peer-status.ts'
+import { isGone, nameIn } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
-import { faultyNext, remediesOf, type Unreachable } from '../../operator/remedies.ts'
+import { remediesOf, type Unreachable } from '../../operator/remedies.ts'
 import type { PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../os/text-layout.ts'
 import type { Answer } from '../command-output.ts'
 import { askEach, type Connect, type ConnectionOptions, dialAddresses, fetchStatus } from '../connection.ts'
 import { findNamed, LEAST_END, refuseFormer, similarPeer } from '../named-peer.ts'
 import { readRoot } from '../options.ts'
-import { pausedText } from './status-text.ts'
+import { remedyLines } from '../remedy-text.ts'
+import { pausedText } from './status-details.ts'
 
 /** The maximum number of neighbours to query if the `--peer` peer has no record of the peer to be explained. */
 const MAX_ASKED = 8
@@ -81,6 +84,8 @@ interface Explained {
   unwell: string | null
   /** The actions that an operator can take, each with its command. */
   mends: string[]
+  /** The options from which `mends` is rendered. */
+  remedy: Remedy
 }
 
 const LABELS = { bad: 'problem', poor: 'warning', asks: 'to decide' } as const
@@ -98,7 +103,8 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
     const problem = problemsOf(status, peer).find(
       (one) => one.affectsClients && (one.subject.object ?? object) === object
     )
-    const faultFix = unwell === null || peer.missed ? undefined : problem?.fix
+    const ofFault = unwell === null || peer.missed ? undefined : problem && remedyOf(problem)
+    const remedy = remediesOf(status, peer, object, record, { unreachable, ofFault })
     return {
       object,
       version,
@@ -112,11 +118,8 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
       statement,
       failed,
       unwell,
-      mends: remediesOf(
-        peer,
-        { ...record, failed, statement, faulty: faultyNext(status, object, record), faultFix },
-        unreachable
-      ).map(namer(status.peers))
+      mends: remedy.map(formatOption),
+      remedy
     }
   })
 }
@@ -144,15 +147,19 @@ function explanationText(
   const group = peer.group === null ? 'no group' : `group ${peer.group}`
   const place = peer.self ? 'the queried peer' : `${peer.connected ? '' : 'not '}connected to the queried peer`
   const name = peer.name == null ? '' : `${peer.name}  `
-  const lines = [`${name}${peer.peer}`, [group, ...labels, place].join(', ')]
-  if (peer.left) return [...lines, 'has left the fleet; to bring it back, run "upstart return" on its host'].join('\n')
+  const lines: (string | string[])[] = [`${name}${peer.peer}`, [group, ...labels, place].join(', ')]
+  if (peer.left)
+    return [...lines, `has left the fleet; to bring it back, run "${formatCommand(upstart`return`)}" on its host`].join(
+      '\n'
+    )
   if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
   if (peer.gone === true && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
-  for (const { severity, since, text, cause, fix } of inOneLine(problemsOf(status, peer))) {
+  for (const { severity, since, text, cause, ...advice } of inOneLine(problemsOf(status, peer))) {
     const ageMs = Date.parse(status.at) - Date.parse(since)
     const lasting = ageMs < 1000 ? '' : ` for ${formatDuration(ageMs)}`
     lines.push(`${LABELS[severity]}${lasting}: ${text}${cause === null ? '' : `: ${cause}`}`)
-    if (!objects.some(({ mends }) => mends.includes(fix))) lines.push(`  fix: ${fix}`)
+    const unlisted = remedyOf(advice).filter((one) => !objects.some(({ mends }) => mends.includes(formatOption(one))))
+    lines.push(remedyLines(unlisted, columns, '  fix: '))
   }
   const now = Date.parse(status.at)
   for (const one of objects) {
@@ -167,13 +174,14 @@ function explanationText(
     for (const { version, reason } of one.failed.filter((failure) => !one.reason.endsWith(failure.reason)))
       lines.push(`  failed at version ${version}: ${reason}`)
     if (one.unwell !== null) lines.push(`  fault: ${one.unwell}`)
-    for (const mend of one.mends) lines.push(`  ${mend}`)
+    lines.push(remedyLines(one.remedy, columns, '  '))
   }
   if (objects.length === 0)
     lines.push('hosts no objects: it has not received an upgrade yet, or is not configured to host any of the classes')
   if (!peer.self)
     lines.push('', 'This is based on the latest record that the queried peer has received from this peer.')
-  return lines.map((line) => wrapped(line, columns)).join('\n')
+  // The lines of a remedy are already wrapped.
+  return lines.flatMap((line) => (typeof line === 'string' ? wrapped(line, columns) : line)).join('\n')
 }
 
 /**

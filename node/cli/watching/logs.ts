@@ -1,4 +1,5 @@
 /** Implements `upstart logs`, which reads an object's output from a peer's data directory. */
+import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { stripVTControlCharacters } from 'node:util'
 import { didYouMean } from '../../../src/did-you-mean.ts'
@@ -65,8 +66,15 @@ async function* readLocalLog({ data, last, follow }: LogsOptions, name: string, 
 async function openLog(options: LogsOptions, name: string, closed?: AbortSignal): Promise<Batches> {
   const { host, data, last, follow, context } = options
   if (host === undefined) return readLocalLog(options, name, closed)
+  const fleet = await findContext(context)
+  // The peers of a practice fleet run on this machine.
+  if (fleet?.hosts.some((one) => one.name === host && one.ssh === undefined) === true) {
+    const { LocalPeer } = await import('../../fleet/local-peer.ts')
+    const local = new LocalPeer(fleet.pathOf(host)).data
+    if (existsSync(local)) return readLocalLog({ ...options, data: local }, name, closed)
+  }
   const { readRemoteLog } = await import('./remote-logs.ts')
-  return readRemoteLog(await findContext(context), { host, name, data, last, follows: follow !== false }, closed)
+  return readRemoteLog(fleet, { host, name, data, last, follows: follow !== false }, closed)
 }
 
 export async function logs(options: LogsOptions, name: string, terminal: Terminal): Promise<Answer> {

@@ -1,8 +1,10 @@
 /** Reads an object's output from another host for `upstart logs --host`, by running `upstart logs` there over ssh. */
+
 import { createInterface } from 'node:readline'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
 import { Ssh } from '../../fleet/ssh.ts'
@@ -39,20 +41,33 @@ export interface RemoteLog {
   follows: boolean
 }
 
-function findDestination(context: FleetContext | undefined, name: string): string {
+function findDestination(context: FleetContext | undefined, name: string, object: string): string {
+  const onHost = option(
+    'inspect',
+    'otherwise',
+    step('read the log', upstart`logs ${object} --data DIR`, { at: 'host', peer: null, name })
+  )
   if (context === undefined)
     throw new Refusal('Usage', '--host needs the context file of the fleet', {
-      fix: 'run the command in the directory of upstart-fleet.yaml, or pass --context FILE'
+      fix: [
+        ...advise('repair', 'run the command in the directory of upstart-fleet.yaml, or pass --context FILE'),
+        onHost
+      ]
     })
   const names = context.hosts.map((one) => one.name)
   const host = [...context.hosts, ...context.removedHosts].find((one) => one.name === name || one.ssh === name)
   if (host === undefined)
     throw new Refusal('Usage', `${name} is not a host in the fleet ${context.name}${didYouMean(name, names)}`, {
-      fix: names.length === 0 ? 'add a host with "upstart host add"' : `its hosts are ${names.join(', ')}`
+      fix: [
+        ...(names.length === 0
+          ? advise('repair', 'add the host', upstart`host add DESTINATION`)
+          : advise('repair', `its hosts are ${names.join(', ')}`)),
+        onHost
+      ]
     })
   if (host.ssh !== undefined) return host.ssh
   throw new Refusal('Usage', `the context file has no ssh destination for ${name}`, {
-    fix: `add "ssh: USER@HOST" to its entry, or run "upstart logs CLASS --data DIR" on its host`
+    fix: [...advise('repair', 'add "ssh: USER@HOST" to its entry'), onHost]
   })
 }
 
@@ -62,7 +77,7 @@ export async function* readRemoteLog(
   { host, name, data, last, follows }: RemoteLog,
   closed?: AbortSignal
 ): AsyncIterable<{ object?: string; lines: OutputLine[] }> {
-  const ssh = new Ssh(findDestination(context, host))
+  const ssh = new Ssh(findDestination(context, host, name))
   const options = ['--json', '--last', `${last}`, follows ? '--follow' : '--no-follow']
   const words = ['upstart', 'logs', ...options, ...(data === undefined ? [] : ['--data', data]), '--', name]
   // The peer's account can replace the files of the log with symlinks, so root must not read them.
@@ -91,7 +106,7 @@ function parseOutput(text: string, host: string): z.infer<typeof outputSchema> {
     return outputSchema.parse(JSON.parse(text))
   } catch (cause) {
     throw new Refusal('HostFailed', `${host}: "upstart logs" has printed something that is not a log entry`, {
-      fix: `install this release on it: upstart host update ${host}`,
+      fix: advise('repair', 'install this release on it', upstart`host update ${host}`),
       cause
     })
   }

@@ -3,20 +3,25 @@ import { byUrgency, describeDue, formatFigures, formatTraffic, trafficOf } from 
 import type { RolloutSteps, Status } from '../../operator/status.ts'
 import { wrappedTable } from '../../os/text-layout.ts'
 
-function stepsText({ className, version, steps }: RolloutSteps, status: Status, columns: number): string {
+function stepsText(
+  { className, version, steps }: RolloutSteps,
+  status: Status,
+  columns: number,
+  verbose: boolean
+): string {
   const rows = steps.map((step) => {
     const { state, text, peers, reason } = step
     const run = peers === null ? '' : ` (${peers.run} of ${peers.known} run it)`
-    // If the wait ends at a known time, the reason would only repeat that time, so it is omitted.
-    const detail = describeDue(step, Date.parse(status.at)) ?? reason
+    // The problems and the rows of the peers already say why a step waits.
+    const detail = describeDue(step, Date.parse(status.at)) ?? (verbose ? reason : '')
     return [`  ${state}`, `${text}${run}${detail === '' ? '' : `: ${detail}`}`]
   })
   return `${className}: steps to version ${version}\n${wrappedTable(rows, columns)}`
 }
 
 /** Objects that have never been called have no rows. */
-function trafficText(status: Status, objects: readonly string[], columns: number): string {
-  const rows = objects.flatMap((object) => {
+export function trafficText(status: Status, columns: number): string {
+  const rows = byUrgency(status.tally.objects, status.concerns).flatMap(({ object }) => {
     const versions = trafficOf(status, object)
     if (versions.every(({ served, baseline }) => served === 0 && baseline === null)) return []
     return versions.map((one) => {
@@ -30,10 +35,8 @@ function trafficText(status: Status, objects: readonly string[], columns: number
   return rows.length === 0 ? '' : wrappedTable([head, ...rows], columns)
 }
 
-/** Returns the roll-out sections. Services that have problems or are being upgraded come first. */
-export function rolloutSections(status: Status, columns: number): string[] {
-  const objects = byUrgency(status.tally.objects, status.concerns).map(({ object }) => object)
-  const rollouts = objects.flatMap((object) => status.rollouts?.find((one) => one.object === object) ?? [])
-  const sections = [...rollouts.map((one) => stepsText(one, status, columns)), trafficText(status, objects, columns)]
-  return sections.filter((text) => text !== '')
-}
+/** Returns the steps of each roll-out. Services that have problems come first. */
+export const stepSections = (status: Status, columns: number, verbose: boolean): string[] =>
+  byUrgency(status.tally.objects, status.concerns)
+    .flatMap(({ object }) => status.rollouts?.find((one) => one.object === object) ?? [])
+    .map((one) => stepsText(one, status, columns, verbose))

@@ -1,348 +1,134 @@
 /**
- * Formats the output of `upstart status`. A summary of the fleet comes first, followed by one row per object on each
- * peer, with the reason why the object is waiting.
+ * Formats the output of `upstart status` in the order and the words of the dashboard (SPEC C15): the verdict, each problem once
+ * with its remedy, the steps of the roll-out, and a short row for each peer. `--verbose` appends the details.
  */
 
-import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
-import { shortHash } from '../../../src/names.ts'
+import { formatCount, formatSome } from '../../../src/format.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describePauseScope, endOfPause, isHold } from '../../../src/statements/describe.ts'
-import { type KeyNames, NO_NAMES, signersText } from '../../keys/key-names.ts'
-import { healthOfVersion } from '../../operator/fleet-health.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
-import { describePreviousStates } from '../../operator/rehearsal-status.ts'
-import type { ObjectTally, Tally } from '../../operator/rollout-timeline.ts'
-import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
-import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
+import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
+import { describeProgress, verdictOf } from '../../operator/headline.ts'
+import { nameOf } from '../../operator/peer-status.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
+import { remedyForPause } from '../../operator/remedies.ts'
+import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
+import { lacksRollback } from '../../operator/service-summary.ts'
+import type { Status } from '../../operator/status.ts'
 import { describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
-import { bar, inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
-import { describeEarlierProblems } from '../earlier-releases.ts'
-import { retirementText } from '../rollout/retirement-warnings.ts'
-import { rateLines } from './rates-text.ts'
-import { rolloutSections } from './rollout-text.ts'
+import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
+import { remedyLines } from '../remedy-text.ts'
+import { stepSections } from './rollout-text.ts'
+import { detailSections, pausedText } from './status-details.ts'
 
-/** If the peer table has more rows than this, its idle rows are collapsed to keep it readable. */
-const MAX_UNFOLDED = 8
-const MAX_FOLDED_NAMES = 6
-/** The phase shown for an object that is serving and has nothing to do or report. */
-const IDLE = 'idle'
-const MAX_FAILED = 10
-const MAX_RELAYED = 8
-const MAX_CONCERNS = 8
-
-function unreachedText({ missed, unreached }: PeerStatus): string {
-  if (!missed) return ''
-  return unreached == null ? 'it cannot be reached' : `it cannot be reached (${unreached.text})`
-}
-
-/** Returns the table rows of one peer. The progress of a transform function is known only for the queried peer. */
-function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): string[][] {
-  const name = `${nameOf(peer)}${peer.self ? ' *' : ''}`
-  if (isGone(peer)) {
-    const state = peer.left ? 'has left' : 'excluded: no peer waits for it'
-    return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', state]]
-  }
-  const objects = Object.entries(peer.objects).sort(([a], [b]) => a.localeCompare(b))
-  if (objects.length === 0) return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', '']]
-  return objects.map(([object, { version, lowest, highest, phase, target, reason, failed, serving }]) => {
-    // Failures no longer matter once the object has moved past or skipped the failed version.
-    const last = failed.filter((one) => one.version > version).at(-1)
-    const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
-    // State is copied and converted while the object is still serving. In a group, the copying starts while the peer is waiting
-    // for its permit.
-    const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
-    const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
-    const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
-    const known = healthOfVersion(health, object, version)
-    const unwell = known?.cases.find((one) => one.peer === peer.peer)?.reason ?? ''
-    const down = phase === IDLE && !serving && state === '' ? 'it does not serve' : state
-    const why = [unreachedText(peer), done, unwell === '' ? down : `fault: ${unwell}`]
-      .filter((text) => text !== '')
-      .join('; ')
-    const served = lowest === highest ? `${lowest}` : `${lowest}–${highest}`
-    return [
-      name,
-      peer.group ?? '-',
-      `${peer.head.version}`,
-      object,
-      `${version}${target > 0 ? `→${target}` : ''}`,
-      served,
-      phase === 'waiting' && /^(waits|paused) /.test(why) ? why : `${phase}${why === '' ? '' : `: ${why}`}`
-    ]
-  })
-}
-
-const pauseText = (pause: PauseStatus, status: Status, names: KeyNames): string =>
-  `${pausedText(pause, status, names)}; ${isHold(pause) ? 'end it' : 'lift'} with "${endOfPause(pause)}"`
-
-export function pausedText(
-  { target, of, note, expires, keys, holds }: PauseStatus,
-  { peers, log }: Pick<Status, 'peers' | 'log'>,
-  names = NO_NAMES
-): string {
-  const held = peers.find(({ peer }) => peer === of?.peer)
-  const scope = held === undefined ? (of ?? undefined) : { ...of, peer: nameOf(held) }
-  const version = log.find(({ hash }) => hash === target)?.version
-  const named = version === undefined ? `upgrade ${shortHash(target ?? '')}…` : `version ${version}`
-  const what = target === null ? 'every upgrade' : named
-  const why = note === '' ? '' : ` (${note})`
-  const by = `${keys.length === 0 ? '' : `, by ${signersText(keys, names)}`}, holding ${holds} here`
-  return `paused: ${what}${describePauseScope(scope)} until ${expires.replace(/\.\d+Z$/, 'Z')}${why}${by}`
-}
-
-/** Describes the current root. The first root is mentioned only if there is a problem. A separate alarm warns before a root expires. */
-function rootLines({ root, at }: Status): string[] {
-  const { version, hash, expires, lapsed } = root
-  const lines: string[] = []
-  if (version > 1) lines.push(`root ${version} (${shortHash(hash)}…), until ${expires.slice(0, 10)}`)
-  if (expires <= at)
-    lines.push(
-      `ROOT ${version} EXPIRED on ${expires.slice(0, 10)}: no new upgrade can be injected; create the next root with "upstart root rotate"`
-    )
-  if (lapsed.length > 0)
-    lines.push(
-      `${lapsed.length} entries or statements on this peer have lapsed, so other peers do not accept them: ${lapsed.slice(0, 4).map(shortHash).join(', ')}; create a root that vouches for them with "upstart root rotate"`
-    )
-  return lines
+export interface StatusLayout {
+  /** @default no limit */
+  columns?: number | undefined
+  /** Whether to list every row, instead of collapsing those that are alike. */
+  all?: boolean | undefined
+  verbose?: boolean | undefined
+  names?: KeyNames
 }
 
 const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
+const MAX_CONCERNS = 8
+/** A table with more rows than this collapses the rows that differ only in their peer. */
+const MAX_UNFOLDED = 12
+const INDENT = '     '
 
-/**
- * Lists the problems that need an operator, worst first, or says that there are none. Peers of earlier releases do not report
- * these problems.
- */
-function concernLines(status: Status): string[] {
-  const { headline, concerns = [] } = status
-  if (headline === undefined) return []
-  const { text, cause, leftMs } = headline
-  const because = cause === null ? '' : `: ${cause}`
-  const left = leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this rate`
-  const gaps = unobservedIn(status).flatMap((one) => [`?    ${one.text}`, `     to find out: ${one.fix}`])
-  const verdict = gaps.length === 0 ? 'nothing needs you' : 'no problem is known'
-  if (concerns.length === 0) return [`${verdict}: ${text}${because}${left}`, ...gaps]
-  const lines = concerns.slice(0, MAX_CONCERNS).flatMap((one) => {
-    const why = one.cause === null ? '' : `: ${one.cause}`
-    return [`${MARKS[one.grade]} ${one.text}${why}`, `     fix: ${one.fix}`]
-  })
-  const more = concerns.length - MAX_CONCERNS
-  return [...lines, ...(more > 0 ? [`… and ${more} more; --json lists them`] : []), ...gaps]
+function verdictLine(status: Status): string {
+  const { text, leftMs } = describeProgress(status)
+  // A problem may stall the roll-out, so there is then no estimate.
+  const left = leftMs === null || status.concerns?.length ? '' : `; about ${formatDuration(leftMs)} left at this pace`
+  return `${verdictOf(status)}: ${text}${left}`
 }
 
-/** Summarizes the canary results for the newest version of each object. */
-function canaryLines({ canaries = [], tally }: Status): string[] {
-  return tally.objects.flatMap(({ object, className }) => {
-    const newest = canaries.find((one) => one.object === object)
-    return newest === undefined ? [] : [`${className}: ${newest.text}`]
-  })
+function newestLines(status: Status): string[] {
+  const newest = status.log.at(-1)
+  if (newest === undefined) return []
+  return [`version ${newest.version}: ${newest.description}${lacksRollback(status) ? '; it has no rollback' : ''}`]
 }
 
-function headLines(status: Status, names: KeyNames): string[] {
-  const { fleet, http, head, log, fork, leaving, pauses, guests, alarms } = status
-  const newest = log.at(-1)
-  const lines = [
-    `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${http}` : ''}`,
-    newest === undefined
-      ? 'no upgrade yet'
-      : `version ${head.version}: ${newest.description.split('\n')[0]} (${newest.classes.map((one) => one.name).join(', ')})${lacksRollback(status) ? '; it has no rollback' : ''}`
-  ]
-  lines.push(...rootLines(status))
-  if (status.joined === false) lines.push('it has not joined its fleet yet')
-  lines.push(...unconfinedLines(status), ...describeEarlierProblems(status))
-  if (leaving !== null) lines.push(`it is leaving the fleet: ${leaving}`)
-  for (const one of status.locks)
-    lines.push(
-      `lock "${one.name}" is held on this peer until ${one.until} (${one.reason}); release it with "upstart unlock"`
-    )
-  for (const one of fork)
-    lines.push(
-      `FORK at version ${one.version}: ${shortHash(one.hash)}…; no peer runs it until an upgrade replaces both branches`
-    )
-  lines.push(...endedLines(status))
-  const retirement = retirementText(status)
-  if (retirement !== undefined) lines.push(retirement)
-  lines.push(
-    ...log.filter((one) => isPending(one, status)).flatMap(rehearsedLines),
-    ...pauses.map((one) => pauseText(one, status, names))
-  )
-  lines.push(...relayLines(status))
-  for (const { class: name, version, delegate, count } of guests)
-    lines.push(`${name} ${version} was simulated here for ${count} calls at peers that serve ${delegate}`)
-  // Alarms remain until the process exits, so their age is shown.
-  for (const alike of [...Map.groupBy(alarms, ({ name, text }) => `${name} ${text}`).values()].slice(-5)) {
-    const { name, text, at } = alike.at(-1)!
-    const ago = `${formatDuration(Math.max(0, Date.parse(status.at) - Date.parse(at)))} ago`
-    lines.push(`alarm ${name}, ${alike.length === 1 ? ago : `${alike.length} times, last ${ago}`}: ${text}`)
-  }
-  return lines
-}
-
-/** Warns if the queried peer runs code without a sandbox. */
-function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
-  const names = Object.values(objects).flatMap((one) => (one.version > 0 ? [one.className] : []))
-  if (sandbox !== 'none' || names.length === 0) return []
-  const why = unconfined == null ? '' : ` (${unconfined.reason}); to confine it, ${unconfined.fix}`
+function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES }: StatusLayout): string[] {
+  const { concerns = [], pauses } = status
+  const labelled = (label: string, text: string): string =>
+    wrappedTable([[label, text]], columns).replace(`${label} `, label)
+  // As on the dashboard, the list of pauses stands for their problems, because it also has the pauses that hold no peer yet.
+  const others = concerns.filter(({ kind }) => kind !== 'pause')
+  const shown = verbose === true ? others : others.slice(0, MAX_CONCERNS)
   return [
-    `the code of ${names.join(', ')} runs unconfined here, with all permissions of the account that the peer runs as${why}`
+    ...shown.flatMap((one) => {
+      const { text, cause } = one.heading ?? one
+      return [
+        labelled(MARKS[one.grade], text),
+        ...(cause === null ? [] : [wrapped(`${INDENT}cause: ${cause}`, columns)]),
+        ...remedyLines(remedyOf(one), columns, `${INDENT}fix: `)
+      ]
+    }),
+    ...(others.length > shown.length ? [`… and ${others.length - shown.length} more; --verbose lists them`] : []),
+    ...pauses.flatMap((one) => [
+      ...(one.holds > 0 ? [labelled(MARKS.asks, `a pause holds ${formatCount(one.holds, 'peer')}`)] : []),
+      wrapped(`${one.holds > 0 ? INDENT : ''}${pausedText(one, status, names)}`, columns),
+      ...remedyLines(remedyForPause(one), columns, `${INDENT}fix: `)
+    ]),
+    ...unobservedIn(status).flatMap((one) => [
+      labelled('?   ', one.text),
+      ...remedyLines(remedyOf(one), columns, INDENT)
+    ]),
+    ...describeTurns(status).map((line) => wrapped(line, columns))
   ]
-}
-
-/** Lists aborted, replaced and retired upgrades that still matter to some peer. `upstart history` shows all of them. */
-function endedLines(status: Status): string[] {
-  const { log, concerns = [] } = status
-  const lines: string[] = []
-  for (const one of log.filter(({ aborted }) => aborted)) {
-    const by = log.find((other) => other.replaces.includes(one.hash))
-    if (by !== undefined && isPending(by, status))
-      lines.push(`version ${one.version} has been replaced by version ${by.version}`)
-    const isTold = concerns.some(({ kind, version }) => kind === 'aborted' && version === one.version)
-    if (by === undefined && !isTold)
-      lines.push(`version ${one.version} is aborted; to continue, inject a version that replaces it`)
-  }
-  const retired = log.findLast((one) => one.retired && !one.aborted)
-  return retired === undefined ? lines : [...lines, `version ${retired.version} is retired`]
-}
-
-/** Whether a known peer runs an older version of a class that the upgrade changes. */
-const isPending = ({ version, classes }: LoggedUpgrade, { tally }: Status): boolean =>
-  tally.objects.some(
-    ({ object, versions }) =>
-      classes.some((one) => one.object === object) && versions.some((one) => one.version < version && one.run > 0)
-  )
-
-/** Lists the peers that are reached through relays, and the traffic that the queried peer relays for others. */
-function relayLines({ peers, relayed }: Status): string[] {
-  const members = peers.filter(({ via }) => via != null)
-  const lines = [...Map.groupBy(members, ({ via }) => via!)].map(
-    ([relay, reached]) => `reaches ${formatSome(reached.map(nameOf), MAX_RELAYED)} through relay ${shortPeer(relay)}`
-  )
-  // A relay reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
-  if (relayed == null || relayed.circuits.length === 0) return lines
-  const connections = formatCount(relayed.circuits.length, 'connection')
-  return [...lines, `relays ${connections} between other peers, ${mebibytes(relayed.bytes)} since it started`]
-}
-
-const rehearsedLines = ({ version, rehearsed }: LoggedUpgrade): string[] =>
-  rehearsed.map(({ object, transformMs, startMs, neededBytes, peakMemoryBytes }) => {
-    const memory = peakMemoryBytes === null ? '' : `, ${mebibytes(peakMemoryBytes)} of memory`
-    return `version ${version} was rehearsed: ${object} unavailable for ${formatDuration(transformMs + startMs)}, of which the migration took ${formatDuration(transformMs)}; needs ${mebibytes(neededBytes)} of disk${memory}`
-  })
-const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} MiB`
-
-function tallyText({ tally, concerns }: Status, columns: number): string {
-  const rows = byUrgency(tally.objects, concerns).flatMap(({ object, versions }) =>
-    versions.map(({ version, run, unreachable, simulate, failed, phases }) => {
-      const upgrading = Object.entries(phases).map(([phase, count]) => `${count} ${phase}`)
-      const running = unreachable === undefined ? `${run}` : `${run} (${unreachable} more unreachable)`
-      return [object, `${version}`, running, `${simulate || '-'}`, `${failed || '-'}`, upgrading.join(', ')]
-    })
-  )
-  if (rows.length === 0) return ''
-  return wrappedTable([['OBJECT', 'VERSION', 'RUN', 'SIMULATE', 'FAILED', 'UPGRADING'], ...rows], columns)
-}
-
-function paceText({ object, perMinute, leftMs }: ObjectTally): string | undefined {
-  if (perMinute === null || leftMs === null) return undefined
-  const rate = perMinute >= 10 ? Math.round(perMinute) : Math.round(perMinute * 10) / 10
-  return `${object}: ${rate} peers a minute; about ${formatDuration(leftMs)} left at this rate`
-}
-
-function knownText({ by, known, ageMs, newsMs, objects }: Tally): string {
-  if (by === 'records') return `${formatCount(known, 'peer')}, all known here`
-  const all = Math.max(known, ...objects.map((one) => one.peers))
-  if (by === 'sample')
-    return `counts of the ${known} peers known here; the census of the whole fleet has not arrived yet`
-  const missing = newsMs === undefined ? '' : `upgrades of the last ${formatDuration(newsMs)} may be missing, and `
-  const census = `± 5 %; ${missing}peers that stopped in the last ${formatDuration(ageMs)} are still counted`
-  return `counts of about ${all} peers, according to the census (${census}); phases and failures of the ${known} peers known here`
-}
-
-function failedLines(peers: readonly PeerStatus[]): string[] {
-  const failed = peers.flatMap((peer) =>
-    Object.entries(peer.objects).flatMap(([object, { version, failed: failures }]) =>
-      failures
-        .filter((one) => one.version > version)
-        .map((one) => `failed: ${nameOf(peer)} at ${object} ${one.version}: ${one.reason}`)
-    )
-  )
-  const more = failed.length - MAX_FAILED
-  return more > 0 ? [...failed.slice(0, MAX_FAILED), `… and ${more} more failed; --all lists them`] : failed
-}
-
-/** Collapses idle rows into one line per object and version. */
-function foldedLines(idle: readonly string[][]): string[] {
-  return [...Map.groupBy(idle, ([, , , object, version]) => `${object} ${version}`)].map(([running, rows]) => {
-    const names = rows.map(([name]) => name!)
-    return `${running} is idle on ${formatCount(rows.length, 'peer')}: ${formatSome(names, MAX_FOLDED_NAMES)}`
-  })
 }
 
 function peersText(status: Status, columns: number, all: boolean): string {
-  const sorted = status.peers.toSorted(
-    (a, b) =>
-      (a.group ?? '').localeCompare(b.group ?? '') ||
-      (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) ||
-      a.peer.localeCompare(b.peer)
-  )
-  const rows = sorted.flatMap((peer) => buildRows(peer, status))
-  const isFolded = (row: string[]): boolean => !all && rows.length > MAX_UNFOLDED && row.at(-1) === IDLE
-  const [shown, folded] = [rows.filter((row) => !isFolded(row)), foldedLines(rows.filter(isFolded))]
-  const head = ['PEER', 'GROUP', 'LOG', 'OBJECT', 'VERSION', 'SERVES', 'PHASE']
+  const activities = new Activities(status)
+  const rows = status.peers
+    .toSorted((a, b) => compareNames(a.group ?? '', b.group ?? '') || compareNames(nameOf(a), nameOf(b)))
+    .flatMap((peer) => {
+      const objects = Object.keys(peer.objects).sort()
+      return (objects.length === 0 ? [''] : objects).map((object) => {
+        const { version = 0, target = 0 } = peer.objects[object] ?? {}
+        const activity = activities.inFleet(peer, object)
+        const figure = figureOf(activity, Date.parse(status.at))
+        const state = figure === undefined ? activity.text : `${activity.text} (${figure})`
+        return {
+          peer,
+          text: activity.text,
+          state,
+          cells: [object || '-', `${version || 'none'}${target > 0 ? `→${target}` : ''}`]
+        }
+      })
+    })
+  const isFolded = !all && rows.length > MAX_UNFOLDED
+  const alike = isFolded
+    ? [...Map.groupBy(rows, ({ cells, text }) => `${cells} ${text}`).values()]
+    : rows.map((row) => [row])
+  const lines = alike.map((some) => {
+    const { peer, cells, state, text } = some[0]!
+    return some.length === 1
+      ? [nameOf(peer), ...cells, state]
+      : [
+          formatSome(
+            some.map((one) => activities.nameOf(one.peer.peer)),
+            2
+          ),
+          ...cells,
+          text
+        ]
+  })
   return [
-    ...(shown.length === 0 ? [] : [wrappedTable([head, ...shown], columns)]),
-    ...folded.map((line) => wrapped(line, columns)),
-    ...(folded.length === 0 ? [] : ['--all lists every row'])
+    wrappedTable([['PEER', 'SERVICE', 'VERSION', 'STATE'], ...lines], columns),
+    ...(lines.length < rows.length ? ['--all lists every row'] : [])
   ].join('\n')
 }
 
-/** Lists which release of upstart-peer each peer runs. */
-function releaseLines({ release: own, peers }: Status, all: boolean): string[] {
-  const present = peers.filter((one) => !isGone(one))
-  const releaseOf = (one: PeerStatus): string => one.release ?? (one.self ? own : 'of an unknown release')
-  return [...Map.groupBy(present, releaseOf)].map(([release, members]) => {
-    const names = members.map(nameOf).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    return `upstart-peer ${release} runs on ${all || names.length <= MAX_UNFOLDED ? names.join(', ') : `${names.length} peers`}`
-  })
-}
-
-/** Shows the age of each peer's last good backup, starting with the oldest. A fleet that makes no backups gets no line. */
-function backupLines({ peers, at }: Status): string[] {
-  const present = peers.filter((one) => !isGone(one))
-  if (present.every(({ lastBackupAt }) => lastBackupAt == null)) return []
-  const ages = present
-    .toSorted((a, b) => (a.lastBackupAt ?? '').localeCompare(b.lastBackupAt ?? ''))
-    .map((one) => {
-      const ageMs = one.lastBackupAt == null ? undefined : Math.max(0, Date.parse(at) - Date.parse(one.lastBackupAt))
-      return `${nameOf(one)} ${ageMs === undefined ? 'none known' : `${formatDuration(ageMs)} ago`}`
-    })
-  return [`last good backup: ${formatSome(ages, MAX_FOLDED_NAMES)}`]
-}
-
-/** Formats a status. @param all Whether to list idle objects individually instead of collapsing their rows. */
-export function statusText(told: Status, columns = Number.POSITIVE_INFINITY, all = false, names = NO_NAMES): string {
-  const status = inOneLine(told)
-  const { tally } = status
-  const paragraph = (lines: string[]): string => lines.map((line) => wrapped(line, columns)).join('\n')
-  // No time estimate is shown while there is a serious problem, because the problem may stall the roll-out.
-  const isSound = status.concerns?.some(({ grade }) => grade === 'bad') !== true
-  const paces = (isSound ? tally.objects : []).map(paceText).filter((line) => line !== undefined)
-  const counts = [
-    knownText(tally),
-    ...releaseLines(status, all),
-    ...backupLines(status),
-    ...paces,
-    ...canaryLines(status),
-    ...rateLines(status, all),
-    ...failedLines(status.peers.filter((one) => !isGone(one))),
-    ...describePreviousStates(status)
-  ]
+export function statusText(told: Status, layout: StatusLayout = {}): string {
+  const { columns = Number.POSITIVE_INFINITY, all = false, verbose = false } = layout
+  const status = inOneLine(told.concerns === undefined ? withProblems(told) : told)
   const sections = [
-    paragraph([...concernLines(status), ...describeTurns(status)]),
-    ...rolloutSections(status, columns),
-    paragraph(headLines(status, names)),
-    `${tallyText(status, columns)}\n${paragraph(counts)}`.trimStart(),
-    peersText(status, columns, all)
+    wrapped([verdictLine(status), ...newestLines(status)].join('\n'), columns),
+    problemLines(status, columns, layout).join('\n'),
+    ...stepSections(status, columns, verbose),
+    ...(verbose ? detailSections(status, columns, all) : [peersText(status, columns, all)])
   ]
   return sections.filter((text) => text !== '').join('\n\n')
 }

@@ -8,7 +8,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import { acceptanceTarget, FINDING_LEVELS } from '../../../src/upgrade/peer-rehearsal.ts'
-import { type KeyNames, keyNamesFor, NO_NAMES, signersText } from '../../keys/key-names.ts'
+import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
 import type { HistoryItem } from '../../operator/history.ts'
 import type { Status } from '../../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
@@ -22,14 +22,19 @@ import {
   withConnection
 } from '../connection.ts'
 import { intervalOption, readRoot, settleOption, waitOption, wholeNumber, withFleet } from '../options.ts'
-import { statusText } from './status-text.ts'
+import { type StatusLayout, statusText } from './status-text.ts'
 import type { WaitOptions } from './wait.ts'
 
 const columnsOf = (terminal: Terminal): number => terminal.columns?.() ?? Number.POSITIVE_INFINITY
 
+/** The summary is also read in logs and pagers, so it is wrapped there too. The details are not, so that they can be searched. */
+const statusColumns = (terminal: Terminal, { verbose }: StatusLayout): number | undefined =>
+  terminal.columns?.() || (verbose === true ? undefined : 100)
+
 interface StatusOptions extends ConnectionOptions {
   watch?: boolean
   all?: boolean
+  verbose?: boolean
   interval: number
   json?: boolean
 }
@@ -37,7 +42,14 @@ interface StatusOptions extends ConnectionOptions {
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
   if (options.watch) return watch(connect, terminal, options)
   const found = await fetchStatus(connect, options)
-  return { json: { ...found }, text: statusText(found, columnsOf(terminal), options.all, await keyNamesFor(options)) }
+  return {
+    json: { ...found },
+    text: statusText(found, {
+      ...options,
+      columns: statusColumns(terminal, options),
+      names: await keyNamesFor(options)
+    })
+  }
 }
 
 /**
@@ -57,7 +69,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
       if (!(found instanceof Refusal)) last = found
       if (last === undefined) throw found
       if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))
-      else draw(printable(terminal, frameOf(last, found, terminal, options.all, names)))
+      else draw(printable(terminal, frameOf(last, found, terminal, { ...options, names })))
       await delay(options.interval)
     }
     throw new Exit(0)
@@ -65,13 +77,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
 }
 
 /** Renders one frame of `--watch`: the latest status, truncated to the screen height, and a footer with its time. */
-export function frameOf(
-  last: Status,
-  found: Status | Refusal,
-  terminal: Terminal,
-  all?: boolean,
-  names = NO_NAMES
-): string {
+export function frameOf(last: Status, found: Status | Refusal, terminal: Terminal, layout: StatusLayout = {}): string {
   const columns = columnsOf(terminal)
   const at = `${last.at.slice(11, 19)}Z`
   const footer =
@@ -79,7 +85,7 @@ export function frameOf(
       ? `failed: status of ${at}; the peer has not responded since: ${found.message}`
       : `${at}; press Ctrl-C to exit`
   const rows = (terminal.rows?.() ?? Number.POSITIVE_INFINITY) - 3
-  return `${heightCut(statusText(last, columns, all, names), rows)}\n\n${cut(footer, columns)}`
+  return `${heightCut(statusText(last, { ...layout, columns: statusColumns(terminal, layout) }), rows)}\n\n${cut(footer, columns)}`
 }
 
 async function history(
@@ -150,7 +156,8 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         )
     )
       .option('-w, --watch', 'refresh until interrupted')
-      .option('-a, --all', 'list every object of every peer; without it, idle rows of a long table are collapsed')
+      .option('-a, --all', 'list every object of every peer; without it, similar rows of a long table are collapsed')
+      .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
       .addOption(intervalOption('polling interval of --watch')),
     terminal,
     (options) => status(connect, terminal, options)

@@ -12,10 +12,12 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount, shortPeer } from '../../../src/format.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { advise, formatOption, type Remedy, type RemedyOption, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
-import { waitKindOf } from '../../operator/earlier-releases.ts'
+import { remedyOf, waitKindOf } from '../../operator/earlier-releases.ts'
+import { seeExplanation } from '../../operator/peer-remedies.ts'
 import {
   findKills,
   isAboutCalls,
@@ -27,16 +29,18 @@ import {
   namer
 } from '../../operator/peer-status.ts'
 import { isHaltedByRehearsal } from '../../operator/rehearsal-status.ts'
-import { fixForKill } from '../../operator/remedies.ts'
+import { remedyForKill } from '../../operator/remedies.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/traffic-status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { endOf } from '../../operator/upgrade-end.ts'
+import { leaveVersion, replaceVersion } from '../../operator/version-remedies.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, toUnreachable, withConnection } from '../connection.ts'
 import { affectsClients } from '../earlier-releases.ts'
 import { openPeerProgress, type ProgressFrame } from '../peer-progress.ts'
+import { remedyLines } from '../remedy-text.ts'
 import { findEntryHash } from '../rollout/statement.ts'
 import { describeStage, listOtherProblems, listPeerLines } from './wait-progress.ts'
 
@@ -75,7 +79,7 @@ interface Reading {
 interface Description {
   verdict: string
   cause?: string | undefined
-  fix?: string | undefined
+  remedy?: Remedy | undefined
   notes?: string[]
 }
 
@@ -103,14 +107,14 @@ interface Hosted {
 
 /** Determines the outcome of one upgrade from a single status. */
 export function readOutcome(status: Status, name: string): Reading {
-  const { verdict, cause, fix, notes = [], covered, ...reading } = determineOutcome(status, name)
+  const { verdict, cause, remedy = [], notes = [], covered, ...reading } = determineOutcome(status, name)
   const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
   const halt = status.halts?.find(({ version }) => version === reading.version) ?? null
   const named = namer(status.peers)
   const parts: Description = {
     verdict: named(verdict),
     cause: cause && named(cause),
-    fix: fix && named(fix),
+    remedy,
     notes: [...notes, ...canaries.map((one) => one.text)].map(named)
   }
   const hasRestarted = status.peers
@@ -120,14 +124,13 @@ export function readOutcome(status: Status, name: string): Reading {
   return { ...reading, text: formatLine(parts), parts, others, canaries, halt, hasRestarted }
 }
 
-const formatLine = ({ verdict, cause, fix, notes = [] }: Description): string =>
-  [cause ? `${verdict}: ${cause}` : verdict, ...(fix ? [fix] : []), ...notes].join('; ')
+const formatLine = ({ verdict, cause, remedy = [], notes = [] }: Description): string =>
+  [cause ? `${verdict}: ${cause}` : verdict, ...remedy.map(formatOption), ...notes].join('; ')
 
-/** Gives each part its own line. The fix is not wrapped, because its commands could then not be copied. */
-function formatForTerminal({ verdict, cause, fix, notes = [] }: Description, columns: number): string {
+/** Gives each part its own line. */
+function formatForTerminal({ verdict, cause, remedy = [], notes = [] }: Description, columns: number): string {
   const details = [...(cause ? [`cause: ${cause}`] : []), ...notes].map((line) => `  ${line}`)
-  const fixes = fix ? [`  fix: ${fix.replaceAll('; ', ';\n       ')}`] : []
-  return [wrapped([verdict, ...details].join('\n'), columns), ...fixes].join('\n')
+  return [wrapped([verdict, ...details].join('\n'), columns), ...remedyLines(remedy, columns, '  fix: ')].join('\n')
 }
 
 function determineOutcome(status: Status, name: string): Progress {
@@ -141,30 +144,30 @@ function determineOutcome(status: Status, name: string): Progress {
         verdict: `version ${name} has not arrived at peer ${shortPeer(status.peer)}`
       }
     const verdict = `two conflicting upgrades claim version ${name}, so no peer runs either`
-    const fix = 'inject a version that replaces both: upstart init --running'
-    return { ...reading, outcome: 'waits for you', verdict, fix, covered: findConcern(status, 'fork') }
+    const remedy = [replaceVersion(status, status.fork[0]!.version, 'to replace both')]
+    return { ...reading, outcome: 'waits for you', verdict, remedy, covered: findConcern(status, 'fork') }
   }
   const { version } = logged
   const end = endOf(status, logged)
   if (end?.by === 'replacement') {
     const verdict = `version ${version} was replaced by version ${end.version}`
-    const fix = `to wait for that version, run: upstart wait ${end.version}`
-    return { ...reading, outcome: 'aborted', verdict, fix }
+    const remedy = leaveVersion(status, version, null)
+    return { ...reading, outcome: 'aborted', verdict, remedy }
   }
   const progress = measureProgress(status, logged)
   // If an earlier version was aborted too late to stop the roll-out, every peer may already run this version. The outcome is
   // then `done`.
   if (end === undefined || (end.version !== version && progress.outcome === 'done')) return { ...reading, ...progress }
   const covered = findConcern(status, 'aborted', end.version)
-  const fix = covered?.fix ?? 'to continue, inject a version that replaces it: upstart init --running'
-  return { ...reading, outcome: 'aborted', verdict: `version ${end.version} is aborted`, fix, covered }
+  const remedy = leaveVersion(status, end.version, 'to continue')
+  return { ...reading, outcome: 'aborted', verdict: `version ${end.version} is aborted`, remedy, covered }
 }
 
 const findConcern = ({ concerns = [] }: Status, kind: Concern['kind'], version?: number): Concern | undefined =>
   concerns.find((one) => one.kind === kind && (version === undefined || one.version === version))
 
 const describeFailure = ({ peer, object }: Hosted, version: number): string =>
-  `${isHaltedByRehearsal(peer, object, version) ? 'did not install' : 'rolled back from'} version ${version}`
+  `${isHaltedByRehearsal(peer, object, version) ? 'did not install' : 'failed to install'} version ${version}`
 
 function measureProgress(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
   const objects = new Set(classes.map((one) => one.object))
@@ -194,7 +197,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   const despite = (covered: Concern) =>
     answer('waits for you', `${share}, but ${covered.text}`, {
       cause: covered.cause ?? undefined,
-      fix: covered.fix,
+      remedy: remedyOf(covered),
       covered
     })
   if (of === 0) return answer(undefined, `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}`)
@@ -203,7 +206,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     const halt = `the roll-out is halted, because of ${kill.object} of ${shortPeer(kill.peer)}`
     return answer('waits for you', `${share}; ${halt}`, {
       cause: kill.reason,
-      fix: fixForKill(version),
+      remedy: remedyForKill(status, version),
       covered: findConcern(status, 'halt', version)
     })
   }
@@ -224,8 +227,8 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     if (failure === undefined) continue
     const verdict = `${share}; ${describeObject(one)} ${describeFailure(one, failure.version)}`
     const covered = findConcern(status, 'failed', failure.version)
-    const fix = [...(covered === undefined ? [] : [covered.fix]), seeExplain(one.peer)].join('; ')
-    return answer('rolled back', verdict, { cause: failure.reason, fix, covered })
+    const remedy = [...(covered === undefined ? [] : remedyOf(covered)), seeExplain(one.peer)]
+    return answer('rolled back', verdict, { cause: failure.reason, remedy, covered })
   }
   // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.
   const halt = status.halts?.find((one) => objects.has(one.object) && one.version <= version && isAboutCalls(one))
@@ -233,10 +236,10 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     const concern = status.concerns?.find(
       (one) => one.affectsClients && one.peers.some((peer) => halt.peers.includes(peer))
     )
-    const fix = concern?.fix ?? 'see "upstart status"'
+    const remedy = concern === undefined ? advise('inspect', 'see the details', upstart`status`) : remedyOf(concern)
     return answer('waits for you', `${share}; the roll-out of version ${halt.version} is halted`, {
       cause: halt.text,
-      fix,
+      remedy,
       covered: concern
     })
   }
@@ -244,7 +247,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   const isStuck = behind.every((one) => needsOperator(one, behind))
   const waiting = behind.find(needsOperatorDirectly) ?? behind.find(({ record }) => isStayingReady(record)) ?? first!
   const state = `${share}; ${describeObject(waiting)} ${describeState(waiting)}`
-  if (isStuck) return answer('waits for you', state, { fix: seeExplain(waiting.peer) })
+  if (isStuck) return answer('waits for you', state, { remedy: [seeExplain(waiting.peer)] })
   // If no guard covers this fault, the roll-out will continue even though it cannot succeed.
   const fault = status.concerns?.find((one) => one.kind === 'version' && one.version === version)
   if (fault !== undefined) return despite(fault)
@@ -259,9 +262,9 @@ function harmToClients({ concerns = [] }: Status, hosting: readonly Hosted[]): C
   return concerns.find((one) => affectsClients(one) && isAbout(one))
 }
 
-const seeExplain = ({ peer }: PeerStatus): string => `see "upstart explain ${peer.slice(-8)}"`
+const seeExplain = ({ peer }: PeerStatus): RemedyOption => seeExplanation(peer, 'see the details')
 
-const unreachedText = (peer: PeerStatus): string => `cannot be reached; ${seeExplain(peer)}`
+const unreachedText = (peer: PeerStatus): string => `cannot be reached; ${formatOption(seeExplain(peer))}`
 
 const describeObject = ({ peer, object }: Hosted): string => `${object} of ${shortPeer(peer.peer)}`
 
@@ -440,11 +443,23 @@ export async function wait(
   const { outcome, text, parts, others, version, hash, done, of, canaries, halt } = reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet) for (const line of listOtherProblems(others)) printMessage(terminal, line)
-  const prefix = outcome === 'done' ? '' : `${outcome}: `
+  // The released name of the outcome `rolled back` would suggest that the version had been installed.
+  const prefix = outcome === 'done' ? '' : `${outcome === 'rolled back' ? 'failed' : outcome}: `
   const columns = terminal.columns?.() || undefined
   const isOneLine = columns === undefined || outcome === 'time is over'
   return {
-    json: { outcome, version, hash, done, of, reason: text, canaries, halt, otherConcerns: others },
+    json: {
+      outcome,
+      version,
+      hash,
+      done,
+      of,
+      reason: text,
+      remedy: parts.remedy,
+      canaries,
+      halt,
+      otherConcerns: others
+    },
     text: isOneLine ? prefix + text : formatForTerminal({ ...parts, verdict: prefix + parts.verdict }, columns),
     code: EXIT_CODES[outcome]
   }

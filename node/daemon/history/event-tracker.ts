@@ -2,14 +2,17 @@
  * Turns a series of statuses into events: problems that begin and end, crashes, and roll-outs that end (SPEC C80).
  *
  * Events are stored and sent to other systems, so they must hold no users' data. They are built only from validated names,
- * numbers, and the constant titles of the problem kinds. The text, the cause and the facts of a problem are never read here.
+ * numbers, and the constant titles of the problem kinds. The text and the cause of a problem are never read here.
  */
+
 import { createHash } from 'node:crypto'
+import type { Remedy } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import type { FleetEvent } from '../../operator/history.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
-import { PROBLEM_KINDS } from '../../operator/problems/kinds.ts'
+import { isDerived, PROBLEM_KINDS, rowOf } from '../../operator/problems/kinds.ts'
 import { type DescribedProblem, SEVERITIES, type Severity } from '../../operator/problems/problem.ts'
+import { remedyForReport } from '../../operator/problems/wording.ts'
 import type { Status } from '../../operator/status.ts'
 import { outcomeOf } from './rollout-outcome.ts'
 
@@ -43,7 +46,12 @@ export interface TrackerState {
 /** `recorded` is for the history. `announced` is for notifications, which leave out crashes and problems that were seen only once. */
 export interface Changes {
   recorded: FleetEvent[]
-  announced: FleetEvent[]
+  announced: Announcement[]
+}
+
+export interface Announcement extends FleetEvent {
+  /** What to do about a problem that has begun or worsened. */
+  remedy?: Remedy
 }
 
 const isWorse = (severity: Severity, than: Severity): boolean => SEVERITIES.indexOf(severity) < SEVERITIES.indexOf(than)
@@ -86,7 +94,7 @@ export class EventTracker {
     const changes: Changes = { recorded: [], announced: [] }
     const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
-    for (const [id, problem] of current) this.#onPresent(id, problem, status.at, changes)
+    for (const [id, problem] of current) this.#onPresent(id, problem, status, changes)
     const [crashes, ends] = [this.#findCrashes(status), this.#findRolloutEnds(status)]
     if (!this.#isBlank) {
       changes.recorded.push(...crashes, ...ends)
@@ -96,7 +104,8 @@ export class EventTracker {
     return changes
   }
 
-  #onPresent(id: string, problem: DescribedProblem, at: string, { recorded, announced }: Changes): void {
+  #onPresent(id: string, problem: DescribedProblem, status: Status, { recorded, announced }: Changes): void {
+    const { at } = status
     const { severity, summary, subject } = problem
     this.#missing.delete(id)
     const open = this.#open.get(id)
@@ -114,7 +123,10 @@ export class EventTracker {
       recorded.push(toEvent(open, 'worsened', at))
     }
     if (open.announced === open.severity) return
-    announced.push(open.announced === null ? toEvent(open, 'began', open.since) : toEvent(open, 'worsened', at))
+    const event = open.announced === null ? toEvent(open, 'began', open.since) : toEvent(open, 'worsened', at)
+    // The advice of this peer's own sources may quote an error, so a reported problem gets the remedy that other peers show.
+    const remedy = isDerived(rowOf(problem.kind)) ? problem.remedy : remedyForReport({ ...problem, peers: [] }, status)
+    announced.push({ ...event, remedy })
     open.announced = open.severity
   }
 

@@ -4,16 +4,18 @@
  * Notifications are sent one at a time and in order, so that the end of a problem never overtakes its beginning. Nothing waits
  * for a delivery. The URL is a secret, so neither it nor any message from the network layer or the receiver is ever logged.
  */
+
 import { readFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { errorCode } from '../../../src/error-codes.ts'
 import { shortHash } from '../../../src/names.ts'
+import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
 import { isNotifyUrl } from '../../config/notify-target.ts'
-import type { FleetEvent } from '../../operator/history.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
+import type { Announcement } from './event-tracker.ts'
 
 export const MAX_UNDELIVERED = 100
 /** This many notifications may be sent in quick succession. */
@@ -33,7 +35,7 @@ const TIMING = {
   longestRetryMs: 300_000
 }
 
-export interface Notification extends FleetEvent {
+export interface Notification extends Announcement {
   /** The same at every peer that reports this event. */
   key: string
   fleet: string
@@ -43,9 +45,10 @@ export interface Notification extends FleetEvent {
   dropped?: number
 }
 
-export function toNotification(event: FleetEvent, status: Pick<Status, 'fleet' | 'peer' | 'name'>): Notification {
+export function toNotification(event: Announcement, status: Pick<Status, 'fleet' | 'peer' | 'name'>): Notification {
   const { fleet, peer, name = null } = status
-  const text = `[upstart ${shortHash(fleet)}] ${event.text} (seen by ${nameOf({ peer, name })})`
+  const fix = event.remedy?.length ? `; fix: ${formatRemedy(event.remedy)}` : ''
+  const text = `[upstart ${shortHash(fleet)}] ${event.text} (seen by ${nameOf({ peer, name })})${fix}`
   return { ...event, text, key: `${event.id}-${event.event}`, fleet, sender: { peer, name } }
 }
 
@@ -133,7 +136,10 @@ export class Notifier {
     const { firstRetryMs, longestRetryMs, timeoutMs } = this.#timing
     const { target, log } = this.#init
     const { dropped } = notification
-    const note = dropped === undefined ? '' : `; ${dropped} earlier notifications were dropped, see "upstart history"`
+    const note =
+      dropped === undefined
+        ? ''
+        : `; ${dropped} earlier notifications were dropped, see "${formatCommand(upstart`history`)}"`
     const body = JSON.stringify({ text: text + note, ...notification })
     for (let retryMs = firstRetryMs; ; retryMs = Math.min(2 * retryMs, longestRetryMs)) {
       const failure = await post(target, body, timeoutMs, this.#closed.signal)

@@ -1,4 +1,5 @@
 /** Splits the report of a rehearsal into the result that is gossiped, and the details that only operators may read. */
+import { shortenAtWord } from '../../../src/format.ts'
 import { MAX_RESULT_LINES, MAX_RESULT_TEXT, type RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
 import { declarationFor, isAboutResponses, summarize } from '../../rehearsal/findings.ts'
 import { describeCompared, type RehearsalReport } from '../../rehearsal/report.ts'
@@ -29,8 +30,7 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   object: string
 }
 
-const clip = (text: string, most = MAX_RESULT_TEXT): string =>
-  text.length <= most ? text : `${text.slice(0, most - 1).toWellFormed()}…`
+const clip = (text: string, most = MAX_RESULT_TEXT): string => shortenAtWord(text, most)
 
 function fitLines(lines: readonly string[]): string[] {
   const shown = lines.length <= MAX_RESULT_LINES ? lines : lines.slice(0, MAX_RESULT_LINES - 1)

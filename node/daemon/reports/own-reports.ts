@@ -1,7 +1,9 @@
 /** Connects the sources of problems and reports that need the higher layers of the daemon, so that every peer can show them (SPEC C50). */
+
 import { splitReason } from '../../../src/errors.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
+import { advise } from '../../../src/remedy.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import { findBackupProblem, readBackupRecord } from '../../operator/backup-record.ts'
 import { entranceOf } from '../../operator/entrances.ts'
@@ -94,9 +96,18 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
       const isWaiting = state.phase.name === 'waiting' || state.phase.name === 'warming'
       const obstacle = isWaiting ? decision.findPostponement(core.now) : undefined
       if (obstacle === undefined) return []
-      const { problem: detail, fix: advice } = splitReason(obstacle)
+      const { problem: detail, fix } = splitReason(obstacle)
       const subject = { object, version: targetOf(state.phase) }
-      return [{ kind: 'postponed', subject, severity: 'bad', facts: {}, detail, advice }]
+      return [
+        {
+          kind: 'postponed',
+          subject,
+          severity: 'bad',
+          facts: {},
+          detail,
+          advice: fix === undefined ? undefined : advise('repair', fix)
+        }
+      ]
     })
   )
 

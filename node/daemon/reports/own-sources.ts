@@ -1,6 +1,8 @@
 /** The sources of problems with the peer's host: its settings, its disk, its clock and its recent alarms (SPEC C50). */
+
 import { splitReason } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { advise } from '../../../src/remedy.ts'
 import { FULL_BYTES, MIB, type Room, roomIn } from '../../operator/disk-space.ts'
 import { fromSetting } from '../../operator/problems/setting-problems.ts'
 import type { Alarm } from '../../operator/status.ts'
@@ -70,6 +72,13 @@ export const alarmSource =
     alarms
       .filter(({ name, at }) => LASTING_ALARMS.has(name) && now() - Date.parse(at) < ALARM_MS)
       .map(({ name, text }) => {
-        const { problem: detail, fix: advice } = splitReason(text)
-        return { kind: 'alarm', subject: { name }, severity: 'poor', facts: { name }, detail, advice }
+        const { problem: detail, fix } = splitReason(text)
+        return {
+          kind: 'alarm',
+          subject: { name },
+          severity: 'poor',
+          facts: { name },
+          detail,
+          advice: fix === undefined ? undefined : advise('repair', fix)
+        }
       })

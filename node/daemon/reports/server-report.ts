@@ -2,14 +2,16 @@
  * Writes `servers.json` in the data directory (SPEC X18). The file holds the state of each server on this peer, for
  * `upstart ready` and `upstart doctor`.
  */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { withFix } from '../../../src/remedy.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import { SERVERS_FILE as FILE, type ServerReport } from '../../operator/local-reports.ts'
-import { fixForUnreversed } from '../../operator/problems/host-kinds.ts'
+import { remedyForUnreversed } from '../../operator/problems/host-kinds.ts'
 import { ReportFile } from '../../operator/report-file.ts'
 
 /** Returns a function that updates the file, to be called after each step of the core. A peer that has never had a server writes no file. */
@@ -52,7 +54,7 @@ export function* findUnreversed({ objects }: Peer): Iterable<Problem> {
       value: object,
       grade: 'poor',
       cause,
-      fix: fixForUnreversed(object, failure !== undefined),
+      ...withFix(remedyForUnreversed(object, failure !== undefined)),
       fault
     }
   }

@@ -3,7 +3,9 @@
 import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { expectedEnd } from '../../../src/schedule/earlier-releases.ts'
-import { describePauseScope, endOfPause } from '../../../src/statements/describe.ts'
+import { describePauseScope } from '../../../src/statements/describe.ts'
+import { verdictOf } from '../../operator/headline.ts'
+import { remedyForPause } from '../../operator/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
 import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status.ts'
@@ -39,11 +41,11 @@ export function Headline({ status }: { status: Status }) {
       {worst !== undefined && !isShownBelow && (
         <div class={`card remedy ${worst.grade === DECISION ? 'decisions' : 'troubles'}`}>
           <h2>{worst.grade === DECISION ? 'To decide' : 'To fix'}</h2>
-          <Fix text={worst.fix} />
+          <Fix remedy={worst.remedy} />
         </div>
       )}
       {byUrgency(tally.objects, concerns).map((object) => (
-        <Bar key={object.object} object={object} />
+        <Bar key={object.object} object={object} log={log} />
       ))}
       {newest !== undefined && (
         <p class="quiet">
@@ -60,25 +62,31 @@ export function Headline({ status }: { status: Status }) {
 /** The headline is always present, because the dashboard is served by the same release that produces the status. */
 export const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => headline!
 
-/** Shows "Nothing needs you" only if every peer has reported on itself. */
-function Verdict({ status: { concerns = [], unobserved = [] } }: { status: Status }) {
-  const count = concerns.length
-  if (count > 0) return <span class="wrong">{count === 1 ? '1 thing needs you' : `${count} things need you`}</span>
-  return unobserved.length === 0 ? <span class="calm">Nothing needs you</span> : <span>No problem is known</span>
+function Verdict({ status }: { status: Status }) {
+  const mood = status.concerns?.length ? 'wrong' : status.unobserved?.length ? undefined : 'calm'
+  return <span class={mood}>{sentence(verdictOf(status))}</span>
 }
 
-/** A bar that shows the share of peers running each version of an object. */
-function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally }) {
-  const running = versions.filter(({ run }) => run > 0).sort((a, b) => a.version - b.version)
+/**
+ * A bar that shows the share of peers running each version of an object. The version that is being rolled out fills it from the
+ * left, and the older versions are only outlined, so that a full bar always means a finished roll-out.
+ */
+function Bar({ object: { object, peers: all, versions }, log }: { object: ObjectTally; log: Status['log'] }) {
+  const goal = versions.find(({ version }) => log.some((one) => one.version === version && !one.aborted))?.version ?? 0
+  const running = versions.filter(({ run, version }) => run > 0 || version === goal)
+  const paint = (version: number) =>
+    version < goal ? { boxShadow: `inset 0 0 0 2px ${colourOf(version)}` } : { background: colourOf(version) }
   const counted = running.reduce((sum, { run }) => sum + run, 0)
   const unreachable = versions.reduce((sum, one) => sum + (one.unreachable ?? 0), 0)
   const empty = Math.max(0, all - counted - unreachable)
   return (
     <div class="census">
       <div class="bar" aria-hidden="true">
-        {running.map(({ version, run }) => (
-          <span key={version} style={{ flexGrow: run, background: colourOf(version) }} />
-        ))}
+        {running
+          .filter(({ run }) => run > 0)
+          .map(({ version, run }) => (
+            <span key={version} style={{ flexGrow: run, ...paint(version) }} />
+          ))}
         {unreachable > 0 && <span class="unreachable" style={{ flexGrow: unreachable }} />}
         {empty > 0 && <span style={{ flexGrow: empty, background: colourOf(0) }} />}
       </div>
@@ -86,8 +94,8 @@ function Bar({ object: { object, peers: all, versions } }: { object: ObjectTally
         <li class="name">{object}</li>
         {running.map(({ version, run }) => (
           <li key={version}>
-            <i style={{ background: colourOf(version) }} />
-            version {version}: <b>{run.toLocaleString('en')}</b>
+            <i style={paint(version)} />
+            {version < goal && 'still on '}version {version}: <b>{run.toLocaleString('en')}</b>
           </li>
         ))}
         {unreachable > 0 && (
@@ -122,7 +130,7 @@ export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
             {describePauseScope(of ?? undefined)}
             {note !== '' && `, ${note}`}; until {new Date(expires).toLocaleString()}, signed by key{' '}
             {keys.map(shortHash).join(' and ')}, holds {peers(holds)}
-            <code>{endOfPause({ hash, of, note })}</code>
+            <Fix remedy={remedyForPause({ hash, of, note })} />
           </li>
         ))}
       </ul>
@@ -132,7 +140,7 @@ export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
 
 /** Lists the concerns that follow the one in the headline, most severe first, each with its cause and its fix. */
 export function OtherConcerns({ concerns: all = [] }: Pick<Status, 'concerns'>) {
-  const concerns = all.slice(1)
+  const concerns = all.slice(1).map((one) => ({ ...one, ...one.heading }))
   const [wrong, decisions] = [
     concerns.filter(({ grade }) => grade !== DECISION),
     // Pauses are listed separately.
@@ -148,7 +156,7 @@ export function OtherConcerns({ concerns: all = [] }: Pick<Status, 'concerns'>) 
 
 /** Lists the parts of the fleet whose problems this peer cannot see. */
 export function Unobserved({ status }: { status: Status }) {
-  const gaps = (status.unobserved ?? []).map(({ text, fix }) => ({ text, fix, cause: null }))
+  const gaps = (status.unobserved ?? []).map(({ text, remedy }) => ({ text, remedy, cause: null }))
   return <ConcernList id="unobserved" title="Not known here" concerns={gaps} />
 }
 
@@ -159,18 +167,18 @@ function ConcernList({
 }: {
   id: string
   title: string
-  concerns: readonly Pick<Concern, 'text' | 'cause' | 'fix'>[]
+  concerns: readonly Pick<Concern, 'text' | 'cause' | 'remedy'>[]
 }) {
   if (concerns.length === 0) return null
   return (
     <section class={`card ${id}`} aria-labelledby={id}>
       <h2 id={id}>{title}</h2>
       <ul>
-        {concerns.map(({ text, cause, fix }) => (
-          <li key={text} class="concern">
+        {concerns.map(({ text, cause, remedy }) => (
+          <li key={`${text} ${cause}`} class="concern">
             <b>{sentence(text)}</b>
             {cause !== null && `: ${cause}`}
-            <Fix text={fix} />
+            <Fix remedy={remedy} />
           </li>
         ))}
       </ul>

@@ -1,8 +1,9 @@
 /** Components that several views share. */
+
 import type { ComponentChildren } from 'preact'
+import { describeSteps, formatCommand, formatOption, type Remedy } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { colourOf } from './colours.ts'
-import { splitAtCommands } from './command-parts.ts'
 
 /** Shows a relative time, with the absolute time as a tooltip. */
 export function Ago({ at, now }: { at: number; now: number }) {
@@ -19,13 +20,18 @@ export function Ago({ at, now }: { at: number; now: number }) {
 export const sentence = (text: string): string =>
   /^\S+ …/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1)
 
-/** Shows a fix with one line per clause, and formats its commands as code. */
-export function Fix({ text }: { text: string }) {
+/** Shows a remedy with one line for each step, and formats its commands as code. */
+export function Fix({ remedy = [] }: { remedy: Remedy | undefined }) {
   return (
     <ul class="fix">
-      {text.split('; ').map((way) => (
-        <li key={way}>
-          {splitAtCommands(way).map((part, at) => (at % 2 === 1 ? <code key={part}>{part}</code> : part))}
+      {remedy.map((one) => (
+        <li key={formatOption(one)}>
+          {describeSteps(one).map(({ words, command }) => (
+            <p key={words}>
+              {words}
+              {command !== null && <code>{formatCommand(command)}</code>}
+            </p>
+          ))}
         </li>
       ))}
     </ul>

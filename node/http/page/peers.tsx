@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks'
 import { nameOf } from '../../operator/peer-status.ts'
 import { figureOf } from '../../operator/rollout-activity.ts'
-import { Ago, Card, Version } from './parts.tsx'
+import { Ago, Card, Fix, Version } from './parts.tsx'
 import { type Row, shortHash } from './status-summary.ts'
 
 const PAGE = 50
@@ -95,7 +95,7 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
   )
 }
 
-function Details({ row: { peer, served, mends, phase, reason }, columns }: { row: Row; columns: number }) {
+function Details({ row: { peer, served, remedy, phase, reason }, columns }: { row: Row; columns: number }) {
   const labels = Object.entries(peer.labels).map((one) => one.join('='))
   return (
     <tr class="details">
@@ -125,13 +125,11 @@ function Details({ row: { peer, served, mends, phase, reason }, columns }: { row
               <code key={address}>{address}</code>
             ))}
           </dd>
-          {mends.length > 0 && (
+          {remedy.length > 0 && (
             <>
               <dt>To do</dt>
               <dd>
-                {mends.map((mend) => (
-                  <code key={mend}>{mend}</code>
-                ))}
+                <Fix remedy={remedy} />
               </dd>
             </>
           )}

@@ -2,10 +2,13 @@
  * Derives the dashboard's rows from the status and the history. The row of an object on a peer shows what the object is doing, why
  * it is waiting, and what the operator can do.
  */
+
 import { formatCount } from '../../../src/format.ts'
+import type { Remedy } from '../../../src/remedy.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
 import type { FleetEvent, History, HistoryItem } from '../../operator/history.ts'
 import { isGone } from '../../operator/peer-status.ts'
-import { faultyNext, remediesOf } from '../../operator/remedies.ts'
+import { remediesOf } from '../../operator/remedies.ts'
 import { Activities, type Activity } from '../../operator/rollout-activity.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 
@@ -25,7 +28,7 @@ export interface Row {
   /** The peer's complete reason, which is shown on request. */
   reason: string
   sinceMs: number | null
-  mends: string[]
+  remedy: Remedy
 }
 
 const STANDINGS = { failed: 'trouble', active: 'moving', waiting: 'waiting', done: 'through' } as const
@@ -54,10 +57,9 @@ export function buildPeerRows(status: Status): Row[] {
     // A peer without objects still gets a row.
     (Object.keys(peer.objects).length === 0 ? [['', NO_OBJECT] as const] : Object.entries(peer.objects)).map(
       ([object, record]): Row => {
-        const { version, target, phase, reason, why, since, lowest, highest } = record
+        const { version, target, phase, reason, since, lowest, highest } = record
         const failed = record.failed.filter((one) => one.version > version && !aborted.has(one.version))
-        const statement = status.pauses.find((one) => one.hash === why?.statement) ?? null
-        const activity = describe(status, activities, peer, object)
+        const activity = activities.inFleet(peer, object)
         return {
           key: `${peer.peer}/${object}`,
           peer,
@@ -70,9 +72,7 @@ export function buildPeerRows(status: Status): Row[] {
           activity,
           reason: peer.missed ? (peer.unreached?.text ?? '') : reason || (failed.at(-1)?.reason ?? ''),
           sinceMs: since === undefined ? null : since * 1000,
-          mends: isGone(peer)
-            ? []
-            : listFixes(peer, { ...record, failed, statement, faulty: faultyNext(status, object, record) })
+          remedy: isGone(peer) ? [] : [...remediesOf(status, peer, object, record), ...listHostRemedies(status, peer)]
         }
       }
     )
@@ -83,21 +83,10 @@ export function buildPeerRows(status: Status): Row[] {
 const byName = (a: Row, b: Row): number =>
   (a.peer.name ?? '').localeCompare(b.peer.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
-const listFixes = (peer: PeerStatus, about: Parameters<typeof remediesOf>[1]): string[] => [
-  ...remediesOf(peer, about),
-  ...(peer.faults ?? []).map(({ text, fix }) => `${text}: ${fix}`)
-]
-
-function describe({ log }: Status, activities: Activities, peer: PeerStatus, object: string): Activity {
-  if (isGone(peer)) return { state: 'done', text: peer.left ? 'has left' : 'excluded: no peer waits for it' }
-  const wanted = log.findLast(({ aborted, classes }) => !aborted && classes.some((one) => one.object === object))
-  const activity: Activity =
-    object === '' && !peer.missed
-      ? { state: 'done', text: 'hosts no object yet' }
-      : activities.of(peer, object, wanted?.version ?? 0)
-  if (activity.state === 'failed' || (peer.faults ?? []).length === 0) return activity
-  return { state: 'failed', text: `${activity.text}; its host has a problem` }
-}
+const listHostRemedies = ({ fleetProblems = [] }: Status, { peer, faults = [] }: PeerStatus): Remedy =>
+  fleetProblems
+    .filter(({ kind, subject }) => subject.peer === peer && faults.some((one) => one.kind === kind))
+    .flatMap(remedyOf)
 
 /** Puts the problems between the upgrades and the commands, newest first. Items whose time is unknown are the oldest. */
 export const mergeHistory = ({ items, events = [] }: Pick<History, 'items' | 'events'>): (HistoryItem | FleetEvent)[] =>

@@ -1,4 +1,5 @@
 /** Shows the age of a peer's last good backup in `upstart doctor`. If backups have stopped, that problem takes the place of this line. */
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { concerning, type Finding, good } from './finding.ts'
 
@@ -6,7 +7,7 @@ import { concerning, type Finding, good } from './finding.ts'
 export function backupFinding(peer: string, lastGoodAt: number | undefined, now: number): Finding {
   const text =
     lastGoodAt === undefined
-      ? 'no backup is recorded; to make one, run "upstart backup" on its host'
+      ? `no backup is recorded; to make one, run this on its host: ${formatCommand(upstart`backup DIRECTORY`)}`
       : `the last good backup was made ${formatDuration(Math.max(0, now - lastGoodAt))} ago`
   return concerning(good('backup', text), { kind: 'backup', subject: { peer } })
 }

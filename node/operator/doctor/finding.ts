@@ -1,4 +1,5 @@
 /** One line of `upstart doctor` (SPEC J4): the result of a probe, or a problem from the status. */
+import { formatRemedy, type Remedy } from '../../../src/remedy.ts'
 import { type Problem as BrokenSetting, causeOf } from '../../config/setting-problems.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
 import { keyOf } from '../problems/problem.ts'
@@ -12,6 +13,8 @@ export interface Finding {
   text: string
   /** The suggested fix, or null if the grade is `good`. */
   mend: string | null
+  /** The options from which `mend` is rendered, unless the fix is only a sentence. */
+  remedy?: Remedy
   /** For a running server, the id of its main process on the host. */
   pid?: number
   /** The keys of the problems that the finding reports or rules out. */
@@ -19,8 +22,16 @@ export interface Finding {
 }
 
 export const good = (about: string, text: string): Finding => ({ about, grade: 'good', text, mend: null })
-export const poor = (about: string, text: string, mend: string): Finding => ({ about, grade: 'poor', text, mend })
-export const bad = (about: string, text: string, mend: string): Finding => ({ about, grade: 'bad', text, mend })
+const trouble =
+  (grade: Finding['grade']) =>
+  (about: string, text: string, fix: string | Remedy): Finding => ({
+    about,
+    grade,
+    text,
+    ...(typeof fix === 'string' ? { mend: fix } : { mend: formatRemedy(fix), remedy: fix })
+  })
+export const poor = trouble('poor')
+export const bad = trouble('bad')
 
 /** Marks a finding as a statement about these problems. */
 export const concerning = (finding: Finding, ...problems: Parameters<typeof keyOf>[0][]): Finding => ({

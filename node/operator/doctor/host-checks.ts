@@ -1,8 +1,10 @@
 /** The `upstart doctor` checks of a local data directory. They work whether or not the peer is running (SPEC J4). */
+
 import { existsSync, fsyncSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import { readProblems } from '../../config/setting-problems.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
 import { HeldFile } from '../../files/held-directory.ts'
@@ -122,7 +124,7 @@ function describeReport(report: ConcernsReport | undefined, asked: string | unde
   if (report === undefined) {
     const text =
       'the peer has not written a report on its objects and its fleet: it is still starting, cannot write to the directory, or runs an earlier release'
-    return [poor('not known', text, 'ask the peer itself: upstart doctor --peer ADDRESS')]
+    return [poor('not known', text, advise('inspect', 'ask the peer itself', upstart`doctor --peer ADDRESS`))]
   }
   return report.peer === asked ? [] : reportFindings(report)
 }

@@ -2,9 +2,13 @@
  * Shows the problems and the objects of a peer in `upstart doctor` (SPEC J15), from either a live status or the report in the data
  * directory. The problems are the same as in `upstart status`.
  */
+
 import { splitReason } from '../../../src/errors.ts'
+import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { remedyOf } from '../earlier-releases.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
 import type { ConcernsReport, ExaminedObject } from '../local-reports.ts'
+import { seeExplanation } from '../peer-remedies.ts'
 import { isDown, isPlacedElsewhere, isSwitching } from '../peer-status.ts'
 import type { Concern, ConcernKind } from '../status.ts'
 import { unobservedIn } from '../unobserved.ts'
@@ -14,12 +18,19 @@ import { bad, concerning, type Finding, good, poor } from './finding.ts'
 export const reportFindings = (report: ConcernsReport): Finding[] => [
   ...Object.entries(report.objects).flatMap(([name, object]) => checkPermission(report, name, object)),
   ...(report.concerns ?? []).map((concern) => concernFinding(concern, aboutOf(concern, report))),
-  ...unobservedIn(report).map(({ text, fix }) => poor('not known', text, fix)),
+  ...unobservedIn(report).map((gap) => poor('not known', gap.text, remedyOf(gap))),
   ...Object.entries(report.objects).flatMap(([name, object]) => describeObject(report.peer, name, object))
 ]
 
-export const concernFinding = ({ grade, affectsClients, text, cause, fix, keys }: Concern, about: string): Finding => ({
-  ...(grade === 'bad' || affectsClients === true ? bad : poor)(about, cause === null ? text : `${text}: ${cause}`, fix),
+export const concernFinding = (
+  { grade, affectsClients, text, cause, fix, remedy, keys }: Concern,
+  about: string
+): Finding => ({
+  ...(grade === 'bad' || affectsClients === true ? bad : poor)(
+    about,
+    cause === null ? text : `${text}: ${cause}`,
+    remedy ?? fix
+  ),
   keys
 })
 
@@ -58,25 +69,28 @@ function checkPermission(
 
 /** Says whether an object is serving. If the object has a fault, the problem takes the place of this line. */
 export function describeObject(peer: string, name: string, object: Omit<ExaminedObject, 'className'>): Finding[] {
-  const finding = object.entrance === 'server' ? checkReadiness(name, object) : checkServing(name, object)
+  const finding = object.entrance === 'server' ? checkReadiness(name, object) : checkServing(peer, name, object)
   const subject = { peer, object: name, version: object.version }
   return finding === undefined ? [] : [concerning(finding, { kind: 'unhealthy', subject })]
 }
 
-function checkServing(name: string, object: Omit<ExaminedObject, 'className'>): Finding | undefined {
+const seeLog = (name: string): Remedy =>
+  advise('inspect', 'see its output', upstart`logs ${name} --no-follow`, ITS_HOST)
+
+function checkServing(peer: string, name: string, object: Omit<ExaminedObject, 'className'>): Finding | undefined {
   const { version, phase, serving, reason, entrance } = object
   const because = reason === '' ? '' : `: ${reason}`
-  const explain = 'run "upstart explain" for the cause and the fix'
+  const explain = seeExplanation(peer, 'see the cause and the fix')
+  const ifLasting = [{ ...explain, when: 'if this persists' }]
   if (serving) {
     const only = entrance === 'calls' ? '; it has no listener here, so only peers and client libraries can call it' : ''
     return good(name, `it serves version ${version}${only}`)
   }
   if (isPlacedElsewhere(object)) return undefined
-  if (version === 0) return poor(name, `it is not serving, because no version is installed yet${because}`, explain)
-  if (isSwitching(object))
-    return poor(name, `it is not serving while it is being upgraded (${phase})`, `if this persists, ${explain}`)
-  if (isDown(object) && reason === '') return poor(name, 'it is not serving yet', `if this persists, ${explain}`)
-  return bad(name, `it is not serving${because}`, `see its output: upstart logs ${name} --data DIR`)
+  if (version === 0) return poor(name, `it is not serving, because no version is installed yet${because}`, [explain])
+  if (isSwitching(object)) return poor(name, `it is not serving while it is being upgraded (${phase})`, ifLasting)
+  if (isDown(object) && reason === '') return poor(name, 'it is not serving yet', ifLasting)
+  return bad(name, `it is not serving${because}`, seeLog(name))
 }
 
 function checkReadiness(name: string, server: Omit<ExaminedObject, 'className'>): Finding | undefined {
@@ -85,10 +99,15 @@ function checkReadiness(name: string, server: Omit<ExaminedObject, 'className'>)
   if (serving) return good(name, `the server runs version ${version} and is ready`)
   const text = `the server is not ready${reason === '' ? '' : ` (${reason})`}`
   return isDown(server)
-    ? bad(name, text, `see its output with "upstart logs ${name}", and check that a quorum of members is running`)
-    : poor(
-        name,
-        text,
-        'do not stop another member until this server is ready; to wait for it, run "upstart ready --data DIR"'
-      )
+    ? bad(name, text, [
+        ...seeLog(name),
+        ...advise('inspect', 'check that a quorum of members is running', upstart`status`)
+      ])
+    : poor(name, text, [
+        option(
+          'wait',
+          'before you stop another member',
+          step('wait until this server is ready', upstart`ready`, ITS_HOST)
+        )
+      ])
 }

@@ -6,7 +6,9 @@
 import { once } from 'node:events'
 import { connect as dial } from 'node:net'
 import { shortPeer } from '../../../src/format.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { obstacle } from '../../os/system-errors.ts'
+import { signRoster } from '../peer-remedies.ts'
 import { isGone, nameIn, namer } from '../peer-status.ts'
 import { withProblems } from '../problems/earlier-releases.ts'
 import type { Status } from '../status.ts'
@@ -51,7 +53,7 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
     describeAlarms(status)
   ])
   const named = namer(status.peers)
-  return findings.map((one) => ({ ...one, text: named(one.text), mend: one.mend && named(one.mend) }))
+  return findings.map((one) => ({ ...one, text: named(one.text) }))
 }
 
 function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
@@ -75,11 +77,7 @@ function checkRosters({ peers, rosters }: Status): Finding[] {
   return [...(rosters.length === 0 ? groups : [])]
     .slice(0, MAX_FINDINGS)
     .map((group) =>
-      poor(
-        'groups',
-        `group ${group} has no roster`,
-        `sign a roster that lists the members: upstart roster --group ${group}`
-      )
+      poor('groups', `group ${group} has no roster`, [signRoster(group, null, 'sign a roster that lists the members')])
     )
 }
 
@@ -106,10 +104,10 @@ function reportUnreachedMembers(unreached: readonly UnreachedMember[]): Finding[
   const alike = Map.groupBy(unreached, ({ peer, cause, text }) => (ANNOUNCING.has(cause) ? text : peer))
   return [...alike.values()].slice(0, MAX_FINDINGS).map((members) => {
     const names = members.map(({ peer }) => shortPeer(peer)).join(', ')
-    const [{ text, fix }] = members as [UnreachedMember]
+    const [{ text, remedy }] = members as [UnreachedMember]
     const all = members.length === 1 ? `${names} ${text}` : `each of ${members.length} members ${text}: ${names}`
     return concerning(
-      bad('members', all, fix),
+      bad('members', all, remedy),
       ...members.map(({ peer }) => ({ kind: 'unreachable', subject: { peer } }))
     )
   })
@@ -159,6 +157,8 @@ function describeAlarms({ alarms }: Status): Finding {
   const names = [...new Set(alarms.map(({ name }) => name))].join(', ')
   return good(
     'alarms',
-    names === '' ? 'none since it started' : `since it started: ${names}; "upstart status" shows them`
+    names === ''
+      ? 'none since it started'
+      : `since it started: ${names}; "${formatCommand(upstart`status --verbose`)}" shows them`
   )
 }

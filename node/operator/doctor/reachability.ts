@@ -3,11 +3,13 @@
  * one peer cannot tell whether a member is down or is reachable only by others. If an earlier release reports no cause, the
  * cause is inferred from the announced addresses.
  */
+
 import { peersInReason } from '../../../src/format.ts'
+import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { isBeyondLoopback } from '../../config/settings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
-import { exclusionCommand, isGone } from '../peer-status.ts'
-import { fixForUnreached } from '../remedies.ts'
+import { hostOf, onItsHost, removePeer, reviveStep } from '../peer-remedies.ts'
+import { isGone } from '../peer-status.ts'
 import type { PeerStatus, Status, Unreached } from '../status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
 
@@ -21,10 +23,10 @@ export interface UnreachedMember {
   cause: 'no-address' | 'loopback' | 'shared-address' | 'never-seen' | Unreached['cause']
   /** The cause, worded to follow the member's name. */
   text: string
-  fix: string
+  remedy: Remedy
 }
 
-type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'fix'>
+type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'remedy'>
 
 const LISTEN = '--listen /ip4/ADDRESS/tcp/PORT'
 
@@ -41,7 +43,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
     const failure = findDialFailure(statuses, missedBy, peer)
     const explained = isReached
       ? explainReached(member, [...known.values()], missedBy, failure)
-      : explainDown(member, failure, statuses[0]!.rosters, hasEnoughWitnesses(statuses, known.size))
+      : explainDown(member, failure, statuses[0]!, hasEnoughWitnesses(statuses, known.size))
     return [{ peer, missedBy, isReached, ...explained }]
   })
   return [...found, ...neverSeen(statuses, known)]
@@ -98,49 +100,71 @@ function explainReached(
   failure: Unreached | undefined
 ): Explanation {
   if (addresses.length === 0) {
-    const fix = `restart the peer with ${LISTEN}, or with --announce and the address at which others can reach it`
-    return { cause: 'no-address', text: 'announces no address that others can dial', fix }
+    const remedy = onItsHost(
+      `restart the peer with ${LISTEN}, or with --announce and the address at which others can reach it`
+    )
+    return { cause: 'no-address', text: 'announces no address that others can dial', remedy }
   }
   const places = addresses.map(hostAndPort)
   if (!addresses.some(isBeyondLoopback)) {
-    const fix = `restart the peer with ${LISTEN}, using an address that other hosts can reach`
-    return { cause: 'loopback', text: `announces ${places[0]!.split(' ')[0]}, which other hosts cannot reach`, fix }
+    const remedy = onItsHost(`restart the peer with ${LISTEN}, using an address that other hosts can reach`)
+    return { cause: 'loopback', text: `announces ${places[0]!.split(' ')[0]}, which other hosts cannot reach`, remedy }
   }
   const isShared = (place: string): boolean =>
     others.some((one) => one.peer !== peer && !isGone(one) && one.addresses.map(hostAndPort).includes(place))
   const shared = places.find((place, at) => isBeyondLoopback(addresses[at]!) && isShared(place))
   if (shared !== undefined) {
-    const fix = 'restart the peer with --announce and the external address and port at which others can reach it'
-    return { cause: 'shared-address', text: `announces ${shared}, as other members do`, fix }
+    const remedy = onItsHost(
+      'restart the peer with --announce and the external address and port at which others can reach it'
+    )
+    return { cause: 'shared-address', text: `announces ${shared}, as other members do`, remedy }
   }
   const cause = failure?.cause ?? 'other'
   if (cause === 'silent')
     return {
       cause,
       text: `does not receive packets sent to ${places.join(', ')}: they are dropped`,
-      fix: 'open that port in all firewalls between the hosts'
+      remedy: advise('repair', 'open that port in all firewalls between the hosts')
     }
   const text = `cannot be reached${failure === undefined ? ` by ${peersInReason(...missedBy)}` : `: ${failure.text}`}`
   return {
     cause,
     text,
-    fix: 'it is running, so correct its --listen or --announce, the routes to it, or the forwarded port'
+    remedy: advise(
+      'repair',
+      'correct its --listen or --announce, the routes to it, or the forwarded port, because it is running'
+    )
   }
 }
 
 function explainDown(
   { peer }: PeerStatus,
   failure: Unreached | undefined,
-  rosters: Status['rosters'],
+  status: Status,
   isCertain: boolean
 ): Explanation {
   const cause = failure?.cause ?? 'other'
   const text = `cannot be reached: ${failure?.text ?? 'none of the queried peers is connected to it'}`
-  const gone = `if it will not return: ${exclusionCommand(peer, rosters)}`
+  const gone = removePeer(status, peer, 'if it will not return')
   if (cause === 'other-peer')
-    return { cause, text, fix: `if its host was reinstalled, the new peer replaces it; ${gone}` }
-  const others = `to see whether others can reach it, ask another peer: upstart explain ${peer.slice(-8)} --peer ADDRESS`
-  return { cause, text, fix: `${fixForUnreached(cause)}; ${isCertain ? gone : others}` }
+    return {
+      cause,
+      text,
+      remedy: [
+        ...advise('inspect', 'check whether its host was reinstalled, in which case the new peer replaces it'),
+        gone
+      ]
+    }
+  const others = option(
+    'inspect',
+    'to see whether others can reach it',
+    step('ask another peer', upstart`explain ${peer.slice(-8)} --peer ADDRESS`)
+  )
+  return {
+    cause,
+    text,
+    remedy: [option('repair', null, reviveStep(cause, hostOf(status, peer))), isCertain ? gone : others]
+  }
 }
 
 /** Returns the roster members for which no peer has a record. */
@@ -151,10 +175,17 @@ function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerS
   return [...new Set(awaited)].flatMap((peer) => {
     const waiting = known.has(peer) ? [] : waitingFor(statuses, peer)
     if (waiting.length === 0) return []
-    const fix = `start it, or sign a roster without it: upstart roster --group ${waiting[0]!.group}`
+    const remedy = [...advise('repair', 'start it'), removePeer(statuses[0]!, peer, 'if it will not return')]
     const missedBy = [...new Set(waiting.map((one) => one.peer))]
     return [
-      { peer, missedBy, isReached: false, cause: 'never-seen', text: 'is on the roster, but has never been seen', fix }
+      {
+        peer,
+        missedBy,
+        isReached: false,
+        cause: 'never-seen',
+        text: 'is on the roster, but has never been seen',
+        remedy
+      }
     ]
   })
 }

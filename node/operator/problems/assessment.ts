@@ -3,16 +3,23 @@
  * and those that follow from the records. The result depends only on the arguments.
  */
 
-import type { Fault } from '../../../src/overlay/protocol/annex.ts'
+import { formatRemedy } from '../../../src/remedy.ts'
 import { healthOf } from '../fleet-health.ts'
 import { isGone } from '../peer-status.ts'
-import type { ConcernKind, Status } from '../status.ts'
+import type { ConcernKind, PeerStatus, Status } from '../status.ts'
 import type { Surroundings } from './kind-definition.ts'
 import { isDerived, PROBLEM_KINDS } from './kinds.ts'
 import { Onsets, type Problem, SEVERITIES } from './problem.ts'
 import { fromFaults } from './published-faults.ts'
 import { isPlanned } from './turn-kinds.ts'
-import { adviseOn, concernKindOf, describeProblem, listExplainedFailures, toConcerns } from './wording.ts'
+import {
+  adviseOn,
+  concernKindOf,
+  describeProblem,
+  listExplainedFailures,
+  remedyForReport,
+  toConcerns
+} from './wording.ts'
 
 /** The order in which problems of the same severity are listed. */
 const ORDER: readonly ConcernKind[] = [
@@ -37,7 +44,7 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
   const causes = undated.filter((one) => adviseOn(one).explainsFailures)
   const findHostFix: Surroundings['findHostFix'] = (peer, object) => {
     const cause = causes.find(({ subject }) => subject.peer === peer && (subject.object ?? object) === object)
-    return cause && adviseOn(cause).fix
+    return cause && remedyForReport(cause, observed)
   }
   const health = healthOf(observed.peers, observed.tally.objects, (...place) => findHostFix(...place) !== undefined)
   const surroundings = { status: { ...observed, health }, findHostFix }
@@ -63,5 +70,15 @@ export function describeAll(problems: readonly Problem[], surroundings: Surround
   }
 }
 
-/** Returns the fix for a published fault, for the released `faults` of a peer in the status. */
-export const fixForFault = (fault: Fault): string => adviseOn({ since: '', ...fromFaults('', [fault], 0)[0]! }).fix
+/** Adds a fix to each fault that a peer has published, for the released `faults` in the status. */
+export function withFaultFixes(status: Status): Status {
+  const withFixes = ({ peer, faults = [] }: PeerStatus): PeerStatus['faults'] =>
+    faults.map((fault) => ({
+      ...fault,
+      fix: formatRemedy(remedyForReport({ since: '', ...fromFaults(peer, [fault], 0)[0]! }, status))
+    }))
+  return {
+    ...status,
+    peers: status.peers.map((one) => (one.faults?.length ? { ...one, faults: withFixes(one) } : one))
+  }
+}

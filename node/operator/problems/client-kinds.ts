@@ -1,8 +1,11 @@
 /** The kinds of problems between a peer and the programs that connect to it or that it notifies (SPEC Y7, C81, C82). */
+
 import { z } from 'zod'
 import { formatSome } from '../../../src/format.ts'
+import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { listClientAddresses } from '../client-addresses.ts'
+import { onItsHost } from '../peer-remedies.ts'
 import { isGone, nameIn } from '../peer-status.ts'
 import type { PeerStatus } from '../status.ts'
 import { derivedKind, type Known, reportedKind } from './kind-definition.ts'
@@ -45,9 +48,16 @@ export const CLIENT_KINDS = {
     facts: z.object({ limit: z.int().min(1), effect: z.enum(['refusing', 'closing', 'low']), pid: z.int().min(1) }),
     text: ({ facts }) =>
       `the peer is short of file descriptors (its limit is ${facts.limit}): ${EFFECTS[facts.effect]}`,
-    fix: ({ facts }) => {
+    remedy: ({ facts }) => {
       const limit = Math.max(USUAL_LIMIT, 4 * facts.limit)
-      return `raise the limit now by running "prlimit --pid ${facts.pid} --nofile=${limit}" as root on its host, and permanently with LimitNOFILE=${limit} in the peer's unit`
+      return [
+        option(
+          'repair',
+          null,
+          step('raise the limit as root', system`prlimit --pid ${facts.pid} --nofile=${limit}`, ITS_HOST),
+          step(`make it permanent with LimitNOFILE=${limit} in the peer's unit`, null, ITS_HOST)
+        )
+      ]
     },
     affectsClients: ({ facts }) => facts.effect === 'refusing',
     example: { subject: {}, severity: 'bad', facts: { limit: 1024, effect: 'refusing', pid: 4711 } }
@@ -59,8 +69,10 @@ export const CLIENT_KINDS = {
     find: ({ status }) => findSilentListeners(status),
     text: ({ subject, facts }, { status }) =>
       `${nameIn(status, subject.peer!)}: the steady traffic to ${subject.object} at ${facts.addresses} has stopped, although other peers still get theirs`,
-    fix: () =>
-      'unless the host was drained on purpose, check its firewall and the load balancer; to try the port from this machine, run: upstart doctor',
+    remedy: () => [
+      option('repair', 'unless the host was drained on purpose', step('check its firewall and the load balancer')),
+      ...advise('inspect', 'try the port from this machine', upstart`doctor`)
+    ],
     example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'poor', facts: { addresses: '0.0.0.0:8080' } }
   }),
 
@@ -68,7 +80,7 @@ export const CLIENT_KINDS = {
     title: 'notifications cannot be delivered',
     concern: 'setting',
     facts: z.object({}),
-    fix: () => 'check the URL in the "notify" setting of that peer, and that its host can reach the receiver',
+    remedy: () => onItsHost('check the URL in the "notify" setting, and that the host can reach the receiver'),
     example: { subject: {}, severity: 'poor', facts: {}, detail: 'the receiver responds with status 404' }
   })
 }

@@ -1,13 +1,17 @@
 /** The kinds of problems of upgrades that continue only when an operator acts (SPEC C42): approvals, holds, pauses, aborts and hooks. */
+
 import { splitReason } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
-import { endOfPause } from '../../../src/statements/describe.ts'
+import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { waitKindOf } from '../earlier-releases.ts'
+import { hostOf, onItsHost, placeOn, signRoster } from '../peer-remedies.ts'
 import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn } from '../peer-status.ts'
-import { fixForServer, REPLACE_IT } from '../remedies.ts'
+import { remedyForServer } from '../remedies.ts'
 import { findMembers } from '../server-rollback.ts'
 import { endOf } from '../upgrade-end.ts'
+import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** An object on a known peer, together with what it is waiting for. */
@@ -48,17 +52,20 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
  * Builds the fix locally rather than from the reported reason. The reason comes from another peer and cannot be trusted, and
  * operators run whatever commands a fix suggests.
  */
-function fixForHold(kind: string, group: string | undefined, { rosters }: Known): string {
-  if (kind === 'label') return 'add the label to the peers that should upgrade first (upstart-peer --label)'
-  if (kind === 'unknown') return 'install a newer release of upstart-peer there'
+function remedyForHold(kind: string, group: string | undefined, { rosters }: Known): Remedy {
+  if (kind === 'label')
+    return advise('repair', 'add the label to the peers that should upgrade first (upstart-peer --label)')
+  if (kind === 'unknown') return onItsHost('install a newer release of upstart-peer')
   if (kind === 'allow')
-    return 'to grant the permission there, add it to "allow" in the configuration file (the peer reloads the file automatically), or restart the peer with --allow'
-  if (group === undefined) return 'start it with --group'
+    return onItsHost(
+      'add the permission to "allow" in the configuration file (the peer reloads the file automatically), or restart the peer with --allow'
+    )
+  if (group === undefined) return onItsHost('start it with --group')
   const roster = rosters.find((one) => one.group === group)
   if (roster?.disputed === true)
-    return `two rosters have the same number, so sign the next roster to resolve the conflict: upstart roster --group ${group}`
-  const sign = `sign a roster that lists the members of the group: upstart roster --group ${group}`
-  return roster === undefined ? `if its --group is wrong, start it with the correct group; otherwise ${sign}` : sign
+    return [signRoster(group, 'since two rosters have the same number', 'sign the next roster to resolve the conflict')]
+  const regroup = option('repair', 'if its --group is wrong', step('start it with the correct group', null, ITS_HOST))
+  return [signRoster(group, null), ...(roster === undefined ? [regroup] : [])]
 }
 
 /** Lists the versions of servers that still need `upstart finish`. The first version of a server needs none, nor does a replaced one. */
@@ -89,7 +96,7 @@ export const DECISION_KINDS = {
     },
     text: ({ subject, facts }) =>
       `version ${subject.version} is aborted${facts.hasSuccessors ? ', along with every later version that does not replace it' : ''}`,
-    fix: ({ facts }) => `to continue, ${facts.canUndo ? 'roll back: upstart undo; or ' : ''}${REPLACE_IT}`,
+    remedy: ({ subject }, { status }) => leaveVersion(status, subject.version!, 'to continue'),
     example: { subject: { version: 2 }, severity: 'asks', facts: { hasSuccessors: false, canUndo: true } }
   }),
 
@@ -103,7 +110,7 @@ export const DECISION_KINDS = {
       ).map((some) => ({ subject: { version: some[0].target }, severity: 'asks', facts: {}, peers: peersIn(some) })),
     text: ({ subject }, { peers }) =>
       `version ${subject.version} is waiting for approval on ${formatCount(peers.length, 'peer')}`,
-    fix: ({ subject }) => `upstart approve ${subject.version}`,
+    remedy: ({ subject }) => advise('proceed', '', upstart`approve ${subject.version!}`),
     example: { subject: { version: 2 }, severity: 'asks', facts: {}, peers: ['PEER'] }
   }),
 
@@ -122,12 +129,11 @@ export const DECISION_KINDS = {
     groupBy: ({ subject, detail }) => `${subject.version} ${detail}`,
     text: ({ subject, facts }, { status, peers }) =>
       `version ${subject.version} is held at ${facts.wait === 'allow' ? namesIn(status, peers) : formatCount(peers.length, 'peer')}`,
-    fix: ({ subject, facts: { wait, group } }, { status }) => {
+    remedy: ({ subject, facts: { wait, group } }, { status, peers }) => [
+      ...placeOn(remedyForHold(wait, group, status), peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST),
       // If a host withholds a permission, the schedule is not the problem.
-      const otherwise =
-        wait === 'allow' ? [] : [`if its schedule is wrong: upstart abort ${subject.version}`, REPLACE_IT]
-      return [fixForHold(wait, group, status), ...otherwise].join('; ')
-    },
+      ...(wait === 'allow' ? [] : [replaceVersion(status, subject.version!, 'if its schedule is wrong')])
+    ],
     example: {
       subject: { peer: 'PEER', version: 2 },
       severity: 'asks',
@@ -148,9 +154,9 @@ export const DECISION_KINDS = {
           facts: {},
           detail: reason
         })),
-    text: ({ subject, detail }, { status }) => `${nameIn(status, subject.peer!)}: ${detail}`,
-    cause: () => null,
-    fix: ({ subject }) => `on its host: upstart adopt ${subject.object}`,
+    text: ({ subject }, { status }) => `${nameIn(status, subject.peer!)}: ${subject.object} is waiting to be adopted`,
+    remedy: ({ subject }, { status }) =>
+      advise('proceed', 'adopt it', upstart`adopt ${subject.object!}`, hostOf(status, subject.peer!)),
     example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'asks', facts: {}, detail: 'waits for its data' }
   }),
 
@@ -172,8 +178,16 @@ export const DECISION_KINDS = {
           ...(pause.note === '' ? {} : { detail: pause.note })
         })),
     text: ({ facts }) => `a pause holds ${formatCount(facts.holds, 'peer')}`,
-    fix: ({ facts }) => facts.command,
-    example: { subject: {}, severity: 'asks', facts: { holds: 1, command: 'upstart resume' }, peers: ['PEER'] }
+    remedy: ({ subject }, { status }) =>
+      status.pauses
+        .filter(({ hash }) => hash === subject.name)
+        .flatMap((one) => advise('proceed', '', commandToLift(one))),
+    example: {
+      subject: { name: 'ab12cd34ef56ab12' },
+      severity: 'asks',
+      facts: { holds: 1, command: formatCommand(upstart`resume`) },
+      peers: ['PEER']
+    }
   }),
 
   /** A server with a `finish` hook cannot leave its version until an operator has finished that version (SPEC X9). */
@@ -195,7 +209,8 @@ export const DECISION_KINDS = {
       }),
     text: ({ subject, facts: { waiting } }) =>
       `version ${subject.version} of ${subject.object} is not finished, so ${waiting === 0 ? 'no later version can start' : `version ${waiting} is waiting`}`,
-    fix: ({ subject }) => fixForServer({ version: subject.version!, why: { kind: 'unfinished', peers: [] } })!,
+    remedy: ({ subject }, { status }) =>
+      remedyForServer(status, { object: subject.object!, kind: 'unfinished', version: subject.version!, target: 0 }),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 
@@ -205,7 +220,7 @@ export const DECISION_KINDS = {
     concern: 'held',
     find: ({ status }) =>
       waitsIn(status)
-        .filter((one) => one.kind !== 'unfinished' && fixForServer(one) !== undefined)
+        .filter(({ kind }) => kind === 'hook' || kind === 'downgrade')
         .map(({ peer, object, version, target, kind, reason }) => ({
           subject: { peer, object, version: target || version },
           severity: 'poor',
@@ -215,7 +230,8 @@ export const DECISION_KINDS = {
     groupBy: ({ subject, facts }) => `${subject.object} ${facts.wait}`,
     text: ({ subject }, { status, peers }) =>
       `the upgrade of ${subject.object} is blocked on ${namesIn(status, peers)}`,
-    fix: ({ facts }) => fixForServer({ version: facts.running, why: { kind: facts.wait, peers: [] } })!,
+    remedy: ({ subject: { peer, object, version }, facts }, { status }) =>
+      remedyForServer(status, { peer, object: object!, kind: facts.wait, version: facts.running, target: version! }),
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },
       severity: 'poor',

@@ -1,4 +1,5 @@
 /** Lets commands show the problems of a fleet although the queried peer runs a release that does not list them (SPEC J3). */
+import { advise, upstart, withFix } from '../../../src/remedy.ts'
 import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import type { Status } from '../status.ts'
 import { assess } from './assessment.ts'
@@ -18,7 +19,10 @@ function ownProblemsIn({ peer, peers, problems, ticket, objects, at }: Status): 
     since: at,
     fault: { kind: 'setting', fields: { isTicket: true } }
   } as const
-  const ofTicket = ticket?.isGood === false ? [{ ...invalid, fix: `issue a new ticket: upstart admit ${peer}` }] : []
+  const ofTicket =
+    ticket?.isGood === false
+      ? [{ ...invalid, ...withFix(advise('repair', 'issue a new ticket', upstart`admit ${peer}`)) }]
+      : []
   const settings = (problems ?? ofTicket).map(fromSetting)
   const published = fromFaults(peer, peers.find(({ self }) => self)?.faults ?? [], Date.parse(at))
   const others = published.filter(({ kind }) => !settings.some((one) => one.kind === kind))

@@ -1,16 +1,18 @@
 /** The kinds of problems of the fleet as a whole: unreachable peers, a forked upgrade log, the root and tickets (SPEC C42, A22). */
+
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
+import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { exclusionCommand, isGone, nameIn, namesIn } from '../peer-status.ts'
-import { fixForUnreached } from '../remedies.ts'
+import { hostOf, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
+import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
+import { replaceVersion } from '../version-remedies.ts'
 import { type Description, derivedKind, type Known } from './kind-definition.ts'
 import type { Facts } from './problem.ts'
 
 /** A peer normally connects to other peers within this many milliseconds of starting. */
 const JOINING_MS = 60_000
-const ROTATE = 'sign a new root: upstart root rotate'
 const EXAMPLE_TIME = '2031-01-01T00:00:00.000Z'
 
 const msUntil = (time: string, { at }: Known): number => Date.parse(time) - Date.parse(at)
@@ -21,7 +23,7 @@ const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
   peers.length > 1 && peers.length === otherPeers(status).length
 
 /** Warns about the tickets that expire soon. A peer reports its own expired ticket as a setting. */
-const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: string) => string, fix: string) =>
+const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: string) => string, remedy: Remedy) =>
   derivedKind<{ expires: string }>({
     title: `the ${as}'s ticket expires soon`,
     concern: 'ticket',
@@ -37,7 +39,7 @@ const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: st
         ? `the ticket of ${names} expires in ${left}`
         : `the tickets of ${names} expire soon, the first in ${left}`
     },
-    fix: () => fix,
+    remedy: () => remedy,
     example: { subject: { peer: 'PEER' }, severity: 'poor', facts: { expires: EXAMPLE_TIME } }
   })
 
@@ -49,7 +51,7 @@ export const FLEET_KINDS = {
       status.fork.slice(0, 1).map(({ version }) => ({ subject: { version }, severity: 'bad', facts: {} })),
     text: ({ subject }) =>
       `two upgrades were signed as version ${subject.version}, so no peer will install either of them`,
-    fix: () => 'replace both: upstart pack … --rival FILE',
+    remedy: ({ subject }, { status }) => [replaceVersion(status, subject.version!, 'to replace both')],
     example: { subject: { version: 2 }, severity: 'bad', facts: {} }
   }),
 
@@ -70,15 +72,20 @@ export const FLEET_KINDS = {
       isCutOff(description)
         ? `the queried peer cannot reach any of the ${description.peers.length} other peers`
         : `${namesIn(description.status, description.peers)} cannot be reached`,
-    fix: ({ facts }, description) => {
-      if (isCutOff(description)) return 'find the cause: upstart doctor'
+    remedy: ({ facts }, description) => {
       const { status, alike, peers } = description
       const [first, second] = peers as [string, ...string[]]
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
-      const steps = `${fixForUnreached(cause, second === undefined ? 'it' : 'them')}; to see whether other peers reach it: upstart explain ${first.slice(-8)}`
-      return second === undefined
-        ? `${steps}; if it does not come back: ${exclusionCommand(first, status.rosters)}`
-        : steps
+      if (isCutOff(description)) return advise('inspect', 'find the cause', upstart`doctor`)
+      return [
+        option(
+          'repair',
+          second === undefined ? null : 'for each of them',
+          reviveStep(cause, second === undefined ? hostOf(status, first) : ITS_HOST)
+        ),
+        seeExplanation(first, 'see whether other peers reach it'),
+        ...(second === undefined ? [removePeer(status, first)] : [])
+      ]
     },
     affectsClients: ({ facts }, description) => facts.hostsObjects || isCutOff(description),
     example: {
@@ -102,8 +109,19 @@ export const FLEET_KINDS = {
     },
     text: ({ facts }) =>
       `the queried peer knows of no other peers, although its group has ${formatCount(facts.others, 'other member')}`,
-    fix: ({ facts }, { status }) =>
-      `restart the peer with --bootstrap and the address of another member. If the other members are gone permanently, run: upstart roster --group ${facts.group} --members ${status.peer}`,
+    remedy: ({ facts }, { status }) => [
+      ...advise(
+        'repair',
+        'restart the peer with --bootstrap and the address of another member',
+        null,
+        hostOf(status, status.peer)
+      ),
+      option(
+        'remove-peer',
+        'if the other members are gone permanently',
+        step('sign a roster without them', upstart`roster --group ${facts.group} --members ${status.peer}`)
+      )
+    ],
     example: { subject: {}, severity: 'bad', facts: { group: 'db', others: 2 }, peers: ['PEER'] }
   }),
 
@@ -121,7 +139,7 @@ export const FLEET_KINDS = {
       severity === 'bad'
         ? 'the root has expired, so no new upgrade can be injected'
         : `the root expires in ${formatDuration(msUntil(facts.expires, status))}`,
-    fix: () => ROTATE,
+    remedy: () => advise('repair', 'sign a new root', upstart`root rotate --sign ROOTKEY`),
     example: { subject: {}, severity: 'poor', facts: { expires: EXAMPLE_TIME } }
   }),
 
@@ -133,8 +151,14 @@ export const FLEET_KINDS = {
         ? []
         : [{ subject: {}, severity: 'poor', facts: { count: root.lapsed.length, first: root.lapsed[0]! } }],
     text: ({ facts }) => `${facts.count} entries or statements have lapsed, so other peers do not accept them`,
-    fix: ({ facts }) =>
-      `to keep them, sign a root that vouches for them with "upstart root rotate". To drop them permanently, run: upstart root rotate --lapse ${facts.first.slice(0, 16)}`,
+    remedy: ({ facts }) => [
+      option('repair', 'to keep them', step('sign a root that vouches for them', upstart`root rotate --sign ROOTKEY`)),
+      option(
+        'force',
+        'to drop them permanently',
+        step('sign a root without them', upstart`root rotate --lapse ${facts.first.slice(0, 16)} --sign ROOTKEY`)
+      )
+    ],
     example: { subject: {}, severity: 'poor', facts: { count: 2, first: 'ab12cd34ef56ab12' } }
   }),
 
@@ -152,16 +176,17 @@ export const FLEET_KINDS = {
       const keys = alike.length === 1 ? 'a key that was replaced' : `each of ${alike.length} keys that were replaced`
       return `${keys} may still have a valid ticket, so its holder can read the status and call objects`
     },
-    fix: ({ facts }, { alike }) =>
-      `revoke the ticket: upstart revoke ${facts.holder}${alike.length === 1 ? '' : '; then do the same for the next key'}`,
+    remedy: (_, { alike }) => [
+      option('proceed', null, ...alike.map(({ facts }) => step('revoke the ticket', upstart`revoke ${facts.holder}`)))
+    ],
     example: { subject: { name: 'HOLDER' }, severity: 'asks', facts: { holder: 'HOLDER' } }
   }),
 
-  'member-ticket': expiringTicket('member', nameIn, 'sign and deliver new tickets: upstart renew'),
+  'member-ticket': expiringTicket('member', nameIn, advise('repair', 'sign and deliver new tickets', upstart`renew`)),
 
-  'operator-ticket': expiringTicket(
-    'operator',
-    (_, peer) => `operator ${shortPeer(peer)}`,
-    'renew your own ticket with "upstart renew", or the ticket of another operator with "upstart renew --operator TICKETFILE"; revoke any ticket that is no longer needed'
-  )
+  'operator-ticket': expiringTicket('operator', (_, peer) => `operator ${shortPeer(peer)}`, [
+    option('repair', 'if the ticket is your own', step('renew it', upstart`renew`)),
+    option('repair', "if it is another operator's", step('renew that file', upstart`renew --operator TICKETFILE`)),
+    option('repair', 'if it is no longer needed', step('let it expire, or revoke it'))
+  ])
 }

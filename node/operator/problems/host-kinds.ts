@@ -1,11 +1,14 @@
 /** The kinds of problems that a peer reports about its own host and settings (SPEC O31, C50). Their names are on the wire. */
+
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
 import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
+import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { onItsHost, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
 import { reportedKind } from './kind-definition.ts'
 
-export const ASK_DOCTOR = 'for the fix, run this on its host: upstart doctor --data DIR'
+export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
 export const NO_FACTS = z.object({})
 /** A path or an address without characters that a shell would interpret. */
 export const wordSchema = z.string().regex(/^[\w.:/@+[\]-]+$/)
@@ -22,7 +25,7 @@ export const HOST_KINDS = {
       if (detail !== undefined) return `${directory} cannot be read`
       return `the disk that holds ${directory} is ${full ? 'full' : `low on space: ${freeMib} MiB free`}`
     },
-    fix: () => ROOM_FIX,
+    remedy: () => onItsHost(ROOM_FIX),
     affectsClients: ({ facts }) => facts.full,
     explainsFailures: ({ facts }) => facts.full,
     example: { subject: {}, severity: 'bad', facts: { full: true, directory: '/var/lib/upstart', freeMib: 0 } }
@@ -31,7 +34,7 @@ export const HOST_KINDS = {
     title: 'the clock is wrong',
     concern: 'clock',
     facts: NO_FACTS,
-    fix: () => CLOCK_FIX,
+    remedy: () => onItsHost(CLOCK_FIX),
     example: { subject: {}, severity: 'bad', facts: {}, quote: 'the clock is 61m ahead' }
   }),
   alarm: reportedKind({
@@ -39,14 +42,17 @@ export const HOST_KINDS = {
     concern: 'alarm',
     facts: z.object({ name: z.string().regex(/^[A-Z]\w*$/) }),
     text: ({ facts }) => `alarm ${facts.name}`,
-    fix: ({ facts }) => meaningOf(facts.name)?.fix.replaceAll('`', '"') ?? ASK_DOCTOR,
+    remedy: ({ facts }) => {
+      const fix = meaningOf(facts.name)?.fix.replaceAll('`', '"')
+      return fix === undefined ? ASK_DOCTOR : advise('repair', fix)
+    },
     example: { subject: { name: 'StoreFailed' }, severity: 'poor', facts: { name: 'StoreFailed' }, detail: 'EIO' }
   }),
   kept: reportedKind({
     title: 'the state of a failed version was kept, and may hold acknowledged writes',
     concern: 'host',
     facts: NO_FACTS,
-    fix: () => 'to find the state and delete it, run this on its host: upstart doctor --data DIR',
+    remedy: () => advise('inspect', 'find the state, so that you can delete it', upstart`doctor`, ITS_HOST),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {} }
   }),
   volatile: reportedKind({
@@ -55,32 +61,42 @@ export const HOST_KINDS = {
     facts: z.object({ pid: z.int().min(1) }),
     text: ({ subject }) =>
       `${subject.object} writes files outside of its state directory, and will lose them when it restarts`,
-    fix: ({ subject: { object = 'the object' }, facts }) =>
-      `if the files matter, copy them from /proc/${facts.pid}/root on its host before ${object} restarts. Then ship a version that writes them to its state directory, or to /tmp if they are temporary`,
+    remedy: ({ subject: { object = 'the object' }, facts }) => [
+      option(
+        'repair',
+        'if the files matter',
+        step(`copy them from /proc/${facts.pid}/root before ${object} restarts`, null, ITS_HOST),
+        step('ship a version that writes them to its state directory, or to /tmp if they are temporary')
+      )
+    ],
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { pid: 4711 }, detail: '/var/cart/orders' }
   }),
   unreversed: reportedKind({
     title: 'a server may still be drained',
     concern: 'host',
     facts: z.object({ hasHook: z.boolean() }),
-    fix: ({ subject, facts }) => fixForUnreversed(subject.object ?? 'CLASS', facts.hasHook),
+    remedy: ({ subject: { object }, facts }) =>
+      object === undefined ? ASK_DOCTOR : remedyForUnreversed(object, facts.hasHook),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { hasHook: true } }
   }),
   setting: reportedKind({
     title: 'a setting does not work',
     concern: ({ facts }) => (facts.isTicket === true ? 'ticket' : 'setting'),
     facts: z.object({ isTicket: z.boolean().optional(), group: wordSchema.optional() }),
-    fix: ({ facts: { group } }) =>
+    remedy: ({ facts: { group } }) =>
       group === undefined
         ? ASK_DOCTOR
-        : `start the peer with the correct --group, or sign a roster that lists it: upstart roster --group ${group}`,
+        : [
+            signRoster(group, 'if the peer belongs to that group', 'sign a roster that lists it'),
+            option('repair', 'otherwise', step('start the peer with the correct --group', null, ITS_HOST))
+          ],
     example: { subject: { name: '--group db' }, severity: 'bad', facts: {}, quote: '--group db', detail: 'no roster' }
   }),
   bootstrap: reportedKind({
     title: 'a bootstrap address does not work',
     concern: 'setting',
     facts: NO_FACTS,
-    fix: () => ASK_DOCTOR,
+    remedy: () => ASK_DOCTOR,
     publishAfterMs: LASTING_MS,
     example: { subject: { name: '--bootstrap /ip4/192.0.2.1/tcp/7400' }, severity: 'poor', facts: {} }
   }),
@@ -88,10 +104,12 @@ export const HOST_KINDS = {
     title: 'a listener cannot be opened',
     concern: 'setting',
     facts: z.object({ address: wordSchema, isTaken: z.boolean() }),
-    fix: ({ facts: { address, isTaken } }) =>
-      isTaken
-        ? `on its host, stop the program that listens on ${address}; the peer then opens the port within seconds`
-        : `on its host, correct the address ${address} in the peer's configuration`,
+    remedy: ({ facts: { address, isTaken } }) =>
+      onItsHost(
+        isTaken
+          ? `stop the program that listens on ${address}. The peer then opens the port within seconds`
+          : `correct the address ${address} in the peer's configuration`
+      ),
     affectsClients: () => true,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { address: '0.0.0.0:80', isTaken: true } }
   }),
@@ -99,8 +117,15 @@ export const HOST_KINDS = {
     title: 'a listener uses a retired version',
     concern: 'setting',
     facts: z.object({ class: nameSchema, newest: versionSchema, inUse: z.boolean() }),
-    fix: ({ facts }) =>
-      `move that listener's clients to version ${facts.newest}, and write ${facts.class}@${facts.newest} in the peer's configuration; if it has no clients, remove the listener`,
+    remedy: ({ facts }) => [
+      option(
+        'repair',
+        null,
+        step(`move that listener's clients to version ${facts.newest}`),
+        step(`write ${facts.class}@${facts.newest} in the peer's configuration`, null, ITS_HOST)
+      ),
+      option('repair', 'if it has no clients', step('remove the listener', null, ITS_HOST))
+    ],
     affectsClients: ({ facts }) => facts.inUse,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { class: 'Cart', newest: 3, inUse: true } }
   }),
@@ -108,8 +133,14 @@ export const HOST_KINDS = {
     title: 'a listener uses a version that does not exist',
     concern: 'setting',
     facts: z.object({ newest: wordSchema.optional(), inUse: z.boolean() }),
-    fix: ({ facts: { newest = 'CLASS@VERSION' } }) =>
-      `if the listener is wrong, write ${newest} in the peer's configuration, or whichever version its clients need. Otherwise inject the version that the listener refers to`,
+    remedy: ({ facts: { newest = 'CLASS@VERSION' } }) => [
+      option(
+        'repair',
+        'if the listener is wrong',
+        step(`write ${newest} in the peer's configuration, or whichever version its clients need`, null, ITS_HOST)
+      ),
+      option('repair', 'otherwise', step('deploy the version that the listener refers to'))
+    ],
     affectsClients: ({ facts }) => facts.inUse,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { newest: 'Cart@2', inUse: false } }
   }),
@@ -117,8 +148,10 @@ export const HOST_KINDS = {
     title: 'a version needs a permission that the peer withholds',
     concern: 'setting',
     facts: z.object({ need: wordSchema }),
-    fix: ({ facts }) =>
-      `on its host, restart the peer with --allow ${facts.need}, or with that value under "allow" in its configuration file`,
+    remedy: ({ facts }) =>
+      onItsHost(
+        `restart the peer with --allow ${facts.need}, or with that value under "allow" in its configuration file`
+      ),
     explainsFailures: () => true,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { need: 'network' } }
   }),
@@ -126,7 +159,7 @@ export const HOST_KINDS = {
     title: 'a version needs a file that is missing',
     concern: 'setting',
     facts: z.object({ path: wordSchema }),
-    fix: ({ facts }) => `on its host, create ${facts.path} so that the peer can read it, and restart the peer`,
+    remedy: ({ facts }) => onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
     explainsFailures: () => true,
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { path: '/etc/cart.conf' } }
   }),
@@ -135,12 +168,35 @@ export const HOST_KINDS = {
     title: 'the peer reports a problem that this release does not know',
     concern: 'host',
     facts: NO_FACTS,
-    fix: () => ASK_DOCTOR,
+    remedy: () => ASK_DOCTOR,
     example: { subject: {}, severity: 'poor', facts: {} }
   })
 }
 
-export const fixForUnreversed = (object: string, hasHook: boolean): string =>
-  hasHook
-    ? `the peer retries "afterAbort" every 30 s, and "upstart logs ${object}" shows its output; if the hook is wrong, reverse "beforeStop" by hand, and inject a version that replaces that version: upstart init --running`
-    : 'restart that peer, which restarts the server and clears this warning. A server under its own systemd unit needs "upstart restart" instead. If the effect of the hook survives a restart, reverse it by hand. To automate this, add an "afterAbort" hook to the recipe'
+export function remedyForUnreversed(object: string, hasHook: boolean): Remedy {
+  const reverse = step('reverse "beforeStop" by hand', null, ITS_HOST)
+  if (!hasHook)
+    return [
+      ...advise('repair', 'restart the server, which clears this warning', upstart`restart ${object}`),
+      option(
+        'repair',
+        'if the effect of the hook survives a restart',
+        reverse,
+        step('add an "afterAbort" hook to the recipe')
+      )
+    ]
+  return [
+    option(
+      'inspect',
+      'while the peer retries "afterAbort" every 30 s',
+      step('see its output', upstart`logs ${object} --no-follow`, ITS_HOST)
+    ),
+    option(
+      'replace',
+      'if the hook is wrong',
+      reverse,
+      step('generate the next version', upstart`init --running --class ${object}`),
+      step('correct it and deploy it', upstart`deploy`)
+    )
+  ]
+}

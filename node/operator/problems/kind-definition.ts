@@ -1,5 +1,7 @@
 /** The two forms of a row in the table of problem kinds (`kinds.ts`). */
+
 import type { z } from 'zod'
+import type { Remedy } from '../../../src/remedy.ts'
 import type { ConcernKind, LineageHealth, Status } from '../status.ts'
 import type { Facts, Observation, Problem } from './problem.ts'
 
@@ -25,7 +27,8 @@ export interface ReportedRow<Published = Facts, All = Published> extends CommonR
   facts: z.ZodType<Published> & { shape: object }
   /** @default the title */
   text?(problem: Problem<All>): string
-  fix(problem: Problem<Published>): string
+  /** Steps on `ITS_HOST` are given the host of the reporting peer. */
+  remedy(problem: Problem<Published>, status: Status): Remedy
   /** @default never */
   affectsClients?(problem: Problem<Published>): boolean
   /**
@@ -43,7 +46,7 @@ export interface ReportedRow<Published = Facts, All = Published> extends CommonR
 export interface Surroundings {
   status: Known
   /** Returns the fix of the host problem that explains why an object fails on a peer, or undefined if there is none. */
-  findHostFix(peer: string, object: string): string | undefined
+  findHostFix(peer: string, object: string): Remedy | undefined
 }
 
 export interface Description<KindFacts> extends Surroundings {
@@ -64,7 +67,7 @@ export interface DerivedRow<KindFacts = Facts> extends CommonRow<KindFacts> {
   text(problem: Problem<KindFacts>, description: Description<KindFacts>): string
   /** @default the detail */
   cause?(problem: Problem<KindFacts>, description: Description<KindFacts>): string | null
-  fix(problem: Problem<KindFacts>, description: Description<KindFacts>): string
+  remedy(problem: Problem<KindFacts>, description: Description<KindFacts>): Remedy
   /** @default never */
   affectsClients?(problem: Problem<KindFacts>, description: Description<KindFacts>): boolean
 }

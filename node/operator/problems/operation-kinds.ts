@@ -1,7 +1,10 @@
 /** The kinds of problems that a peer reports about its backups, its servers, its upgrades and its neighbours (SPEC C50). */
+
 import { z } from 'zod'
 import { shortPeer } from '../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
+import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
+import { hostOf, onItsHost } from '../peer-remedies.ts'
 import { CLOCK_FIX } from '../peer-status.ts'
 import { NO_FACTS } from './host-kinds.ts'
 import { reportedKind } from './kind-definition.ts'
@@ -18,18 +21,36 @@ export const OPERATION_KINDS = {
       const last = lastGood === '' ? 'there is no good backup' : `the last good one is from ${lastGood.slice(0, 16)}Z`
       return `${hasFailed ? 'its last backup failed' : 'its backups have stopped'}, and ${last}`
     },
-    fix: ({ facts }) =>
+    remedy: ({ facts }) =>
       facts.hasFailed
-        ? 'on its host, correct that cause and repeat the backup: systemctl start upstart-peer-backup'
-        : 'on its host, check the job that runs "upstart backup": systemctl status upstart-peer-backup.timer. If the backups were stopped on purpose, delete backups.json in the data directory',
+        ? onItsHost('correct that cause and repeat the backup', system`systemctl start upstart-peer-backup`)
+        : [
+            ...advise(
+              'inspect',
+              'check the job that makes the backups',
+              system`systemctl status upstart-peer-backup.timer`,
+              ITS_HOST
+            ),
+            option(
+              'repair',
+              'if the backups were stopped on purpose',
+              step('delete backups.json in the data directory', null, ITS_HOST)
+            )
+          ],
     example: { subject: {}, severity: 'poor', facts: { hasFailed: false, lastGood: '2029-12-24T02:10:00.000Z' } }
   }),
   restored: reportedKind({
     title: 'the peer was restored from a backup, so writes may be lost',
     concern: 'host',
     facts: NO_FACTS,
-    fix: () =>
-      'find out whether clients have to repeat those writes. This warning clears a day after the restore, or when you delete restored.json in the data directory',
+    remedy: () => [
+      option(
+        'repair',
+        null,
+        step('find out whether clients have to repeat those writes'),
+        step('delete restored.json in the data directory, or this warning stays for a day', null, ITS_HOST)
+      )
+    ],
     example: { subject: {}, severity: 'poor', facts: {} }
   }),
   bundles: reportedKind({
@@ -37,7 +58,21 @@ export const OPERATION_KINDS = {
     concern: 'setting',
     facts: NO_FACTS,
     text: ({ facts }) => `bundles use ${facts.percent} % of their quota`,
-    fix: () => 'raise the quota with --bundle-quota, or remove old bundles: upstart forget',
+    remedy: (_, { log }) => {
+      const unneeded = log.find(({ retired, ordered = [] }) => retired && !ordered.includes('forget'))
+      return [
+        ...onItsHost('raise the quota with --bundle-quota'),
+        ...(unneeded === undefined
+          ? []
+          : [
+              option(
+                'repair',
+                'to make room instead',
+                step('remove the bundle of a retired version', upstart`forget ${unneeded.version}`)
+              )
+            ])
+      ]
+    },
     example: { subject: {}, severity: 'poor', facts: { percent: 95 } }
   }),
   'no-listener': reportedKind({
@@ -45,8 +80,10 @@ export const OPERATION_KINDS = {
     concern: 'host',
     facts: z.object({ class: nameSchema, running: versionSchema }),
     text: ({ subject }) => `${subject.object} is an HTTP service without a listener, so no client can reach it there`,
-    fix: ({ facts }) =>
-      `add ${facts.class}@${facts.running}=HOST:PORT to "proxy" in the configuration file on its host, or restart the peer with that --proxy`,
+    remedy: ({ facts }) =>
+      onItsHost(
+        `add ${facts.class}@${facts.running}=HOST:PORT to "proxy" in the configuration file, or restart the peer with that --proxy`
+      ),
     publishAfterMs: LEARNING_MS,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { class: 'Cart', running: 2 } }
   }),
@@ -55,7 +92,7 @@ export const OPERATION_KINDS = {
     concern: 'host',
     facts: NO_FACTS,
     text: ({ subject }) => `version ${subject.version} of ${subject.object} waits`,
-    fix: () => 'correct that cause on its host. The old version keeps serving, and the peer tries again every 30 s',
+    remedy: () => onItsHost('correct that cause. The old version keeps serving, and the peer tries again every 30 s'),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: {}, detail: 'port 5432 is in use' }
   }),
   'stop-killed': reportedKind({
@@ -63,8 +100,11 @@ export const OPERATION_KINDS = {
     concern: 'host',
     facts: NO_FACTS,
     text: ({ subject }) => `${subject.object} did not stop cleanly, so it may have lost data that it had not saved`,
-    fix: () =>
-      'check the data of that member, and raise "stop.within" in the next version, or TimeoutStopSec in the server\'s own unit. This warning clears after a day',
+    remedy: () =>
+      advise(
+        'repair',
+        'check the data of that member, and raise "stop.within" in the next version, or TimeoutStopSec in the server\'s own unit. This warning clears after a day'
+      ),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {}, detail: 'the server was killed after 10 s' }
   }),
   'restart-withheld': reportedKind({
@@ -73,10 +113,12 @@ export const OPERATION_KINDS = {
     facts: z.object({ canProbe: z.boolean() }),
     text: ({ subject, facts }) =>
       `${subject.object} is not restarted although its "alive" hook fails, because ${facts.canProbe ? 'it could not start again' : 'the hook cannot run'}`,
-    fix: ({ facts }) =>
-      facts.canProbe
-        ? 'on its host, put back the file or the program that is missing. The peer then restarts the server'
-        : 'on its host, make the hook runnable. Until then, the peer cannot notice that the server hangs',
+    remedy: ({ facts }) =>
+      onItsHost(
+        facts.canProbe
+          ? 'put back the file or the program that is missing. The peer then restarts the server'
+          : 'make the hook runnable. Until then, the peer cannot notice that the server hangs'
+      ),
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { canProbe: true }, detail: '/etc/cart is missing' }
   }),
   ignored: reportedKind({
@@ -85,10 +127,15 @@ export const OPERATION_KINDS = {
     facts: z.object({ other: peerIdSchema, isClockAhead: z.boolean() }),
     text: ({ facts }) =>
       `${`${facts.name} ${shortPeer(facts.other)}`.trim()} is connected, but ignores this peer and reports nothing${facts.isClockAhead ? ', and its clock is ahead' : ''}`,
-    fix: ({ facts }) =>
+    remedy: ({ facts }, status) =>
       facts.isClockAhead
-        ? `a peer whose clock is far ahead takes valid tickets for expired, so ${CLOCK_FIX}, and restart ${shortPeer(facts.other)}`
-        : `to find the cause, run this on the host of ${shortPeer(facts.other)}: upstart doctor --data DIR`,
+        ? advise(
+            'repair',
+            `${CLOCK_FIX} and restart the peer, because a peer whose clock is far ahead takes valid tickets for expired`,
+            null,
+            hostOf(status, facts.other)
+          )
+        : advise('inspect', 'find the cause', upstart`doctor`, hostOf(status, facts.other)),
     otherPeers: ({ facts }) => [facts.other],
     example: {
       subject: { name: '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq' },

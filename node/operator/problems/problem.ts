@@ -3,6 +3,7 @@
  * in `kinds.ts`, and the status, `doctor`, `explain`, `wait`, the dashboard, the metrics and the alerts are views of one list.
  * The kind and the subject identify a problem, so two sources that find the same problem yield one entry.
  */
+import type { Remedy } from '../../../src/remedy.ts'
 
 /**
  * - `bad`: something does not work.
@@ -43,7 +44,7 @@ export interface Problem<KindFacts = Facts> {
   /** Words that replace the text of the table: those of the peer that published the problem, or the name of a setting. */
   quote?: string
   /** A more specific fix than that of the table. Only the peer's own sources set it, and it is never published. */
-  advice?: string
+  advice?: Remedy
   /** The setting that does not work, if the problem is one of this peer's own settings. */
   setting?: { source: string; value: string }
 }
@@ -59,6 +60,8 @@ export interface Wording {
   cause: string | null
   /** What to do, with the command. */
   fix: string
+  /** The options from which `fix` is rendered. Releases up to 0.3.0 omit this field. */
+  remedy?: Remedy
   /** Whether client requests fail or are slow as a result. */
   affectsClients: boolean
 }

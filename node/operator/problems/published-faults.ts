@@ -2,6 +2,7 @@
  * Converts between problems and the faults in an annex, which is the released wire format (SPEC O31, C50). The fields of a fault
  * hold the published facts, the subject (`object`, `version` and `id`), and the time at which the problem began (`since`, in seconds).
  */
+import { shortenAtWord } from '../../../src/format.ts'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
 import { type Fault, MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
 import { isDerived, rowOf } from './kinds.ts'
@@ -13,7 +14,7 @@ const KIND = /^[a-z][a-z-]*$/
 /** Puts a text on one line that fits into an annex. */
 export function truncateText(text: string): string {
   const line = text.replaceAll(/\s+/g, ' ').trim()
-  return line.length <= MAX_FAULT_TEXT ? line : `${line.slice(0, MAX_FAULT_TEXT - 1)}…`
+  return shortenAtWord(line, MAX_FAULT_TEXT)
 }
 
 export function toFault(problem: Problem): Fault {

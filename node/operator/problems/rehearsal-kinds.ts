@@ -1,7 +1,9 @@
 /** The kind of problem of a version that the rehearsal on a peer has halted. */
+
 import { formatCount } from '../../../src/format.ts'
 import { nameIn } from '../peer-status.ts'
-import { canUndo, fixForFinding, listRehearsals } from '../rehearsal-status.ts'
+import { listRehearsals } from '../rehearsal-status.ts'
+import { remedyForFinding } from '../remedies.ts'
 import { derivedKind } from './kind-definition.ts'
 
 export const REHEARSAL_KINDS = {
@@ -24,7 +26,7 @@ export const REHEARSAL_KINDS = {
       `the rehearsal on ${formatCount(peers.length, 'peer')} has halted ${facts.className} ${subject.version} before its installation`,
     cause: ({ detail }, { status, peers: [first] }) =>
       first === undefined ? null : `${nameIn(status, first)}: ${detail}`,
-    fix: ({ subject }, { status }) => fixForFinding(subject.version!, canUndo(status, subject.version!)),
+    remedy: ({ subject }, { status, peers }) => remedyForFinding(status, subject.version!, peers[0]!),
     example: {
       subject: { object: 'Cart', version: 2 },
       severity: 'bad',

@@ -1,5 +1,8 @@
 /** Converts between problems and the released shape of settings that do not work, as in the status and in `problems.json` (SPEC J9). */
+
+import { formatRemedy } from '../../../src/remedy.ts'
 import type { SettingProblem } from '../../config/setting-problems.ts'
+import { remedyOf } from '../earlier-releases.ts'
 import type { Problem } from './problem.ts'
 import { truncateText } from './published-faults.ts'
 
@@ -18,13 +21,13 @@ export function fromSetting({ source, value, grade, cause, fix, since, fault }: 
     facts,
     quote,
     detail: cause,
-    advice: fix,
+    advice: remedyOf({ fix }),
     setting: { source, value }
   }
 }
 
 export const toSettings = (problems: readonly Problem[]): SettingProblem[] =>
-  problems.flatMap(({ kind, subject: { object }, severity, since, facts, detail = '', advice = '', setting }) => {
+  problems.flatMap(({ kind, subject: { object }, severity, since, facts, detail = '', advice = [], setting }) => {
     if (setting === undefined) return []
     const all = Object.entries({ object, ...facts }).flatMap(([name, value]) =>
       value === undefined ? [] : [[name, value] as const]
@@ -32,5 +35,5 @@ export const toSettings = (problems: readonly Problem[]): SettingProblem[] =>
     const fault = { kind, ...(all.length === 0 ? {} : { fields: Object.fromEntries(all) }) }
     const grade = severity === 'bad' ? 'bad' : 'poor'
     const isPlain = kind === 'setting' && all.length === 0
-    return [{ ...setting, grade, cause: detail, fix: advice, ...(isPlain ? {} : { fault }), since }]
+    return [{ ...setting, grade, cause: detail, fix: formatRemedy(advice), ...(isPlain ? {} : { fault }), since }]
   })

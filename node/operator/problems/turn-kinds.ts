@@ -1,6 +1,9 @@
 /** The problem of a turn that does not end, and the rule that a planned stop is no problem (SPEC X21). */
+
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { exclusionCommand, isGone, nameIn } from '../peer-status.ts'
+import { hostOf, removePeer, seeExplanation } from '../peer-remedies.ts'
+import { isGone, nameIn } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
 import { derivedKind } from './kind-definition.ts'
@@ -22,12 +25,17 @@ export const TURN_KINDS = {
         })),
     text: ({ subject, facts, since }, { status }) =>
       `the ${facts.purpose} on ${nameIn(status, subject.peer!)} has not ended after ${formatDuration(Math.max(0, Date.parse(status.at) - Date.parse(since)))}, and no other member of its group can stop until it does`,
-    fix: ({ subject, facts }, { status }) => {
-      if (facts.isUnreachable)
-        return `start the host; if it does not come back: ${exclusionCommand(subject.peer!, status.rosters)}`
-      return facts.isWorking
-        ? 'if the work on that host is over or was cancelled, run there: upstart maintain --end --data DIR'
-        : `find out why its services are not ready: upstart explain ${subject.peer!.slice(-8)}`
+    remedy: ({ subject, facts }, { status }) => {
+      const peer = subject.peer!
+      if (facts.isUnreachable) return [...advise('repair', 'start the host'), removePeer(status, peer)]
+      if (!facts.isWorking) return [seeExplanation(peer, 'find out why its services are not ready')]
+      return [
+        option(
+          'proceed',
+          'if the work is over or was cancelled',
+          step('end the turn', upstart`maintain --end`, hostOf(status, peer))
+        )
+      ]
     },
     example: {
       subject: { peer: 'PEER' },

@@ -1,6 +1,9 @@
 /** The kinds of problems that a peer reports about servers that their own systemd units run (SPEC X36). */
+
 import { z } from 'zod'
+import { ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { unitNameSchema } from '../../../src/schedule/unit-constraint.ts'
+import { onItsHost } from '../peer-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 
 const UNIT = z.object({ unit: unitNameSchema })
@@ -12,8 +15,15 @@ export const UNIT_KINDS = {
     concern: 'host',
     facts: UNIT,
     text: ({ subject }) => `${subject.object} is not installed as the fleet's version says`,
-    fix: ({ facts }) =>
-      `deploy a version that names what you want on all hosts, or restore ${facts.unit} on its host within "upstart maintain". Exclude its packages from unattended upgrades`,
+    remedy: ({ facts }) => [
+      option('repair', 'if the change is intended', step('deploy a version that names what you want on all hosts')),
+      option(
+        'repair',
+        'otherwise',
+        step(`restore ${facts.unit} in the host's turn`, upstart`maintain -- COMMAND`, ITS_HOST),
+        step('exclude its packages from unattended upgrades', null, ITS_HOST)
+      )
+    ],
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: EXAMPLE, detail: 'cart is 1.1 instead of 1.0' }
   }),
   'unit-stopped': reportedKind({
@@ -21,8 +31,8 @@ export const UNIT_KINDS = {
     concern: 'host',
     facts: UNIT,
     text: ({ subject, facts }) => `${subject.object} counts as down, because ${facts.unit} was stopped on its host`,
-    fix: ({ facts }) =>
-      `the peer leaves the unit stopped; to start it, run this on its host: systemctl start ${facts.unit}`,
+    remedy: ({ facts }) =>
+      onItsHost('start the unit, which the peer leaves stopped', system`systemctl start ${facts.unit}`),
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: EXAMPLE }
   }),
   'unit-no-rollback': reportedKind({
@@ -34,8 +44,22 @@ export const UNIT_KINDS = {
       version === undefined
         ? `the installed packages of ${object} cannot be downloaded, so an upgrade of them would have no rollback`
         : `version ${version} of ${object} has no rollback, because the previous packages cannot be installed again`,
-    fix: ({ subject }) =>
-      `if you may need "upstart undo", add a repository with those packages to its host, such as snapshot.debian.org, and run "apt-get update" there. ${subject.version === undefined ? 'The peer tries again every 10 minutes' : 'This warning clears after a day'}`,
+    remedy: ({ subject }) => [
+      option(
+        'repair',
+        'if you may need a rollback',
+        step(
+          'add a repository with those packages, such as snapshot.debian.org, and read its index',
+          system`apt-get update`,
+          ITS_HOST
+        ),
+        step(
+          subject.version === undefined
+            ? 'wait for the peer, which tries again every 10 minutes'
+            : 'ignore this warning, which clears after a day'
+        )
+      )
+    ],
     example: {
       subject: { object: 'Cart', version: 2 },
       severity: 'poor',

@@ -2,14 +2,18 @@
  * The kinds of problems of a version that fails on some peers (SPEC C41, C53). The fix depends on where the fault most likely lies:
  * a rollback of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
+
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { formatCount } from '../../../src/format.ts'
+import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
+import { hostOf, searchHost, seeOutput } from '../peer-remedies.ts'
 import { findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
 import { isHaltedByRehearsal } from '../rehearsal-status.ts'
-import { fixForHost, fixForKill, REPLACE_IT } from '../remedies.ts'
-import type { Origin, Symptom, VersionHealth } from '../status.ts'
+import { IF_FAULTY, remedyForKill } from '../remedies.ts'
+import type { Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
+import { leaveVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
 
@@ -24,14 +28,13 @@ type OfVersion = Required<Pick<Subject, 'object' | 'version'>>
 const versionIn = ({ subject }: Pick<Problem, 'subject'>): OfVersion => subject as OfVersion
 const byVersion = (problem: Pick<Problem, 'subject'>): string => `${problem.subject.object} ${problem.subject.version}`
 
-const seeOutput = (object: string): string =>
-  `to see all of its output, run this on its host: upstart logs ${object} --data DIR`
-
-function adviseOnTimeout(reason = ''): string {
+function withTimeoutAdvice(remedy: Remedy, reason = ''): Remedy {
   const setting = findPhrase(reason, 'timeoutSetting')
-  return setting === undefined
-    ? ''
-    : `if the hook needs more time, ship a version with a higher "${setting}" in its recipe; otherwise, `
+  if (setting === undefined) return remedy
+  return [
+    option('repair', 'if the hook needs more time', step(`ship a version with a higher "${setting}" in its recipe`)),
+    ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })
+  ]
 }
 
 const listVersions = ({ health }: Known) =>
@@ -75,9 +78,10 @@ export const VERSION_KINDS = {
           return `${nameIn(status, first!)} ${some[0]!.detail}${likewise}`
         })
         .join('; '),
-    fix: (problem, { status, peers }) =>
-      adviseOnTimeout(problem.detail) +
-      chooseFix(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom)),
+    remedy: (problem, { status, peers }) => [
+      ...adviseOnTimeout(problem.detail),
+      ...chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom))
+    ],
     affectsClients: () => true,
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },
@@ -99,7 +103,7 @@ export const VERSION_KINDS = {
         return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
       }),
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
-    fix: (problem, { status, peers }) => chooseFix(status, versionIn(problem), peers),
+    remedy: (problem, { status, peers }) => chooseRemedy(status, versionIn(problem), peers),
     affectsClients: () => true,
     example: {
       subject: { object: 'Cart', version: 2 },
@@ -118,17 +122,12 @@ export const VERSION_KINDS = {
     groupBy: byVersion,
     text: ({ subject }, { status, peers }) =>
       `${subject.object} was killed on ${namesIn(status, peers)} when it was stopped for version ${subject.version}, so the roll-out is halted`,
-    fix: (problem, { status }) => {
-      const { version } = versionIn(problem)
-      // An aborted version cannot be retried.
-      const isAborted = status.log.some((one) => one.version === version && one.aborted)
-      return fixForKill(version, isAborted ? REPLACE_IT : undefined)
-    },
+    remedy: (problem, { status }) => remedyForKill(status, versionIn(problem).version),
     example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'bad', facts: {} }
   }),
 
   'rolled-back': derivedKind<{ className: string; count: number; isOfHosts: boolean }>({
-    title: 'peers have rolled back from the version',
+    title: 'peers have failed to install the version',
     concern: 'failed',
     find: ({ status }) =>
       listVersions(status).flatMap(({ object, className, version, failed: known, origin }) => {
@@ -149,21 +148,32 @@ export const VERSION_KINDS = {
         ]
       }),
     text: ({ subject, facts }) =>
-      `${formatCount(facts.count, 'peer')} rolled back from ${facts.className} ${subject.version}`,
+      `${formatCount(facts.count, 'peer')} failed to install ${facts.className} ${subject.version}`,
     cause: ({ detail }, { status, peers: [first, ...others] }) => {
       if (first === undefined) return null
       const also = others.length === 0 ? '' : `; it also failed on ${namesIn(status, others)}`
       return `${nameIn(status, first)}: ${detail}${also}`
     },
-    fix: (problem, { status, peers, findHostFix }) => {
+    remedy: (problem, { status, peers: [first], findHostFix }) => {
       const { object, version } = versionIn(problem)
-      const [first] = peers
       if (first === undefined || !problem.facts.isOfHosts)
-        return `if the version is faulty: upstart abort ${version}; if the cause is fixed: upstart retry ${version}; ${seeOutput(object)}`
-      const repair =
-        findHostFix(first, object) ??
-        `other peers run this version, so fix that cause on the host of ${nameIn(status, first)}`
-      return `${repair}; then: upstart retry ${version}${problem.facts.count === 1 ? ` --node ${first.slice(-8)}` : ''}`
+        return [
+          seeOutput(status, object, first),
+          ...leaveVersion(status, version, IF_FAULTY),
+          option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))
+        ]
+      const known = findHostFix(first, object)
+      const repair = known?.[0]?.steps ?? [step('fix that cause', null, hostOf(status, first))]
+      const retry =
+        problem.facts.count === 1 ? upstart`retry ${version} --node ${first.slice(-8)}` : upstart`retry ${version}`
+      return [
+        option(
+          'retry',
+          known === undefined ? 'since other peers run this version' : null,
+          ...repair,
+          step('retry', retry)
+        )
+      ]
     },
     example: {
       subject: { object: 'Cart', version: 2 },
@@ -189,21 +199,25 @@ const listRollbacks = ({ peers }: Known, { object, version }: OfVersion): { peer
  * @param peers the peers on which the version is unhealthy
  * @param hasExited whether its process has exited there, in which case the cause quotes only a part of its output
  */
-function chooseFix(status: Known, subject: OfVersion, peers: readonly string[], hasExited = false): string {
+function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string[], hasExited = false): Remedy {
   const { object, version } = subject
-  const search = fixForHost(object, peers.length === 0 ? 'a peer that runs it' : namesIn(status, peers))
-  const rollback = fixForFaulty(version, status)
-  if (isShared(status, subject))
-    return `another version is affected too, so check the dependencies that both versions share, such as a database; ${search}`
-  const otherwise = `if the version is at fault: ${rollback}`
-  if (haltOf(status, subject)?.cause === 'no-baseline') return `${search}; ${otherwise}`
-  const fixes: Record<Origin, string> = {
-    host: `other peers run this version without the fault, so ${search}`,
-    unclear: `only one peer has the fault, so ${search}; ${otherwise}`,
-    changed: `this version worked there before, so ${search}; ${otherwise}`,
-    version: hasExited ? `${rollback}; ${seeOutput(object)}` : rollback
+  const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence)
+  if (isShared(status, subject)) {
+    const check = step('check the dependencies that both versions share, such as a database')
+    return [option('repair', 'since another version is affected too', check), ...search(null)]
   }
-  return fixes[healthOfVersion(status.health, object, version)?.origin ?? 'version']
+  const otherwise = leaveVersion(status, version, 'if the version is at fault')
+  if (haltOf(status, subject)?.cause === 'no-baseline') return [...search(null), ...otherwise]
+  switch (healthOfVersion(status.health, object, version)?.origin ?? 'version') {
+    case 'host':
+      return search('since other peers run this version without the fault')
+    case 'unclear':
+      return [...search('since only one peer has the fault'), ...otherwise]
+    case 'changed':
+      return [...search('since this version worked there before'), ...otherwise]
+    case 'version':
+      return [...leaveVersion(status, version, null), ...(hasExited ? [seeOutput(status, object, peer)] : [])]
+  }
 }
 
 /**
@@ -223,17 +237,4 @@ function isShared(status: Known, subject: OfVersion): boolean {
     (one) => one.object === subject.object && suffers(one) && isInForce(one)
   )
   return suffering.length > 1 && suffering.some(({ version }) => version === subject.version)
-}
-
-/** Returns the fix for a faulty version that is already serving. Only a later version, such as a rollback, can replace it. */
-function fixForFaulty(version: number, { log }: Known): string {
-  const faulty = log.find((one) => one.version === version)
-  const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
-  if (successor !== undefined)
-    return `version ${successor.version} replaces it and is being rolled out: upstart wait ${successor.version}`
-  if (version === 1 || log.at(-1)?.version !== version) return REPLACE_IT
-  if (faulty?.rollback === true) return 'roll back: upstart undo'
-  const stop = faulty?.aborted === true ? '' : `stop it with "upstart abort ${version}", then `
-  if (faulty?.rollback === false) return `${stop}${REPLACE_IT}`
-  return `roll back: upstart undo; if it was packed without a rollback: ${stop}${REPLACE_IT}`
 }

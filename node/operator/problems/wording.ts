@@ -1,5 +1,9 @@
 /** Looks up the words for problems in the table of kinds, and projects problems onto the released `concerns` of the status. */
+
+import type { Remedy } from '../../../src/remedy.ts'
+import { withFix } from '../../../src/remedy.ts'
 import { findCase } from '../fleet-health.ts'
+import { hostOf, placeOn } from '../peer-remedies.ts'
 import { nameIn, namer, namesIn } from '../peer-status.ts'
 import type { Concern, ConcernKind, Status } from '../status.ts'
 import { ASK_DOCTOR } from './host-kinds.ts'
@@ -17,13 +21,12 @@ export function reportedText(problem: Problem): string {
 
 interface Advice {
   concern: ConcernKind
-  fix: string
   affectsClients: boolean
   explainsFailures: boolean
   otherPeers: string[]
 }
 
-/** Returns what a reported problem means for an operator. Only facts that pass validation are used, since they appear in commands. */
+/** Returns what a reported problem means for an operator. */
 export function adviseOn(problem: Problem): Advice {
   const row = rowOf(problem.kind)
   const concern = typeof row.concern === 'string' ? row.concern : 'host'
@@ -31,7 +34,6 @@ export function adviseOn(problem: Problem): Advice {
   if (isDerived(row) || facts === undefined)
     return {
       concern,
-      fix: problem.advice ?? ASK_DOCTOR,
       affectsClients: false,
       explainsFailures: false,
       otherPeers: []
@@ -39,11 +41,22 @@ export function adviseOn(problem: Problem): Advice {
   const valid = { ...problem, facts }
   return {
     concern: typeof row.concern === 'string' ? concern : row.concern(valid),
-    fix: problem.advice ?? row.fix(valid),
     affectsClients: row.affectsClients?.(valid) ?? false,
     explainsFailures: row.explainsFailures?.(valid) ?? false,
     otherPeers: row.otherPeers?.(valid) ?? []
   }
+}
+
+/**
+ * Returns the remedy for a reported problem. Only facts that pass validation are used, since they appear in commands.
+ * @param peers the peers that have the problem
+ */
+export function remedyForReport(problem: Problem, status: Status, peers = affectedPeers(problem)): Remedy {
+  const row = rowOf(problem.kind)
+  const facts = isDerived(row) ? undefined : row.facts.safeParse(problem.facts).data
+  const remedy =
+    problem.advice ?? (isDerived(row) || facts === undefined ? ASK_DOCTOR : row.remedy({ ...problem, facts }, status))
+  return peers.length === 1 ? placeOn(remedy, hostOf(status, peers[0]!)) : remedy
 }
 
 /** Describes each failure of an object that a reported problem explains, one clause per object. */
@@ -59,33 +72,45 @@ export function listExplainedFailures(problem: Problem, { peers }: Pick<Status, 
 type Alike = readonly [Problem, ...Problem[]]
 
 /** Words several problems of one kind as one entry. */
-function describeAlike(alike: Alike, surroundings: Surroundings): Wording & { concern: ConcernKind; peers: string[] } {
+function describeAlike(
+  alike: Alike,
+  surroundings: Surroundings
+): Wording & Pick<Concern, 'heading' | 'peers'> & { concern: ConcernKind } {
   const [first] = alike
   const { status } = surroundings
   const row = rowOf(first.kind)
   const peers = [...new Set(alike.flatMap(affectedPeers))]
   if (isDerived(row)) {
     const description: Description<Facts> = { ...surroundings, alike, peers }
+    const heading = {
+      text: row.text(first, description),
+      cause: row.cause === undefined ? (first.detail ?? null) : row.cause(first, description)
+    }
     return {
       concern: typeof row.concern === 'string' ? row.concern : row.concern(first, description),
-      text: row.text(first, description),
-      cause: row.cause === undefined ? (first.detail ?? null) : row.cause(first, description),
-      fix: row.fix(first, description),
+      ...heading,
+      heading,
+      ...withFix(row.remedy(first, description)),
       affectsClients: alike.some((one) => row.affectsClients?.(one, description) === true),
       peers
     }
   }
-  const { concern, fix, affectsClients, otherPeers } = adviseOn(first)
+  const { concern, affectsClients, otherPeers } = adviseOn(first)
   // A peer refers to other peers by their short ids.
   const named = otherPeers.length === 0 ? (text: string) => text : namer(status.peers)
   const [failure] = alike.flatMap((one) => listExplainedFailures(one, status))
   const cause = [first.detail, failure].filter((part) => part !== undefined).join('; ')
+  const reported = named(reportedText(first))
+  const details = [reported === row.title ? '' : reported.replace(`${row.title}: `, ''), cause].filter(
+    (part) => part !== ''
+  )
   return {
     concern,
     // The source of a setting, such as a line of the configuration file, already says that the queried peer is meant.
-    text: `${first.setting === undefined ? `${namesIn(status, peers)}: ` : ''}${named(reportedText(first))}`,
+    text: `${first.setting === undefined ? `${namesIn(status, peers)}: ` : ''}${reported}`,
     cause: cause === '' ? null : cause,
-    fix: named(fix),
+    heading: { text: `${namesIn(status, peers)}: ${row.title}`, cause: details.join(': ') || null },
+    ...withFix(remedyForReport(first, status, peers)),
     affectsClients: affectsClients || failure !== undefined,
     peers: [...new Set([...otherPeers, ...peers])]
   }
@@ -102,7 +127,7 @@ export function summarize({ kind, subject }: Pick<Problem, 'kind' | 'subject'>, 
 
 export function describeProblem(problem: Problem, surroundings: Surroundings): DescribedProblem {
   const { kind, subject, severity, since, facts } = problem
-  const { concern: _, ...wording } = describeAlike([problem], surroundings)
+  const { concern: _, heading: __, ...wording } = describeAlike([problem], surroundings)
   const summary = summarize(problem, surroundings.status)
   return { key: keyOf(problem), kind, subject, severity, since, facts, summary, ...wording }
 }

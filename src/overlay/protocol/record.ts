@@ -2,7 +2,9 @@
  * A record is the signed state that a peer publishes about itself: its versions, phases, addresses and permit (SPEC O3, P).
  * Only the record with the highest ⟨incarnation, counter⟩ counts, so lost, duplicated and reordered records are harmless.
  */
+
 import { z } from 'zod'
+import { shortenAtWord } from '../../format.ts'
 import {
   countSchema as count,
   groupSchema,
@@ -225,8 +227,8 @@ const isShort = ({ reason, failed, why }: ObjectRecord, most: number): boolean =
 function bounded(object: ObjectRecord, most: number): ObjectRecord {
   let left = most
   const cut = (reason: string): string => {
-    let kept = reason.slice(0, MAX_REASON_LENGTH)
-    while (jsonBytes(kept) > left) kept = kept.slice(0, Math.floor(kept.length * 0.9))
+    let kept = shortenAtWord(reason, MAX_REASON_LENGTH)
+    while (jsonBytes(kept) > left) kept = shortenAtWord(reason, Math.floor(kept.length * 0.9))
     left -= jsonBytes(kept)
     return kept
   }

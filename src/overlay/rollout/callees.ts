@@ -92,7 +92,7 @@ function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {
   if (hosted.version >= callee.version)
     return hosted.serving ? undefined : turn('that version is not serving on this peer')
   const failure = findFailure(hosted, callee)
-  if (failure !== undefined) return turn(`that version was rolled back on this peer (${failure.reason})`)
+  if (failure !== undefined) return turn(`that version has failed on this peer (${failure.reason})`)
   // If the callee has a future simulation object, the simulation object serves the calls until the callee has upgraded.
   return callee.upgrade.future === null ? turn('that class upgrades first') : undefined
 }

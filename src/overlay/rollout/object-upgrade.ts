@@ -4,6 +4,7 @@
  * in each.
  */
 
+import { shortenAtWord } from '../../format.ts'
 import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -627,17 +628,17 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #rollBack(reason: string): void {
     const { target, attempt } = this.#attempt()
-    this.reason = `rolled back from version ${target}: ${reason}`
+    this.reason = `did not install version ${target}: ${reason}`
     this.#endAdoption(reason)
-    this.persistState(beginRollback(this.state, reason.slice(0, 300)))
+    this.persistState(beginRollback(this.state, shortenAtWord(reason, 300)))
     this.#abandon(attempt)
   }
 
   /** Records that the version has failed on this peer, and rolls back (L4, L5). */
   #fail(reason: string, attempt = this.#attempt().attempt): void {
-    this.reason = `rolled back from version ${targetOf(this.state.phase)}: ${reason}`
+    this.reason = `failed to install version ${targetOf(this.state.phase)}: ${reason}`
     this.#endAdoption(reason)
-    this.persistState(fail(this.state, reason.slice(0, 300), this.#retries()))
+    this.persistState(fail(this.state, shortenAtWord(reason, 300), this.#retries()))
     this.host.outbox.alarm('UpgradeFailed', `${this.state.object}: ${this.reason}`)
     this.#abandon(attempt)
   }

@@ -5,7 +5,7 @@
  * A finding is recorded as a failed attempt, so the guards of every release halt the roll-out. The failure is cleared by
  * `upstart retry`, which rehearses again, or by `upstart accept`.
  */
-import { peersInReason } from '../../format.ts'
+import { peersInReason, shortenAtWord } from '../../format.ts'
 import { firstWave } from '../../schedule/canaries-and-waves.ts'
 import type { Facts } from '../../schedule/conditions.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../schedule/schedule.ts'
@@ -111,7 +111,7 @@ export class Rehearsals {
     const { level, findings, version } = result
     let state = owner.state
     if (level !== undefined && !isAccepted(statements, entry, level)) {
-      const reason = `its rehearsal on a copy of the data found: ${findings.join('; ')}`.slice(0, 300)
+      const reason = shortenAtWord(`its rehearsal on a copy of the data found: ${findings.join('; ')}`, 300)
       state = fail(state, reason, statements.retries(entry, self))
       state.failures = state.failures.map((one) => (one.entry === entry ? { ...one, finding: level } : one))
       outbox.alarm('UpgradeFailed', `${state.object}: version ${version} was not installed, because ${reason}`)

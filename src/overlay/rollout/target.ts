@@ -164,5 +164,5 @@ function obstacleTo(one: LineageVersion, state: ObjectState, knowledge: Knowledg
     return `version ${one.version} is aborted by statement ${abort.hash.slice(0, 12)}${note}`
   }
   const failure = failureOf(knowledge, state, one.entry.hash)
-  return failure === undefined ? undefined : `rolled back from version ${failure.version}: ${failure.reason}`
+  return failure === undefined ? undefined : `failed to install version ${failure.version}: ${failure.reason}`
 }

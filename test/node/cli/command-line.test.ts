@@ -356,7 +356,10 @@ describe('upstart', function () {
     const failed = [{ version: 2, reason: 'its TF threw' }]
     const shown = (version: number) => {
       const object = { ...first!.objects['IntSet']!, version, reason: '', failed: failed as never }
-      return statusText({ ...fleet.status, peers: [{ ...first!, objects: { IntSet: object, Bag: object } }] })
+      return statusText(
+        { ...fleet.status, peers: [{ ...first!, objects: { IntSet: object, Bag: object } }] },
+        { verbose: true }
+      )
     }
     assert.match(shown(1), /Bag.*failed at 2: its TF threw\n.*IntSet/)
     assert.doesNotMatch(shown(3), /failed at 2/, 'what failed at a version that was passed is past')

@@ -1,20 +1,25 @@
-/** Tests that every command that a message suggests is valid (SPEC C11), both in source strings and in the fixes for a waiting peer. */
+/** Tests that every command that a message suggests is valid (SPEC C11), both in the source and in the remedies for a waiting peer. */
+
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { parse } from '@babel/parser'
 import type { Command } from 'commander'
 import { programOf } from '../../../node/cli/command-line.ts'
 import { remediesOf } from '../../../node/operator/remedies.ts'
-import type { PeerStatus } from '../../../node/operator/status.ts'
-import { endOfPause, noteOfHold } from '../../../src/statements/describe.ts'
+import { upstart } from '../../../src/remedy.ts'
+import { noteOfHold } from '../../../src/statements/describe.ts'
+import { WAIT_KINDS } from '../../../src/wait-kinds.ts'
+import { assertRunnable, findParseError } from './command-parser.ts'
+import { ADDRESS, FakeFleet } from './fake-fleet.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
-const PEER = '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
+const FILES = globSync('{node,src,sim}/**/*.{ts,tsx}', { cwd: ROOT }).filter((path) => !path.endsWith('.d.ts'))
 const program = programOf()
 /** Words that follow the program's name in ordinary sentences, and are not commands. */
 const PROSE = new Set(['that', 'upstart'])
 
-/** Returns what is wrong with a command line, or undefined if it parses. */
+/** Returns what is wrong with a command that a sentence mentions. Such a command need not be complete. */
 function wrongWith(line: string): string | undefined {
   // The sentence may continue after the command, and the words after `--` belong to another program.
   const [, ...words] = line
@@ -62,12 +67,47 @@ function* commandsIn(path: string): Iterable<string> {
   for (const [, line] of withoutValues(code).matchAll(/: (upstart [a-z][^"'`;,()…]*)["'`;,()]/g)) yield line!
 }
 
+/** Returns the literal parts of each template with the tag of `upstart` commands. */
+function templatesIn(path: string): string[][] {
+  const source = readFileSync(join(ROOT, path), 'utf8')
+  if (!source.includes('remedy.ts')) return []
+  const found: string[][] = []
+  const visit = (node: any): void => {
+    if (typeof node !== 'object' || node === null) return
+    if (node.type === 'TaggedTemplateExpression' && node.tag.name === 'upstart')
+      found.push(node.quasi.quasis.map((part: any) => part.value.cooked))
+    for (const [key, child] of Object.entries(node)) if (key !== 'loc') visit(child)
+  }
+  visit(
+    parse(source, { sourceType: 'module', plugins: path.endsWith('x') ? ['typescript', 'jsx'] : ['typescript'] })
+      .program
+  )
+  return found
+}
+
+/** The source does not say whether a value is a number, a duration, a command's name or a list of options. */
+const SAMPLES = ['2', [], '5m', 'status', 'short', 'name=value', ADDRESS]
+
+/** Returns the parser's first objection to a template, unless it accepts the template with some values. */
+function findTemplateError(literals: string[], values: (string | never[])[] = []): string | undefined {
+  if (values.length === literals.length - 1)
+    return findParseError(upstart(literals as never, ...values).argv.slice(1), 'host')
+  let first: string | undefined
+  for (const sample of SAMPLES) {
+    const error = findTemplateError(literals, [...values, sample])
+    if (error === undefined) return undefined
+    first ??= error
+  }
+  return first
+}
+
 describe('commands that messages suggest', () => {
   it('C11: every command in a message exists, and so do its options', () => {
-    const files = globSync('{node,src}/**/*.{ts,tsx}', { cwd: ROOT }).filter((path) => !path.endsWith('.d.ts'))
-    const found = files.flatMap((path) => [...commandsIn(path)].map((line) => ({ path, line })))
+    const found = FILES.filter((path) => !path.startsWith('sim/')).flatMap((path) =>
+      [...commandsIn(path)].map((line) => ({ path, line }))
+    )
     const commands = found.filter(({ line }) => !PROSE.has(line.split(' ')[1]!))
-    assert.ok(commands.length > 80, `${commands.length} found`)
+    assert.ok(commands.length > 10, `${commands.length} found`)
     const wrong = commands.flatMap(({ path, line }) => {
       const why = wrongWith(line)
       return why === undefined ? [] : [`${path}: ${line}: ${why}`]
@@ -75,45 +115,38 @@ describe('commands that messages suggest', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('every command that is suggested for a waiting or failed peer is valid, even without a group', () => {
-    const kinds = [
-      'pause',
-      'permit',
-      'manual',
-      'guard',
-      'canary',
-      'domains',
-      'lock',
-      'turn',
-      'bundle',
-      'adoption',
-      'clock'
-    ] as const
-    const pause = { hash: 'b'.repeat(64), target: null, note: 'x', expires: '', keys: [], holds: 1 }
-    const held = { ...pause, of: { peer: PEER }, note: noteOfHold('') }
-    for (const group of [null, 'shop'])
-      for (const kind of kinds)
-        for (const statement of [null, { ...pause, of: null }, held]) {
-          const about = {
-            version: 1,
-            target: 2,
-            phase: 'waiting',
-            serving: true,
-            why: { kind, peers: [] },
-            failed: [{ version: 2 }]
-          }
-          const offered = remediesOf(
-            { peer: PEER, group, missed: true } as PeerStatus,
-            { ...about, statement } as never
-          )
-          for (const text of offered)
-            for (const [line] of text.matchAll(/upstart [a-z][^;,()]*/g)) assert.equal(wrongWith(line), undefined, line)
-        }
-    assert.equal(wrongWith(endOfPause(held)), undefined)
-    assert.equal(
-      wrongWith('upstart roster --group null'),
-      '"null" stands for something that is missing',
-      'the test can fail'
-    )
+  it('C11: the real parser accepts every command that any remedy can produce', () => {
+    const found = FILES.flatMap((path) => templatesIn(path).map((literals) => ({ path, literals })))
+    assert.ok(found.length > 50, `${found.length} found`)
+    const wrong = found.flatMap(({ path, literals }) => {
+      // The operator fills in the blanks, so they are values too.
+      const error = findTemplateError(literals.flatMap((text) => text.split(/\b[A-Z]{2,}\b/)))
+      return error === undefined ? [] : [`${path}: ${literals.join('_')}: ${error}`]
+    })
+    assert.deepEqual(wrong, [])
+  })
+
+  it('the parser refuses a missing argument, a missing option, an unknown option and a command in the wrong place', () => {
+    for (const literals of [['forget'], ['exclude ', ''], ['retry ', ' --host ', ''], ['host']])
+      assert.notEqual(findTemplateError(literals), undefined, literals.join())
+    assert.notEqual(findParseError(['discard', 'Cart'], 'operator'), undefined)
+    assert.equal(findParseError(['discard', 'Cart'], 'host'), undefined)
+  })
+
+  it('C11: the remedy for every kind of wait is runnable, also without a group or a name', () => {
+    const { status } = new FakeFleet()
+    status.log.push({ ...status.log[0]!, version: 2, hash: '2'.repeat(64) })
+    const [pause, peer] = [status.pauses[0]!, status.peers[1]!]
+    for (const isNamed of [false, true]) {
+      Object.assign(peer, { missed: true, group: isNamed ? 'shop' : null, name: isNamed ? 'web-2' : null })
+      if (isNamed) Object.assign(pause, { of: { peer: peer.peer }, note: noteOfHold('') })
+      for (const kind of Object.keys(WAIT_KINDS)) {
+        const why = { kind, peers: [status.peer], statement: pause.hash }
+        const record = { ...peer.objects['IntSet']!, why, failed: [{ version: 2, reason: 'it threw' }] }
+        const remedy = remediesOf(status, peer, 'IntSet', record)
+        assert.ok(remedy.length > 0)
+        assertRunnable(remedy)
+      }
+    }
   })
 })

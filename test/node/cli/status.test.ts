@@ -8,13 +8,15 @@ import { run } from '../../../node/cli/command-line.ts'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
 import { readSigner } from '../../../node/keys/operator-keys.ts'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
-import type { PeerStatus, VersionUsage } from '../../../node/operator/status.ts'
+import type { PeerStatus, Status, VersionUsage } from '../../../node/operator/status.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet, MEMBERS } from './fake-fleet.ts'
 import { runUpstart } from './run-upstart.ts'
 
 const [FIRST, SECOND] = MEMBERS as [string, string]
 const OTHER = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
+
+const verboseText = (status: Status, columns?: number): string => statusText(status, { verbose: true, columns })
 
 describe('status and explain', () => {
   let directory: string
@@ -64,10 +66,10 @@ describe('status and explain', () => {
     fleet.status.log.push({ ...first!, version: 2, rehearsed: [{ object: 'IntSet', ...took }] })
     const line =
       /version 2 was rehearsed: IntSet unavailable for 13s, of which the migration took 12s; needs 340 MiB of disk, 90 MiB of memory/
-    assert.match(statusText(fleet.status), line)
+    assert.match(verboseText(fleet.status), line)
     const [object] = fleet.status.tally.objects
     object!.versions = object!.versions.map((one) => ({ ...one, run: one.version === 2 ? 2 : 0 }))
-    assert.doesNotMatch(statusText(fleet.status), /rehearsed/)
+    assert.doesNotMatch(verboseText(fleet.status), /rehearsed/)
   })
 
   it('text from a peer cannot control the terminal', async () => {
@@ -87,14 +89,14 @@ describe('status and explain', () => {
       const { out } = await upstart(...command)
       assert.doesNotMatch(out, /^(BAD|alarm)|[\u2028\u202e]/m)
     }
-    assert.match((await upstart('status', '--json')).out, /all is lost\\u202e"/)
+    assert.match((await upstart('status', '--verbose', '--json')).out, /all is lost\\u202e"/)
   })
 
   it('shows the counts per version, the phases, the rate and the failures', async () => {
     const [object] = fleet.status.tally.objects
     Object.assign(object!, { perMinute: 3.25, leftMs: 90_000 })
     second().failed = [{ version: 2, reason: 'IntSet: its TF threw' }]
-    const { out } = await upstart('status')
+    const { out } = await upstart('status', '--verbose')
     assert.match(out, /^OBJECT +VERSION +RUN +SIMULATE +FAILED +UPGRADING$/m)
     assert.match(out, /^IntSet +2 +0 +2 +- +2 waiting$/m)
     assert.match(out, /^IntSet +1 +2 +- +-$/m)
@@ -102,7 +104,7 @@ describe('status and explain', () => {
     assert.match(out, /^failed: …\S+ at IntSet 2: IntSet: its TF threw$/m)
     const trouble = { kind: 'peer', grade: 'bad', text: 'a peer is down', cause: null, fix: 'start it' } as const
     const concerns = [{ ...trouble, peers: [], object: null, version: null }]
-    assert.doesNotMatch(statusText({ ...fleet.status, concerns }), /left at this rate/)
+    assert.doesNotMatch(verboseText({ ...fleet.status, concerns }), /left at this rate/)
     assert.match(out, /2 peers, all known here/)
   })
 
@@ -111,7 +113,7 @@ describe('status and explain', () => {
     waiting.objects['IntSet']!.reason = 'waits for canaries: 0 of 1 run version 2'
     const gone = { ...structuredClone(waiting), peer: OTHER, name: 'web-2', gone: true }
     fleet.status.peers = [{ ...waiting, name: 'web-10' }, gone, { ...first, name: 'web-1' }]
-    const rows = statusText(fleet.status).split('PEER ')[1]!.split('\n').slice(1)
+    const rows = verboseText(fleet.status).split('PEER ')[1]!.split('\n').slice(1)
     assert.deepEqual(
       rows.map((row) => row.split(' ')[0]),
       ['web-1', 'web-2', 'web-10']
@@ -125,9 +127,9 @@ describe('status and explain', () => {
     const second = { ...first!, version: 2, hash: '2'.repeat(64), aborted: true }
     fleet.status.log.push(second, { ...first!, version: 3, hash: '3'.repeat(64), replaces: [second.hash] })
     const [object] = fleet.status.tally.objects
-    assert.match(statusText(fleet.status), /^version 2 has been replaced by version 3$/m)
+    assert.match(verboseText(fleet.status), /^version 2 has been replaced by version 3$/m)
     object!.versions = [{ version: 3, run: 2, simulate: 0, failed: 0, phases: {} }]
-    assert.doesNotMatch(statusText(fleet.status), /has been replaced by/)
+    assert.doesNotMatch(verboseText(fleet.status), /has been replaced by/)
   })
 
   it('shows which code runs without a sandbox, and why', () => {
@@ -136,32 +138,32 @@ describe('status and explain', () => {
     status.unconfined = { reason: 'bubblewrap (bwrap) is not on the PATH', fix: 'install it' }
     status.objects = { IntSet: { className: 'ColorSet', version: 2 } as never }
     const said = `the code of ColorSet runs unconfined here, .* is not on the PATH\\); to confine it, install it`
-    assert.match(statusText(status), new RegExp(`^${said}$`, 'm'))
-    assert.doesNotMatch(statusText({ ...status, sandbox: 'bwrap' }), /unconfined/)
+    assert.match(verboseText(status), new RegExp(`^${said}$`, 'm'))
+    assert.doesNotMatch(verboseText({ ...status, sandbox: 'bwrap' }), /unconfined/)
   })
 
   it('shows the age of an alarm, because alarms remain until the process exits', async () => {
     const at = new Date(Date.parse(fleet.status.at) - 150 * 60_000).toISOString()
     fleet.status.alarms = [{ at, name: 'Fork', text: 'two upgrades of version 2' }]
-    assert.match(statusText(fleet.status), /^alarm Fork, 3h ago: two upgrades of version 2$/m)
+    assert.match(verboseText(fleet.status), /^alarm Fork, 3h ago: two upgrades of version 2$/m)
     fleet.status.alarms.push({ ...fleet.status.alarms[0]!, at: fleet.status.at })
-    assert.match(statusText(fleet.status), /^alarm Fork, 2 times, last 0ms ago: two upgrades of version 2$/m)
+    assert.match(verboseText(fleet.status), /^alarm Fork, 2 times, last 0ms ago: two upgrades of version 2$/m)
   })
 
   it('shows the relayed peers, and the traffic that the peer relays', async () => {
-    assert.doesNotMatch(statusText(fleet.status), /through relay|^relays /m)
+    assert.doesNotMatch(verboseText(fleet.status), /through relay|^relays /m)
     fleet.status.peers[1]!.via = OTHER
     fleet.status.relayed = { reservations: [SECOND], circuits: [], bytes: 3 * 2 ** 20 }
-    assert.doesNotMatch(statusText(fleet.status), /^relays /m)
+    assert.doesNotMatch(verboseText(fleet.status), /^relays /m)
     fleet.status.relayed.circuits.push({ from: OTHER, to: SECOND, bytes: 1 })
-    const text = statusText(fleet.status)
+    const text = verboseText(fleet.status)
     assert.match(text, new RegExp(`^reaches …${SECOND.slice(-8)} through relay …${OTHER.slice(-8)}$`, 'm'))
     assert.match(text, /^relays 1 connection between other peers, 3 MiB since it started$/m)
   })
 
   it('shows the target, scope, expiry and signer of a pause', async () => {
     fleet.status.pauses[0]!.of = { labels: { region: 'eu' } }
-    const { out } = await upstart('status')
+    const { out } = await upstart('status', '--verbose')
     const said = out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
@@ -172,15 +174,15 @@ describe('status and explain', () => {
   it('nothing is wider than the screen, and a reason is never cut off', async () => {
     second().reason = `has no ${'very '.repeat(40)}long reason`
     for (const { out } of [
-      await upstart('status'),
+      await upstart('status', '--verbose'),
       await upstart('explain'),
       await upstart('explain', SECOND),
       await upstart('doctor')
     ])
       for (const line of out.split('\n')) assert.ok(line.length <= 80, line)
-    assert.ok(statusText(fleet.status).includes('very long reason'))
+    assert.ok(verboseText(fleet.status).includes('very long reason'))
     for (const columns of [80, 120])
-      assert.ok(statusText(fleet.status, columns).replace(/\s+/g, ' ').includes(second().reason))
+      assert.ok(verboseText(fleet.status, columns).replace(/\s+/g, ' ').includes(second().reason))
   })
 
   it('--watch appends each status to a pipe, without cursor movements', async () => {
@@ -207,10 +209,10 @@ describe('status and explain', () => {
     const others = Array.from({ length: 50 }, (_, at) => `12D3KooWX${String(at).padStart(3, '1')}`)
     const through = others.map((peer) => ({ ...first!, peer, self: false, objects: { IntSet: idle } }))
     fleet.status.peers = [...fleet.status.peers, ...through]
-    const { out } = await upstart('status')
+    const { out } = await upstart('status', '--verbose')
     const idleRows = (text: string) => text.split('\n').filter((line) => / {2}idle$/.test(line)).length
     assert.match(out, /^IntSet 1 is idle on 50 peers: /m)
-    assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--all')).out)], [0, 50])
+    assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--verbose', '--all')).out)], [0, 50])
   })
 
   it('W30: a service with problems comes first, with its steps and its traffic by version', () => {
@@ -238,7 +240,7 @@ describe('status and explain', () => {
       { ...peers, version: 2, recent: { calls: 40, failed: 40, p50Ms: 900, p99Ms: 2400 }, baseline: well },
       { ...peers, version: 1, recent: well, baseline: null }
     ]
-    const text = statusText(status)
+    const text = verboseText(status)
     assert.match(text, /IntSet: steps to version 2\n {2}now +soak for 2m: the next step is due in 90s\n\nAudit: steps/)
     assert.match(text, /^IntSet +1 +5\/s +1% +2 ms +8 ms\nIntSet +2 +5\/s +100% +900 ms +2.4 s +errors 1%, p99 8 ms$/m)
   })
@@ -246,33 +248,36 @@ describe('status and explain', () => {
   it('U14: shows that a version which changes a class has no rollback', () => {
     const [first] = fleet.status.log
     fleet.status.log = [{ ...first!, rollback: false }]
-    assert.doesNotMatch(statusText(fleet.status), /no rollback/)
+    assert.doesNotMatch(verboseText(fleet.status), /no rollback/)
     fleet.status.log.push({ ...first!, version: 2, rollback: false })
-    assert.match(statusText(fleet.status), /^version .*; it has no rollback$/m)
+    assert.match(verboseText(fleet.status), /^version .*; it has no rollback$/m)
   })
 
   it('says that the counts of a large fleet come from the census', async () => {
     Object.assign(fleet.status.tally, { by: 'census', ageMs: 120_000, newsMs: 600_000 })
     fleet.status.tally.objects[0]!.peers = 10_400
-    const said = (await upstart('status')).out.replaceAll(/\n +/g, ' ')
+    const said = (await upstart('status', '--verbose')).out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
       /counts of about 10400 peers, according to the census .* of the last 10m may be missing, .* in the last 2m are still counted\); phases and failures of the 2 peers known/
     )
     delete fleet.status.tally.newsMs
     assert.match(
-      (await upstart('status')).out.replaceAll(/\n +/g, ' '),
+      (await upstart('status', '--verbose')).out.replaceAll(/\n +/g, ' '),
       /± 5 %; peers that stopped in the last 2m are still counted/
     )
     fleet.status.tally.by = 'sample'
-    assert.match((await upstart('status')).out, /counts of the 2 peers known here; the census .* has not arrived/)
+    assert.match(
+      (await upstart('status', '--verbose')).out,
+      /counts of the 2 peers known here; the census .* has not arrived/
+    )
   })
 
   it('R7: shows whether the previous version may be retired, who needs it, and its last call', async () => {
     const [entry] = fleet.status.log
     const said = async (evidence: Partial<VersionUsage>) => {
       entry!.evidence = { callers: [], behind: [], lastCall: null, ...evidence }
-      return (await upstart('status')).out.replaceAll(/\n +/g, ' ')
+      return (await upstart('status', '--verbose')).out.replaceAll(/\n +/g, ' ')
     }
     const last = { peer: SECOND, object: 'IntSet', version: 1, heardAt: fleet.status.at }
     assert.match(await said({ behind: [last, last] }), /version 1 is still needed: \S+ and 1 more still run IntSet 1\n/)
@@ -300,7 +305,7 @@ describe('status and explain', () => {
       const objects = { IntSet: { ...own!.objects['IntSet']!, phase, reason: '' } }
       const shown = { IntSet: { progress: 0.425 } } as never
       const status = { ...fleet.status, peers: [{ ...own!, objects }], objects: shown }
-      assert.match(statusText(status), new RegExp(` ${phase}: █+░+ 42 %$`, 'm'))
+      assert.match(verboseText(status), new RegExp(` ${phase}: █+░+ 42 %$`, 'm'))
     }
   })
 
@@ -497,7 +502,7 @@ describe('status and explain', () => {
       refused.error,
       /Usage: .*holds.*"upstart release kSCVe2Xo" for every upgrade on \S+ \(on hold: new disk, by key c{8}\)/
     )
-    assert.match(statusText(fleet.status), /end it with "upstart release kSCVe2Xo"/)
+    assert.match(verboseText(fleet.status), /end the hold: upstart release kSCVe2Xo/)
     assert.equal((await signed('release', SECOND.slice(-8))).statement.lifts, hold.hash)
     const narrow = await ordered('pause', '1', '--node', SECOND.slice(-8))
     fleet.status.pauses = [hold, narrow]

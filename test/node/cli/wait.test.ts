@@ -192,7 +192,7 @@ describe('wait', () => {
         [
           [statusOf([{}, {}], { version: 1, ...failed(2) })],
           3,
-          /^rolled back: .*IntSet of …\S+ rolled back from version 2/
+          /^failed: .*IntSet of …\S+ failed to install version 2/
         ],
         [[statusOf([{}, { aborted: true }], {})], 4, /^aborted: version 2 is aborted/],
         [
@@ -235,7 +235,7 @@ describe('wait', () => {
     it('C35: on a terminal, the verdict, the cause and the fix each have a line', async () => {
       columns = 120
       const { out } = await answer([statusOf([{}, {}], { version: 1, ...failed(2) })], '2')
-      assert.match(out, /^rolled back: .*\n {2}cause: its health probe failed\n {2}fix: see "upstart explain \w+"\n$/)
+      assert.match(out, /^failed: .*\n {2}cause: its health probe failed\n {2}fix: see "upstart explain \w+"\n$/)
     })
 
     it('C35: mentions each problem once, even if the outcome is a success', async () => {

@@ -55,7 +55,7 @@ describe('canaries (SPEC S7 to S9; real peers)', function () {
     const say = () => order.map((_, index) => [object(index).version, object(index).reason])
     const wentBack = (index: number) => object(index).failed.length === 1 && object(index).phase === 'idle'
     await until('both canaries went back', () => wentBack(0) && wentBack(1), 60_000, say)
-    const told = /^waits for canaries: 0 of 2 run version 2; \S+ ….{6} rolled back: .*no such luck/
+    const told = /^waits for canaries: 0 of 2 run version 2; \S+ ….{6} failed to install it: .*no such luck/
     await until('the others say why they wait', () => [2, 3].every((at) => told.test(object(at).reason)), 30_000, say)
 
     await writeFile(flag, '')

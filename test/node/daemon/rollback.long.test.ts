@@ -84,7 +84,7 @@ describe('automatic rollback (SPEC L4, L5; real peers)', function () {
       await until('it went back', () => object().failed.length === 1 && object().phase === 'idle' && object().serving)
       assert.equal(object().version, 1)
       assert.match(object().failed[0]!.reason, reason)
-      assert.match(object().reason, /^rolled back from version 2/)
+      assert.match(object().reason, /^failed to install version 2/)
       assert.equal(await contains(), true)
       await until('the other knows', () => {
         const known = other.status().peers.find((one) => one.peer === peer.id)

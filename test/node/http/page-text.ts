@@ -6,14 +6,14 @@ import type { Status } from '../../../node/operator/status.ts'
 const TOP = `import { Headline, OtherConcerns, Pauses } from './headline.tsx'
 export default (status) => [Headline({ status }), OtherConcerns(status), Pauses(status)]`
 
-/** The items of a list are separated by semicolons, which is how the clauses of a fix are written in the status. */
+/** Paragraphs are separated by semicolons, which is how the steps of a fix are written in the status. */
 function textOf(node: unknown): string {
   if (typeof node === 'string' || typeof node === 'number') return String(node)
   if (Array.isArray(node)) return node.map(textOf).join('')
   if (typeof node !== 'object' || node === null) return ''
   const { type, props } = node as { type: unknown; props: { children?: unknown } }
   if (typeof type === 'function') return textOf((type as (given: object) => unknown)(props))
-  return `${textOf(props.children)}${type === 'li' ? '; ' : ''}`
+  return `${textOf(props.children)}${type === 'p' ? '; ' : ''}`
 }
 
 export async function loadPageText(): Promise<(status: Status) => string> {

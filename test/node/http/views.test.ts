@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { layOutMap } from '../../../node/http/page/map-layout.ts'
 import { buildPeerRows, mergeHistory } from '../../../node/http/page/status-summary.ts'
-import { fixForUnreached } from '../../../node/operator/remedies.ts'
 import { figureOf } from '../../../node/operator/rollout-activity.ts'
 import type { Tally } from '../../../node/operator/rollout-timeline.ts'
 import { RolloutTimeline } from '../../../node/operator/rollout-timeline.ts'
 import type { PeerStatus, Status } from '../../../node/operator/status.ts'
+import { formatRemedy } from '../../../src/remedy.ts'
 
 const tallyOf = (run: number): Tally => ({
   by: 'records',
@@ -59,8 +59,8 @@ describe('how the dashboard presents a status', () => {
       rows.map((row) => row.standing),
       ['trouble', 'trouble', 'moving', 'waiting', 'through']
     )
-    assert.deepEqual([rows[0]!.activity.text, rows[0]!.reason], ['rolled back from version 2', 'no health'])
-    assert.ok(rows[0]!.mends.includes('retry: upstart retry 2 --node peer2'))
+    assert.deepEqual([rows[0]!.activity.text, rows[0]!.reason], ['failed to install version 2', 'no health'])
+    assert.ok(formatRemedy(rows[0]!.remedy).includes('retry: upstart retry 2 --node peer2'))
   })
 
   it('W10: the local peer shows the progress of its migration', () => {
@@ -81,9 +81,10 @@ describe('how the dashboard presents a status', () => {
         ['through', 'serving']
       ]
     )
-    assert.deepEqual(rows[0]!.mends, [
-      `${fixForUnreached(undefined)}; to see whether other peers reach it: upstart explain peer0`
-    ])
+    assert.match(
+      formatRemedy(rows[0]!.remedy),
+      /^check that the host is up, .*; see whether other peers reach it: upstart explain peer0$/
+    )
   })
 
   it('W10: a failure of an aborted version no longer needs an operator', () => {

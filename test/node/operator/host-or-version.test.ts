@@ -1,7 +1,7 @@
 /** Whether the fix for a fault concerns one host or the version (SPEC C50 to C53), by the status of a peer that knows three peers. */
 import assert from 'node:assert/strict'
 import { describeObject, reportFindings } from '../../../node/operator/doctor/object-checks.ts'
-import { fixForFault } from '../../../node/operator/problems/assessment.ts'
+import { withFaultFixes } from '../../../node/operator/problems/assessment.ts'
 import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
 import { findUnobserved } from '../../../node/operator/unobserved.ts'
@@ -46,18 +46,18 @@ describe('a problem of one host, or of the version', () => {
 
   it('C53: one failing peer is a problem of its host only if another peer serves calls well', () => {
     serve(second, { recent: FAILING })
-    assert.match(fixes(), /upstart logs IntSet.*upstart undo$/)
+    assert.match(fixes(), /upstart logs IntSet.*upstart undo/)
     serve(third, {})
     assert.doesNotMatch(fixes(), OF_FLEET)
     serve(asked, { recent: FAILING })
-    assert.match(fixes(), /^[^;]*upstart undo$/)
+    assert.match(fixes(), /^[^;]*upstart undo/)
     assert.doesNotMatch(fixes(), /upstart logs/)
   })
 
   it('C53: a version that worked on the failing peers before is not the first suspect', () => {
     for (const peer of status.peers) serve(peer, { recent: FAILING, usual: WELL })
     assert.equal(health()[0]!.versions[0]!.origin, 'changed')
-    assert.match(fixes(), /upstart logs IntSet.*upstart undo$/)
+    assert.match(fixes(), /upstart logs IntSet.*upstart undo/)
   })
 
   it('C53: no rollback is advised while the old version fails too, with a guard or without one', () => {
@@ -93,12 +93,14 @@ describe('a problem of one host, or of the version', () => {
   it('C53: one peer that rolled back from a version that others run is told to retry', () => {
     change(second, { version: 1, failed: [{ version: 2, reason: 'ENOENT' }] })
     report(second, 'file', { object: 'IntSet', path: '/etc/shop' })
-    assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then: upstart retry 2 --node \w{8}$/)
+    assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then retry: upstart retry 2 --node \w{8}$/)
     assert.doesNotMatch(fixes(), OF_FLEET)
   })
 
   it('C50: no field that another peer wrote reaches a command unchecked', () => {
-    const fixFor = (kind: string, fields?: Fault['fields']) => fixForFault({ kind, fields, grade: 'bad', text: '' })
+    const fixFor = (kind: string, fields?: Fault['fields']) =>
+      withFaultFixes({ ...status, peers: [{ ...second, faults: [{ kind, fields, grade: 'bad', text: '', fix: '' }] }] })
+        .peers[0]!.faults![0]!.fix
     const general = fixFor('of a later release')
     assert.equal(fixFor('file', { object: 'IntSet', path: '/a; reboot' }), general)
     assert.equal(fixFor('constructor'), general)

@@ -67,7 +67,7 @@ describe('what a peer is doing during a roll-out (SPEC C35)', () => {
     const failed = { ...UPGRADED, version: 1, failed: [{ version: 2, reason: 'no health' }] }
     assert.deepEqual(shown(statusOf(crashing, failed)), [
       'failed | keeps crashing',
-      'failed | rolled back from version 2'
+      'failed | failed to install version 2'
     ])
   })
 

@@ -1,6 +1,8 @@
 /** What the commands must say while clients suffer, and afterwards (SPEC C50). The checks run on real peers and on recorded statuses. */
+
 import assert from 'node:assert/strict'
 import type { Concern, Status } from '../../../node/operator/status.ts'
+import { isPrinted } from '../cli/printed-text.ts'
 import { NAMES } from './shop-hosts.ts'
 import type { Row } from './suffering-rows.ts'
 
@@ -32,8 +34,8 @@ export function assertAdvice({ concerns = [], peers }: Status, { advice, host }:
 export async function assertCommandsObject(commands: Commands, row: Row, fix: string): Promise<void> {
   const { fleet, asked } = commands
   const status = await run(commands, 0, 'status', ...fleet)
-  assert.match(status, /^(BAD |look) /)
-  assert.ok(status.includes(`fix: ${fix}`), status)
+  assert.match(status, /^\d+ things? needs? you: [\s\S]*^(BAD |look) /m)
+  assert.ok(isPrinted(`fix: ${fix}`, status), status)
   const texts = [
     status,
     await run(commands, 5, ...WAIT, ...fleet),

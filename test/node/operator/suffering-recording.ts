@@ -9,7 +9,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { headlineOf } from '../../../node/operator/headline.ts'
-import { fixForFault } from '../../../node/operator/problems/assessment.ts'
+import { withFaultFixes } from '../../../node/operator/problems/assessment.ts'
 import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { findUnobserved } from '../../../node/operator/unobserved.ts'
@@ -39,11 +39,7 @@ export function observationsIn({ headline, concerns, fleetProblems, unobserved, 
 
 /** Draws the conclusions that a peer draws from its observations. The tests on real peers compare the two results. */
 export function withConclusions(observed: Status): Status {
-  const peers = observed.peers.map((one) => ({
-    ...one,
-    faults: (one.faults ?? []).map((fault) => ({ ...fault, fix: fixForFault(fault) }))
-  }))
-  const status = withProblems({ ...observed, peers })
+  const status = withProblems(withFaultFixes(observed))
   return { ...status, headline: headlineOf(status, status.concerns!), unobserved: findUnobserved(status) }
 }
 

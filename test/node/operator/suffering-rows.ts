@@ -40,8 +40,8 @@ const troubleOfHost = (what: string, defect: Defect, host: Row['host'], alerts: 
   what,
   host,
   begin: (_, { etc }) => writeFileSync(join(etc, 'trouble'), defect),
-  advice: /host of (web-\d) \S+ with "upstart (logs Shop) --data DIR"/,
-  async follow(shop, _, [name, command]) {
+  advice: /^[^;]*(?:; )?see its output: upstart (logs Shop) --host (web-\d) /,
+  async follow(shop, _, [command, name]) {
     const { data, etc } = shop.hosts.find((one) => one.name === name)!
     const output = await shop.succeed(...command!.split(' '), '--data', data, '--no-follow')
     const [, path] = /cannot work while (\S+) exists/.exec(output) ?? assert.fail(output)
@@ -55,7 +55,7 @@ const defectOfVersion = (what: string, defect: Defect, alerts: string[]): Row =>
   what,
   host: 1,
   begin: (shop, canary) => shop.release(defect, canary),
-  advice: /^roll back: upstart (undo)(?:; to see all of its output, .*)?$/,
+  advice: /^roll back: upstart (undo)\b/,
   follow: (shop, _, [command]) => shop.succeed(command!, ...shop.signed, '-o', join(shop.directory, 'undo.upgrade')),
   alerts,
   isOfVersion: true,
@@ -132,7 +132,7 @@ export const ROWS: Row[] = [
       // Like a runaway log it takes whatever becomes free, such as the reserve of the peer.
       filler = setInterval(() => fill('cat /dev/zero >> rubbish'), 1_000)
     },
-    advice: /^free /,
+    advice: /^on [^,]*, free /,
     follow(_, { disk }) {
       clearInterval(filler)
       rmSync(join(disk, 'rubbish'))
@@ -145,7 +145,7 @@ export const ROWS: Row[] = [
     what: 'a host is dead',
     host: 2,
     begin: (shop, { daemon }) => shop.daemons.stop(daemon),
-    advice: /^start it again/,
+    advice: /^on the host of web-\d, start the peer again/,
     follow: (shop, { daemon }) => shop.daemons.restart(daemon),
     alerts: ['UpstartPeerUnreachable']
   },
@@ -155,7 +155,7 @@ export const ROWS: Row[] = [
     isImpatient: true,
     isOnlyReplayed: true,
     begin: (_, { daemon }) => daemon.process.kill('SIGSTOP'),
-    advice: /^restart it, because the port accepts/,
+    advice: /^on the host of web-\d, restart the peer, because its port accepts/,
     async follow(shop, { daemon }) {
       await shop.daemons.stop(daemon)
       await shop.daemons.restart(daemon)

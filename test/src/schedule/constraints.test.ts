@@ -77,7 +77,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     const verdict = judge(careful, known({ tried: 19, failed: 2, culprits }))
     assert.ok(!verdict.go && verdict.reason.kind === 'guard' && verdict.inMs === undefined)
     assert.deepEqual(verdict.reason.peers, ['peer-000017'])
-    const halted = 'halted: 2 of 19 known peers that tried the version rolled back (limit 10%)'
+    const halted = 'halted: 2 of 19 known peers that tried the version failed to install it (limit 10%)'
     assert.equal(sentence(verdict), `${halted}; …000017: A: no health`)
     assert.ok(judge(careful, known({ tried: 19, failed: 0, run: 9, unhealthy: 9 })).go)
   })
@@ -85,7 +85,8 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
   it('S22: peers that may have upgraded unnoticed count as successes, unless no failure is allowed', () => {
     const outdated = known({ tried: 20, failed: 8, mayRun: 60 })
     assert.ok(judge([guard({ failedAbove: 0.1 })], outdated).go)
-    const halted = 'halted: 8 of 20 known peers that tried the version rolled back, and 60 others may have tried it'
+    const halted =
+      'halted: 8 of 20 known peers that tried the version failed to install it, and 60 others may have tried it'
     assert.equal(sentence(judge([guard({ failedAbove: 0.09 })], outdated)), `${halted} (limit 9%)`)
     assert.ok(!judge([guard({ failedAbove: 0 })], known({ tried: 1, failed: 1, mayRun: 200 })).go)
     const beside = known({ tried: 20, failedOutsideSample: 15 })

@@ -92,7 +92,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
       peer.after(0)
       peer.after(HOUR_MS - 1)
       const held = peer.see('runs', bad).after(1)
-      const did = bad === 'failed' ? 'rolled back: no such luck' : 'is unhealthy'
+      const did = bad === 'failed' ? 'failed to install it: no such luck' : 'is unhealthy'
       assert.ok(!held.go && held.inMs === undefined)
       assert.equal(held.reason.sentence, `waits for canaries: 1 of 2 run version 2; …anary1 ${did}`)
       assert.ok(!peer.goes(100 * HOUR_MS))

@@ -188,7 +188,7 @@ export const SHOWS: Readonly<Record<string, Show>> = {
     schedule: `{ when: canary({ count: ${CANARIES}, soak: '2s' }), constraints: [] }`,
     broken: true,
     async play(stage) {
-      const reason = /^waits for canaries: .* rolled back: .*is broken/
+      const reason = /^waits for canaries: .* failed to install it: .*is broken/
       const wentBack = (actor: Seen): boolean =>
         actor.object?.failed.some(({ version }) => version === stage.version) ?? false
       const isStill = (actor: Seen): boolean => runs(stage.version - 1)(actor) && wentBack(actor)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { unreachedMembers } from '../../../../node/operator/doctor/reachability.ts'
 import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const [HUB, ONE, TWO] = ['12D3KooWhub00001', '12D3KooWone00001', '12D3KooWtwo00001']
@@ -54,8 +55,8 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
       assert.deepEqual([member?.peer, member?.cause, member?.isReached, others], [TWO, cause, true, []])
       assert.deepEqual(member!.missedBy, [ONE])
       assert.match(member!.text, text)
-      assert.match(member!.fix, fix)
-      assert.doesNotMatch(member!.fix, /exclude/)
+      assert.match(formatRemedy(member!.remedy), fix)
+      assert.doesNotMatch(formatRemedy(member!.remedy), /exclude/)
     }
   })
 
@@ -70,13 +71,17 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     const unreached = { cause: 'refused' as const, text: '10.0.0.1 port 4001 refuses connections' }
     const own = statusOf(ONE, [HUB], { ...about, [TWO]: { missed: true, unreached } })
     const [alone] = unreachedMembers([own])
-    assert.match(alone!.fix, /upstart explain \w+ --peer/)
+    assert.match(formatRemedy(alone!.remedy), /upstart explain \w+ --peer/)
     const [stranger] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
-    assert.match(stranger!.fix, /upstart leave two00001$/, 'it is on no roster, so it cannot be excluded')
+    assert.match(
+      formatRemedy(stranger!.remedy),
+      /upstart leave two00001$/,
+      'it is on no roster, so it cannot be excluded'
+    )
     own.rosters = [{ group: 'g', number: 1, members: [ONE, TWO, HUB] }]
     const [member] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
     assert.deepEqual([member?.isReached, member?.text], [false, `cannot be reached: ${unreached.text}`])
-    assert.match(member!.fix, /: upstart exclude two00001 --group g$/)
+    assert.match(formatRemedy(member!.remedy), /: upstart exclude two00001 --group g$/)
     assert.deepEqual(member!.missedBy, [ONE, HUB])
   })
 
@@ -85,7 +90,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     const status = statusOf(HUB, [ONE], { [HUB]: {}, [ONE]: { objects: { Cart: waiting } as never } })
     const [never] = unreachedMembers([{ ...status, rosters: [{ group: 'g', number: 1, members: [HUB, ONE, TWO] }] }])
     assert.deepEqual([never?.peer, never?.cause], [TWO, 'never-seen'])
-    assert.match(never!.fix, /upstart roster --group g$/)
+    assert.match(formatRemedy(never!.remedy), new RegExp(`upstart exclude ${TWO} --group g$`))
   })
 
   it('J12: peers that left, were excluded, or are reachable by all are not reported', () => {

@@ -1,4 +1,5 @@
 /** Follows the example of every row in the table of problem kinds into all seven views (SPEC C42). */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,10 +12,13 @@ import type { Problem } from '../../../../node/operator/problems/problem.ts'
 import { toFault } from '../../../../node/operator/problems/published-faults.ts'
 import type { Status } from '../../../../node/operator/status.ts'
 import { annexSchema } from '../../../../src/overlay/protocol/annex.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
 import { assertFiring, hasPromtool, type Scrape } from '../../../harness/alerts.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { testFleet } from '../../../src/upgrade/fleet.ts'
+import { assertRunnable } from '../../cli/command-parser.ts'
 import { FakeFleet, MEMBERS } from '../../cli/fake-fleet.ts'
+import { isPrinted } from '../../cli/printed-text.ts'
 import { runUpstart } from '../../cli/run-upstart.ts'
 import { loadPageText } from '../../http/page-text.ts'
 
@@ -45,7 +49,8 @@ function statusWith(problem: Problem | undefined): Status {
     status.peers[1]!.faults = faults.map((fault) => ({ ...fault, fix: '' }))
   }
   // The dashboard shows the fix for a pause in its list of pauses.
-  if (problem?.kind === 'pause') status.pauses = new FakeFleet().status.pauses.map((one) => ({ ...one, holds: 0 }))
+  if (problem?.kind === 'pause')
+    status.pauses = new FakeFleet().status.pauses.map((one) => ({ ...one, hash: problem.subject.name! }))
   // The alerts for an unhealthy version read `health`, which also has the symptom.
   if (problem?.kind === 'unhealthy') status.peers[1]!.objects['IntSet']!.crashes = 3
   const assessed = { ...status, ...assess(status, []) }
@@ -78,15 +83,22 @@ describe('every kind of problem (SPEC C42)', () => {
       const example = exampleOf(kind)
       const status = statusWith(example)
       assert.partialDeepStrictEqual(status.fleetProblems, [{ kind, severity: example.severity, since: SINCE }])
-      const { text, fix } = status.fleetProblems![0]!
+      const { text, fix, remedy = [] } = status.fleetProblems![0]!
+      const heading = status.concerns![0]!.heading!.text
+      assert.ok(remedy.length > 0)
+      assert.equal(fix, formatRemedy(remedy))
+      assertRunnable(remedy)
       assert.doesNotMatch(`${text} ${fix}`, /undefined|NaN|\[object/)
       for (const command of COMMANDS) {
         const printed = await print(status, ...command)
-        assert.ok(printed.includes(text) && printed.includes(fix), `${command[0]} lacks "${text}":\n${printed}`)
+        assert.ok(
+          isPrinted(command[0] === 'status' ? heading : text, printed) && isPrinted(fix, printed),
+          `${command[0]} lacks "${text}":\n${printed}`
+        )
       }
       // The dashboard capitalizes the first letter.
       const page = pageText(status)
-      assert.ok(page.includes(text.slice(1)) && page.includes(fix), `the dashboard lacks "${text}":\n${page}`)
+      assert.ok(page.includes(heading.slice(1)) && page.includes(fix), `the dashboard lacks "${text}":\n${page}`)
       const scraped = (await metrics.text(status)).text
       assert.ok(scraped.includes(`upstart_problems{kind="${kind}",severity="${example.severity}"} 1`))
     })
@@ -108,6 +120,13 @@ describe('every kind of problem (SPEC C42)', () => {
       const [own] = assess({ ...calmStatus(), peer: OTHER }, [example]).fleetProblems
       const [read] = statusWith(example).fleetProblems!
       assert.deepEqual([read?.key, read?.fix, read?.summary], [own!.key, own!.fix, own!.summary], kind)
+    }
+  })
+
+  it('no error and no setting is ever a headline', () => {
+    for (const kind of KINDS) {
+      const { headline } = statusWith({ ...exampleOf(kind), detail: 'ENOENT: open', quote: '--proxy x' })
+      assert.doesNotMatch(headline!.text, /ENOENT|--proxy/, kind)
     }
   })
 

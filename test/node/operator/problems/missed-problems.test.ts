@@ -90,7 +90,10 @@ describe('problems that are easy to miss', () => {
   it('D34: the age of the last good backup is in the status, in doctor and in the metrics', async () => {
     status.peers[0]!.lastBackupAt = '2030-01-01T09:00:00.000Z'
     second.lastBackupAt = '2030-01-01T07:00:00.000Z'
-    assert.match(statusText(status), /^last good backup: p3 \S+ none known, p2 \S+ 5h ago, p1 \S+ 3h ago$/m)
+    assert.match(
+      statusText(status, { verbose: true }),
+      /^last good backup: p3 \S+ none known, p2 \S+ 5h ago, p1 \S+ 3h ago$/m
+    )
     const findings = await peerFindings({ own: { status, aheadMs: 0 }, neighbours: [], release: '0' })
     assert.match(findings.find(({ about }) => about === 'backup')!.text, /3h ago/)
     assert.match((await new Metrics().text(status)).text, /^upstart_backup_age_seconds 10800$/m)

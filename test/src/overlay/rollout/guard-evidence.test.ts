@@ -51,7 +51,7 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
   it('S22: a guard halts even if the conditions hold, and is lifted when the failed peers have upgraded', () => {
     const { peer, entry } = halted([careful])
     peer.state({ what: 'approve', target: entry.hash })
-    assert.match(object(peer).reason, /^halted: 2 of 2 known peers that tried the version rolled back/)
+    assert.match(object(peer).reason, /^halted: 2 of 2 known peers that tried the version failed to install it/)
     hear(peer, 'peer-1', 2, { version: 2 })
     assert.deepEqual(names(peer), ['warm'])
   })

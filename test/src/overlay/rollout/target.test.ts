@@ -108,12 +108,12 @@ describe('which version is next (SPEC L1, L5, L11)', () => {
       ...at(1),
       failures: [{ version: 2, entry: target, reason: 'it broke', retries }]
     })
-    assert.equal(choose(failed(0)), 'rolled back from version 2: it broke')
+    assert.equal(choose(failed(0)), 'failed to install version 2: it broke')
     state({ what: 'retry', target, peer: 'peer00002' })
-    assert.equal(choose(failed(0)), 'rolled back from version 2: it broke')
+    assert.equal(choose(failed(0)), 'failed to install version 2: it broke')
     state({ what: 'retry', target, peer: null })
     assert.equal(choose(failed(0)), 2)
-    assert.equal(choose(failed(1)), 'rolled back from version 2: it broke')
+    assert.equal(choose(failed(1)), 'failed to install version 2: it broke')
     state({ what: 'retry', target, peer: 'peer00001' })
     assert.equal(choose(failed(1)), 2)
   })
