@@ -158,7 +158,9 @@ function explanationText(
     const ageMs = Date.parse(status.at) - Date.parse(since)
     const lasting = ageMs < 1000 ? '' : ` for ${formatDuration(ageMs)}`
     lines.push(`${LABELS[severity]}${lasting}: ${text}${cause === null ? '' : `: ${cause}`}`)
-    const unlisted = remedyOf(advice).filter((one) => !objects.some(({ mends }) => mends.includes(formatOption(one))))
+    const unlisted = remedyOf(advice).filter(
+      (one) => !objects.some(({ mends }) => mends.some((mend) => mend.endsWith(formatOption(one))))
+    )
     lines.push(remedyLines(unlisted, columns, '  fix: '))
   }
   const now = Date.parse(status.at)

@@ -78,10 +78,11 @@ export const VERSION_KINDS = {
           return `${nameIn(status, first!)} ${some[0]!.detail}${likewise}`
         })
         .join('; '),
-    remedy: (problem, { status, peers }) => [
-      ...adviseOnTimeout(problem.detail),
-      ...chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom))
-    ],
+    remedy: (problem, { status, peers }) =>
+      withTimeoutAdvice(
+        chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom)),
+        problem.detail
+      ),
     affectsClients: () => true,
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },

@@ -125,7 +125,7 @@ const AFTERWARDS: Record<string, () => string[]> = {
     prints('upstart call Cart get ann --at 1 --to shop-4', 'apples of shop-4'),
     // Another peer warns that writes were lost, until the operator does what the warning says.
     ...eventually('ssh root@shop-1 upstart status', 'was restored from a backup'),
-    lacks('ssh root@shop-4 upstart status', 'none known'),
+    lacks('ssh root@shop-4 upstart status --verbose', 'none known'),
     `ssh root@shop-4 rm ${DATA}/restored.json`
   ],
   'Add and remove hosts': () => [

@@ -340,7 +340,7 @@ describe('upstart', function () {
   it('status prints the JSON of the peer unchanged, and its text shows why the peer waits', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
     assert.deepEqual(await json('status', ...rest), JSON.parse(JSON.stringify(fleet.status)))
-    const { out } = await upstart('status', ...rest)
+    const { out } = await upstart('status', '--verbose', ...rest)
     for (const part of [
       'version 1: sets (IntSet)',
       'lunch',

@@ -54,7 +54,7 @@ describe('forms that do not fit the entries', function () {
     await client.injectUpgrade(await packed('v3', third(throwing)))
     const connection = ['--root', 'root.json', '--peer', peer.addresses()[0]!]
     const waited = await inProcess(fleet.directory, ['wait', '3', '--for', '2m', ...connection], 'upstart')
-    const status = await inProcess(fleet.directory, ['status', ...connection], 'upstart')
+    const status = await inProcess(fleet.directory, ['status', '--verbose', ...connection], 'upstart')
     for (const { out, error } of [waited, status]) assert.match(out + error, /the entry "order\/b"/)
   })
 })

@@ -74,7 +74,10 @@ describe('status and explain', () => {
 
   it('text from a peer cannot control the terminal', async () => {
     second().reason = '\u001b[2Jgone\r\u009b1m'
-    for (const command of [['status'], ['explain', SECOND]]) {
+    for (const command of [
+      ['status', '--verbose'],
+      ['explain', SECOND]
+    ]) {
       const { out } = await upstart(...command)
       assert.match(out, /gone/)
       assert.doesNotMatch(out, /[^\P{Cc}\n]/u)
@@ -85,7 +88,10 @@ describe('status and explain', () => {
     fleet.status.pauses[0]!.note = 'lunch\n\nBAD  all is lost\u202e'
     fleet.status.locks = [{ name: 'backup', reason: 'nightly\r\nalarm Fork', until: '2030-01-01T13:00:00.000Z' }]
     second().reason = 'waits\u2028BAD  for ever'
-    for (const command of [['status'], ['explain', SECOND]]) {
+    for (const command of [
+      ['status', '--verbose'],
+      ['explain', SECOND]
+    ]) {
       const { out } = await upstart(...command)
       assert.doesNotMatch(out, /^(BAD|alarm)|[\u2028\u202e]/m)
     }
@@ -167,7 +173,7 @@ describe('status and explain', () => {
     const said = out.replaceAll(/\n +/g, ' ')
     assert.match(
       said,
-      /paused: every upgrade where region=eu until 2090-\S+ \(lunch\), by key cccccccc, holding 1 here; lift with "upstart resume b{16}"/
+      /paused: every upgrade where region=eu until 2090-\S+ \(lunch\), by key cccccccc, holding 1 here fix: lift the pause: upstart resume b{16}/
     )
   })
 
@@ -342,9 +348,10 @@ describe('status and explain', () => {
     )
     assert.match(await mends(why('permit')), /upstart roster --group g$/m)
     const fallen = { phase: 'idle', target: 0, serving: false, reason: 'it exited with code 7' }
-    assert.match(await mends(fallen), /^other peers run this version .*"upstart logs IntSet/)
+    assert.match(await mends(fallen), /^since other peers run this version .*upstart logs IntSet/)
     assert.doesNotMatch(await mends(fallen), /upstart undo/)
-    assert.match(await mends({ ...fallen, reason: '', version: 2 }), /"upstart undo".*"upstart abort 2"/)
+    fleet.status.log.push({ ...fleet.status.log[0]!, version: 2, hash: '2'.repeat(64), rollback: true })
+    assert.match(await mends({ ...fallen, reason: '', version: 2 }), /if version 2 is faulty, .*upstart undo/)
   })
 
   it('J12: suggests excluding a member only if no peer can reach it', async () => {
@@ -374,7 +381,7 @@ describe('status and explain', () => {
     const mends = async () => (await json('explain', SECOND)).objects[0].mends.join('\n')
     assert.match(await mends(), new RegExp(`upstart exclude ${OTHER.slice(-8)} --group g`))
     Object.assign(elsewhere.peers[2]!, { connected: true, missed: false })
-    assert.match(await mends(), /^…\S+ cannot be reached by .*; it is running/)
+    assert.match(await mends(), /^since …\S+ cannot be reached by .*because it is running/)
     assert.doesNotMatch(await mends(), /exclude/)
   })
 
@@ -386,10 +393,7 @@ describe('status and explain', () => {
     assert.match(await mends(), /upstart hasten 2/)
     fleet.status.peers[0]!.objects['IntSet']!.failed = [{ version: 2, reason: 'its TF threw' }]
     fleet.status.health = healthOf(fleet.status.peers, fleet.status.tally.objects)
-    assert.match(
-      await mends(),
-      /^version 2 .*\(1 peer .* version 3 .*"upstart abort 2".* 2 to 3: upstart init --running$/
-    )
+    assert.match(await mends(), /^since version 2 .*\(1 peer .* version 3 .*upstart abort 2.*upstart init --running/)
   })
 
   it('shows the faults of an object after its commit, and the faults of its host', async () => {
@@ -398,7 +402,7 @@ describe('status and explain', () => {
     peer!.faults = [{ kind: 'disk', grade: 'poor', text: 'little space is left', fix: 'free some' }]
     const { out } = await upstart('explain', 'web-2')
     assert.match(out, /^web-2 {2}12D3KooW/)
-    assert.match(out, /^warning: web-2 \S+: little space is left\n {2}fix: free up disk space/m)
+    assert.match(out, /^warning: web-2 \S+: little space is left\n {2}fix: on the host of web-2, free up disk space/m)
     assert.match(out, /^ {2}fault: its process exited 30 times within a day, last: out of memory$/m)
   })
 

@@ -198,7 +198,7 @@ describe('wait', () => {
         [
           [statusOf([{}, {}], waitsFor('manual'))],
           5,
-          /^waits for you: .* is waiting: it waits; see "upstart explain \S+"$/
+          /^waits for you: .* is waiting: it waits; see the details: upstart explain \S+$/
         ]
       ]
       for (const [statuses, code, line] of cases) {
@@ -235,7 +235,10 @@ describe('wait', () => {
     it('C35: on a terminal, the verdict, the cause and the fix each have a line', async () => {
       columns = 120
       const { out } = await answer([statusOf([{}, {}], { version: 1, ...failed(2) })], '2')
-      assert.match(out, /^failed: .*\n {2}cause: its health probe failed\n {2}fix: see "upstart explain \w+"\n$/)
+      assert.match(
+        out,
+        /^failed: .*\n {2}cause: its health probe failed\n {2}fix: see the details: upstart explain \w+\n$/
+      )
     })
 
     it('C35: mentions each problem once, even if the outcome is a success', async () => {

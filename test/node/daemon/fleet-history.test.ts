@@ -195,7 +195,10 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     poll(3)
     await until('all have arrived', () => received.length === 5)
     assert.deepEqual(sent().sort(), ['disk began', 'disk ended', 'disk worsened', 'unhealthy began', 'unknown began'])
-    assert.match(received[0]!.text, /^\[upstart f+\] warning: …\w+: the disk is full or nearly full \(seen by …\w+\)$/)
+    assert.match(
+      received[0]!.text,
+      /^\[upstart f+\] warning: …\w+: the disk is full or nearly full \(seen by …\w+\); fix: on the host of …\w+, free up disk space/
+    )
     assert.ok(!(JSON.stringify(received) + readFileSync(join(data, 'history.json'), 'utf8')).includes(USERS_DATA))
   })
 

@@ -30,6 +30,7 @@ describe('concerns', () => {
       text: 'all 2 peers run version 2',
       cause: null,
       fix: null,
+      remedy: [],
       leftMs: null
     })
   })
@@ -127,7 +128,7 @@ describe('concerns', () => {
     Object.assign(records()[1]!, { version: 1, target: 2, phase: 'waiting', reason: 'it is not night yet' })
     assert.deepEqual(headline(), {
       ...{ state: 'waiting', text: '1 of 2 peers run version 2', cause: 'it is not night yet' },
-      ...{ fix: null, leftMs: null }
+      ...{ fix: null, remedy: [], leftMs: null }
     })
     records()[1]!.phase = 'transforming'
     assert.deepEqual([headline().state, headline().leftMs], ['moving', 60_000])
@@ -178,7 +179,7 @@ describe('concerns', () => {
     assert.deepEqual(concerns(), [])
     wait('permit', 'roster 3 of group typo is not known')
     status.peers[1]!.group = 'typo'
-    assert.match(headline().fix!, /--group .*upstart roster --group typo; /)
+    assert.match(headline().fix!, /upstart roster --group typo; if its --group is wrong/)
   })
 
   it('a version that needs a permission which a peer withholds needs an operator', () => {

@@ -137,7 +137,7 @@ describe('a problem of one host, or of the version', () => {
 
   it('J15: an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
-    assert.match(fixes(), /^add IntSet@2=HOST:PORT/)
+    assert.match(fixes(), /^on the host of \S+, add IntSet@2=HOST:PORT/)
   })
 
   it('J15: doctor reports an object that does not serve', () => {

@@ -54,7 +54,7 @@ describe('the status after a rotation', () => {
     core.inject('statement', later)
     core.inject('root', next(parseRoot(second), 81, []))
     assert.deepEqual(root().lapsed, [parseStatement(later).hash])
-    assert.match(asked('root').join(), /upstart root rotate --lapse [0-9a-f]{16}$/)
+    assert.match(asked('root').join(), /upstart root rotate --lapse [0-9a-f]{16} --sign ROOTKEY$/)
   })
 
   it('asks to revoke the ticket of a replaced key until that is done', () => {

@@ -181,7 +181,7 @@ export const ROWS: Row[] = [
       const retire = ['retire', `${version - 1}`, ...shop.signed]
       const isNeededThereOnly = async () =>
         new RegExp(`is still needed: --proxy Shop@\\d+ of ${host.name} \\S+ had clients`).test(
-          await shop.succeed('status', ...shop.fleet)
+          await shop.succeed('status', '--verbose', ...shop.fleet)
         )
       await until('only one listener needs the old version', isNeededThereOnly, BOUND_MS)
       const refused = await shop.upstart(...retire, '--json')

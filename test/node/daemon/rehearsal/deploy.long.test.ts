@@ -60,7 +60,7 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
     assert.equal(await first(), 12)
     assert.match(await site.upstart('accept 2'), /no longer halt/)
     await site.until('the old state is reported', ({ peers }) => peers[0]!.previousStates?.length === 1)
-    assert.match(await site.upstart('status'), /upstart discard Journal/)
+    assert.match(await site.upstart('status', '--verbose'), /upstart discard Journal/)
     {
       using old = new DatabaseSync(globSync(site.at('a/previous/Journal/*/files/object/journal.db'))[0]!)
       assert.equal(old.prepare("SELECT euros FROM entries WHERE name = 'first'").get()!['euros'], 12.34)

@@ -52,7 +52,7 @@ describe('problems that are easy to miss', () => {
       Object.assign(second, { connected: false, missed: true, unreached: cause && { cause, text: 'it failed' } })
       return concerns()[0]!.fix
     }
-    assert.match(fixFor('refused'), /^start it again/)
+    assert.match(fixFor('refused'), /^on the host of p2, start the peer again/)
     for (const cause of ['silent', 'no-route', undefined] as const) {
       assert.doesNotMatch(fixFor(cause), /start it/)
       assert.match(fixFor(cause), /firewall.*upstart explain/)
