@@ -6,6 +6,7 @@ import { type Configuration, configurationSchema } from './config/settings.ts'
 import { type RunningPeer, startPeer } from './daemon/daemon.ts'
 
 export { CallError, type CallErrorName, Refusal, type RefusalName } from '../src/errors.ts'
+export type { Remedy, RemedyAction, RemedyCommand, RemedyOption, RemedyPlace, RemedyStep } from '../src/remedy.ts'
 export type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 export { type Client, type ClientInit, type Credentials, createClient, type UpgradeParts } from './client.ts'
 export type { SettingProblem } from './config/setting-problems.ts'

@@ -65,6 +65,7 @@ const LOOK: Record<string, Entry> = {
     summary: 'show how far each peer has upgraded',
     examples: {
       'status --watch': 'refresh until interrupted',
+      'status --verbose': 'add the traffic, the releases, the backups and the address of the dashboard',
       'status --all': 'list all peers of a large fleet',
       'status --json | jq .head.version': 'print the newest version that this peer knows'
     },
@@ -106,6 +107,7 @@ const LOOK: Record<string, Entry> = {
       done: 'number of peers that run it',
       of: 'number of peers that should run it',
       reason: '',
+      remedy: 'what to do next, as [options with commands](incidents.md#remedies-in-scripts)',
       canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
       halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
       otherConcerns: 'problems of the fleet that do not concern this version'
@@ -118,7 +120,8 @@ const LOOK: Record<string, Entry> = {
       'doctor --peer /ip4/10.0.0.7/tcp/4101/p2p/12D3KooW… --root root.json': 'examine a running peer'
     },
     answer: {
-      findings: '`about`, `grade` (`good`, `poor`, `bad`), `text`, `mend` (the fix, or null)'
+      findings:
+        '`about`, `grade` (`good`, `poor`, `bad`), `text`, `mend` (the fix, or null), `remedy`? (the fix as data)'
     }
   },
   logs: {

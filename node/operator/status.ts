@@ -543,6 +543,8 @@ export interface Status {
   served?: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
   /** The calls from this node that local adapters translated, because the other node does not serve the version. */
   guests: GuestCount[]
+  /** The objects whose peers are not known to share their data. Releases up to 0.3.0 omit this field. */
+  separateData?: string[]
   /** How hosted code is confined: `bwrap` or `none`. */
   sandbox: string
   /**

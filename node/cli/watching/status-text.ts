@@ -39,8 +39,8 @@ const INDENT = '     '
 function verdictLine(status: Status): string {
   const { text, leftMs } = describeProgress(status)
   // A problem may stall the roll-out, so there is then no estimate.
-  const left = leftMs === null || status.concerns?.length ? '' : `; about ${formatDuration(leftMs)} left at this pace`
-  return `${verdictOf(status)}: ${text}${left}`
+  if (status.concerns?.length) return `${verdictOf(status)} (${text})`
+  return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
 }
 
 function newestLines(status: Status): string[] {

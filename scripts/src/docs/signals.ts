@@ -69,7 +69,7 @@ export function signalsPage(): string {
       groups.flatMap(({ rules }) => rules.map(alertRow))
     ),
     '## Alarms\n',
-    'An alarm is an event that an operator should know about. Alarms appear in the log of the peer, in `upstart status` and on the dashboard, and the metric `upstart_alarms` counts them. If a peer has rejected an input, the alarm has the name of the [refusal](#refusals).\n',
+    'An alarm is an event that an operator should know about. Alarms appear in the log of the peer, in `upstart status --verbose` and on the dashboard, and the metric `upstart_alarms` counts them. If a peer has rejected an input, the alarm has the name of the [refusal](#refusals).\n',
     table(['alarm', 'meaning', 'what to do'], alarms),
     '## Errors of calls\n',
     'A failed call throws a `CallError` with one of these names. Over HTTP, the name is in the `title` field of the response. The same names appear in the label `outcome` of the metric `upstart_calls_total`.\n',

@@ -34,7 +34,7 @@ export function assertAdvice({ concerns = [], peers }: Status, { advice, host }:
 export async function assertCommandsObject(commands: Commands, row: Row, fix: string): Promise<void> {
   const { fleet, asked } = commands
   const status = await run(commands, 0, 'status', ...fleet)
-  assert.match(status, /^\d+ things? needs? you: [\s\S]*^(BAD |look) /m)
+  assert.match(status, /^\d+ things? needs? you [\s\S]*^(BAD |look) /m)
   assert.ok(isPrinted(`fix: ${fix}`, status), status)
   const texts = [
     status,
