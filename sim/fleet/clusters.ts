@@ -103,8 +103,8 @@ export class Clusters implements HostClusters {
     this.#update(cluster)
   }
 
-  /** @param object the object that stopped, or undefined if all servers on the machine stopped */
-  onStopped(machine: Machine, object: string | undefined): void {
+  onStopped(node: number, object: string | undefined): void {
+    const machine = this.#fleet.machines[node]!
     for (const name of object === undefined ? machine.host.objects() : [object]) {
       const cluster = this.#clusterOf(machine, name)
       cluster.running.delete(machine)

@@ -28,7 +28,9 @@ const RIVAL_MS = 60_000
 const RIVALS = 1_000_000
 
 /** A statement without the fields that all kinds share. */
-type Said<Body = StatementBody> = Body extends unknown ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> : never
+export type Said<Body = StatementBody> = Body extends unknown
+  ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'>
+  : never
 
 interface Progress {
   made: Entry | Statement | SimulatedRoot | undefined

@@ -22,6 +22,7 @@ import { formatElapsed } from '../format.ts'
 import { groupOf } from '../inventory.ts'
 import { EventKind, Kernel } from '../kernel/event-queue.ts'
 import { Timers } from '../kernel/timers.ts'
+import type { HostClusters } from '../machine/cluster-interface.ts'
 import { Machine, type MachineContext } from '../machine/machine.ts'
 import type { MakePeer } from '../machine/peer-interface.ts'
 import { PowerCuts } from '../machine/power-loss.ts'
@@ -117,6 +118,8 @@ export interface Result {
 export interface RunOptions {
   /** @default the production Peer */
   makePeer?: MakePeer
+  /** Creates the servers of a scenario that has no `servers` of its own. */
+  makeServers?: (fleet: Fleet) => HostClusters
   /** The git commit that is shown in failure reports. @default '' */
   commit?: string
   /** Called before the first event, for tests that replace parts of the simulator. */
@@ -425,6 +428,7 @@ export class Simulator implements Fleet {
     const { disk, strict } = scenario
     const behindMs = scenario.faults.map((fault) => (fault.what === 'skew' ? -fault.skewMs : 0))
     const originMs = behindMs.reduce((most, one) => Math.max(most, ORIGIN_MS + one), ORIGIN_MS)
+    const clusters = this.clusters ?? this.#options.makeServers?.(this)
     return {
       kernel,
       originMs,
@@ -434,7 +438,7 @@ export class Simulator implements Fleet {
       power,
       disk,
       host: this.hosts,
-      clusters: this.clusters,
+      clusters,
       strict,
       timers: new Timers(kernel, scenario.peers),
       random: new Generator(scenario.seed, 12),
@@ -466,7 +470,7 @@ export class Simulator implements Fleet {
       onShown: (node, objects) => measures.onShown(node, objects),
       onStopped: (node, object) => {
         this.clients.onStopped(node, object)
-        this.clusters?.onStopped(this.machines[node]!, object)
+        clusters?.onStopped(node, object)
         if (this.machines[node]!.isSwitchedOff) downtime.onSwitchedOff(node)
         else downtime.onStopped(node, object)
       },

@@ -1,5 +1,5 @@
-/** The interface between a simulated host and the clusters that its servers belong to (`sim/fleet/clusters.ts`). */
-import type { HookCommand } from '../../src/overlay/protocol/events.ts'
+/** The interface between a simulated host and the clusters that its servers belong to (`clusters.ts`, `toy-runner.ts`). */
+import type { Done, HookCommand, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ServerVersion } from '../scenario.ts'
 
 export interface HookOutcome {
@@ -8,12 +8,18 @@ export interface HookOutcome {
   declined: boolean
 }
 
+/** How a server changes the course of a command other than a hook. A `reason` makes the command fail. */
+export type Course = { durationMs?: number } & Partial<Pick<Done, 'reason' | 'again' | 'killed'>>
+
 export interface HostClusters {
   /** Returns a version's server recipe, or undefined if the version is not a server. */
   recipeOf(version: number): ServerVersion | undefined
   onLaunched(node: number, object: string, version: number): void
+  /** @param object the object that stopped, or undefined if the peer stopped */
+  onStopped(node: number, object: string | undefined): void
+  beginCommand?(node: number, command: HostCommand): Course | undefined
   /** Called when a hook starts. If the hook is going to hang, returns the milliseconds until the host kills it. */
-  beginHook(): number | undefined
+  beginHook(node: number, hook: HookCommand): number | undefined
   /** Called when a hook that did not hang exits. Returns its outcome. */
   endHook(node: number, hook: HookCommand): HookOutcome
 }

@@ -314,7 +314,7 @@ export class Machine implements ObservedMachine, HostContext {
       case 'reserve':
       case 'contested':
       case 'rehearsal':
-        // Simulated peers need no relay and do not rehearse, and two processes never share an identity.
+        // Simulated peers need no relay, and two processes never share an identity. Only the swarm's daemons rehearse.
         return
       default:
         effect satisfies never

@@ -6,6 +6,7 @@
 
 import { type CallSample, CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import {
+  type Done,
   type Event,
   type HookCommand,
   type HostCommand,
@@ -17,7 +18,7 @@ import { LEAST_BASELINE_CALLS } from '../../src/schedule/traffic-comparison.ts'
 import type { HostOptions } from '../environment.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import type { Curve } from '../scenario.ts'
-import type { HostClusters } from './cluster-interface.ts'
+import type { Course, HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
 import { Contents, countVersions, lost, type ServedVersions, versionAt } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
@@ -212,7 +213,10 @@ export class SimulatedHost {
     if (problem !== undefined) this.#context.violation('M13', `${describeCommand(command)}: ${problem}`)
     const inFlight: InFlight = { command, cancelled: false, killed: false }
     hosted.inFlight.add(inFlight)
-    const timeoutMs = isHook(command) ? this.#context.clusters?.beginHook() : undefined
+    const { clusters, index } = this.#context
+    const course = clusters?.beginCommand?.(index, command)
+    if (course !== undefined) inFlight.course = course
+    const timeoutMs = isHook(command) ? clusters?.beginHook(index, command) : undefined
     if (timeoutMs !== undefined) inFlight.hangs = true
     const empty = command.command === 'transform' && (command.from === null || isInPlace(command))
     const curve = empty ? undefined : this.#context.durationOf(command.command, versionOf(command))
@@ -221,7 +225,7 @@ export class SimulatedHost {
     const [least, most] = this.#context.hostOptions.durationsMs[isInstant ? 'serve' : timedAs(command.command)]
     const point = this.#context.random.fraction()
     const baseMs = curve === undefined ? least + point * (most - least) : quantile(curve, point)
-    const durationMs = timeoutMs ?? baseMs * this.#context.slowFactor
+    const durationMs = timeoutMs ?? course?.durationMs ?? baseMs * this.#context.slowFactor
     this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
   }
 
@@ -236,10 +240,11 @@ export class SimulatedHost {
     // If a server's data stays in place, the new version is checked while the old version is still running.
     const isChecked = command.command === 'prove' || isInPlace(command)
     const fails = isRandom || (isChecked && this.#context.isBroken(versionOf(command)))
-    const { cancelled, killed } = inFlight
-    const reason = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : this.#end(hosted, command)
+    const { cancelled, killed, course } = inFlight
+    const failure = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : course?.reason
+    const reason = failure ?? this.#end(hosted, command)
     if (reason !== '') this.#undo(hosted, command)
-    this.#done(command, reason, killed && !cancelled)
+    this.#done(command, reason, killed && !cancelled, course)
     this.#objects.share(command.object)
   }
 
@@ -250,13 +255,13 @@ export class SimulatedHost {
     this.#context.onEvent({ type: 'done', ...hook, ...outcome, ok: outcome.reason === '' })
   }
 
-  #done(command: HostCommand, reason: string, interrupted: boolean): void {
+  #done(command: HostCommand, reason: string, interrupted: boolean, course?: Course): void {
     const { command: name, object } = command
     const attempt = attemptOf(command)
     const version = versionOf(command)
     if (version > 0 && interrupted) this.#context.onInterrupted(version)
     else if (version > 0 && reason !== '') this.#context.onFailed(version)
-    this.#context.onEvent({
+    const done: Done = {
       type: 'done',
       command: name,
       object,
@@ -266,7 +271,10 @@ export class SimulatedHost {
       interrupted,
       reason,
       ...(name === 'start' && reason === '' ? { stale: this.#stale(this.#objects.edit(object)) } : {})
-    })
+    }
+    if (course?.again === true) done.again = true
+    if (course?.killed !== undefined) done.killed = course.killed
+    this.#context.onEvent(done)
   }
 
   /** Applies the immediate effect of a command. If the command is illegal in the current state, returns the reason. */

@@ -6,6 +6,7 @@ import type { CallWindow } from '../../src/overlay/protocol/call-sample.ts'
 import type { HostCommand } from '../../src/overlay/protocol/events.ts'
 import { SmallMap, SmallSet } from '../../src/small-map.ts'
 import { SharedValues } from '../kernel/compact-tables.ts'
+import type { Course } from './cluster-interface.ts'
 import { Contents, type ServedVersions } from './reference-object.ts'
 
 /** A state directory. */
@@ -26,6 +27,7 @@ export interface InFlight {
   killed: boolean
   /** Set for a hook that hangs until the host kills it. */
   hangs?: true
+  course?: Course
 }
 
 export class SimulatedObject {

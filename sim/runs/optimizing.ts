@@ -35,5 +35,7 @@ export function optimizeFor(peers: number): void {
   for (const option of OUTSIDE_OF_HEAP) setFlagsFromString(option)
   setFlagsFromString(`--semi-space-growth-factor=${peers < HUGE ? 1 : 16}`)
   setFlagsFromString(`--heap-growing-percent=${peers < HUGE ? GROWTH_PERCENT : HUGE_GROWTH_PERCENT}`)
-  if (peers >= LARGE) setFlagsFromString(`--invocation-count-for-turbofan=${RUNS}`)
+  if (peers >= LARGE) delayOptimization()
 }
+
+export const delayOptimization = (): void => setFlagsFromString(`--invocation-count-for-turbofan=${RUNS}`)

@@ -7,6 +7,7 @@ import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
 import { type Action, type Scenario, schedulesOf } from '../scenario.ts'
+import type { Episode } from './episode.ts'
 
 export interface Shrunk {
   scenario: Scenario
@@ -46,6 +47,33 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
     }
   }
   return { scenario: best, runs: asked }
+}
+
+/** Removes steps and quirks from an episode. @param breaks returns whether an episode still fails in the same way */
+export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => boolean, runs: number): Episode {
+  let [best, left] = [failing, runs]
+  const takes = (candidate: Episode): boolean => {
+    if (JSON.stringify(candidate) === JSON.stringify(best) || left-- <= 0 || !breaks(candidate)) return false
+    best = candidate
+    return true
+  }
+  for (let before: Episode | undefined; before !== best; ) {
+    before = best
+    dropRanges(
+      0,
+      () => best.steps.length,
+      (isInRange) => takes({ ...best, steps: best.steps.filter((_, index) => !isInRange(index)) })
+    )
+    takes({ ...best, first: {} })
+    if (best.service === 'unit') takes({ ...best, service: 'server' })
+    for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }] as const)
+      takes({ ...best, quirks: { ...best.quirks, ...plain } })
+    for (const hook of best.quirks.hooks.filter((one) => one !== 'ready'))
+      takes({ ...best, quirks: { ...best.quirks, hooks: best.quirks.hooks.filter((one) => one !== hook) } })
+    for (const [index, step] of best.steps.entries())
+      if (step.what === 'deploy') takes({ ...best, steps: best.steps.with(index, { ...step, code: {} }) })
+  }
+  return best
 }
 
 /** Tries to remove the items in a range of indexes from the best scenario, and returns whether they were removed. */

@@ -7,6 +7,7 @@ import { advise } from '../../../src/remedy.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import { findBackupProblem, readBackupRecord } from '../../operator/backup-record.ts'
 import { entranceOf } from '../../operator/entrances.ts'
+import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import { findMissingListeners } from '../../operator/problems/missing-listeners.ts'
 import { describeRestore } from '../../store/data-directory.ts'
 import type { Monitors } from '../monitors.ts'
@@ -91,25 +92,7 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
     })
     return findMissingListeners(Object.fromEntries(installed))
   })
-  problems.add(() =>
-    [...core.objects].flatMap(([object, { state, decision }]) => {
-      const isWaiting = state.phase.name === 'waiting' || state.phase.name === 'warming'
-      const obstacle = isWaiting ? decision.findPostponement(core.now) : undefined
-      if (obstacle === undefined) return []
-      const { problem: detail, fix } = splitReason(obstacle)
-      const subject = { object, version: targetOf(state.phase) }
-      return [
-        {
-          kind: 'postponed',
-          subject,
-          severity: 'bad',
-          facts: {},
-          detail,
-          advice: fix === undefined ? undefined : advise('repair', fix)
-        }
-      ]
-    })
-  )
+  problems.add(() => findPostponed(core))
 
   const servers = new ServerTroubles({
     core,
@@ -127,3 +110,22 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
     })
   )
 }
+
+export const findPostponed = (core: Below['core']): OwnProblem[] =>
+  [...core.objects].flatMap(([object, { state, decision }]) => {
+    const isWaiting = state.phase.name === 'waiting' || state.phase.name === 'warming'
+    const obstacle = isWaiting ? decision.findPostponement(core.now) : undefined
+    if (obstacle === undefined) return []
+    const { problem: detail, fix } = splitReason(obstacle)
+    const subject = { object, version: targetOf(state.phase) }
+    return [
+      {
+        kind: 'postponed',
+        subject,
+        severity: 'bad',
+        facts: {},
+        detail,
+        advice: fix === undefined ? undefined : advise('repair', fix)
+      }
+    ]
+  })

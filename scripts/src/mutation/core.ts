@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { FirstFailure } from '../../../sim/swarm/main.ts'
+import type { FirstFailure } from '../swarm/main.ts'
 import { type Mutant, withMutant } from './mutant.ts'
 
 /** The time limit for one defect. If a defect makes the run endless, the run is stopped without finding it. */
@@ -125,8 +125,8 @@ export const coreMutants: readonly CoreMutant[] = [DEFECTS, SERVER_DEFECTS].flat
 
 /** Runs the swarm on a core that has the defect. @returns the first failure among these seeds, or null if there is none */
 export async function findBySwarm(mutant: CoreMutant, seed: number, count: number): Promise<FirstFailure | null> {
-  return await withMutant(mutant, ['src', 'sim'], async (root) => {
-    const args = [join(root, 'sim/swarm/main.ts'), '--first', '--seed', String(seed), '--seeds', String(count)]
+  return await withMutant(mutant, ['src', 'sim', 'scripts/src/swarm'], async (root) => {
+    const args = [join(root, 'scripts/src/swarm/main.ts'), '--first', '--seed', String(seed), '--seeds', String(count)]
     if (mutant.needsServers === true) args.push('--servers')
     const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: BOUND_MS })
     return JSON.parse(stdout) as FirstFailure | null

@@ -5,19 +5,19 @@
 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Command } from 'commander'
-import { Refusal } from '../../src/errors.ts'
-import { whole } from '../cli/command-line.ts'
-import { type Result, run } from '../fleet/simulator.ts'
-import { drawScenario, freshSeed } from '../random/scenario.ts'
-import { drawServerScenario } from '../random/servers.ts'
-import { readCommit } from '../runs/git-commit.ts'
-import type { Outcome } from '../runs/outcome.ts'
-import { performAll } from '../runs/parallel-runs.ts'
-import { createProgressDisplay } from '../runs/terminal.ts'
-import type { Scenario } from '../scenario.ts'
-import { readReplay, writeReplay } from './replay-file.ts'
-import { shrink } from './shrink.ts'
+import { Command, Option } from 'commander'
+import { whole } from '../../../sim/cli/command-line.ts'
+import { type Result, run } from '../../../sim/fleet/simulator.ts'
+import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
+import { drawServerScenario } from '../../../sim/random/servers.ts'
+import { readCommit } from '../../../sim/runs/git-commit.ts'
+import type { Outcome } from '../../../sim/runs/outcome.ts'
+import { performAll } from '../../../sim/runs/parallel-runs.ts'
+import { createProgressDisplay } from '../../../sim/runs/terminal.ts'
+import type { Scenario } from '../../../sim/scenario.ts'
+import { readReplay, writeReplay } from '../../../sim/swarm/replay-file.ts'
+import { shrink } from '../../../sim/swarm/shrink.ts'
+import { Refusal } from '../../../src/errors.ts'
 
 interface Options {
   seed?: number
@@ -29,6 +29,8 @@ interface Options {
   replay?: string
   first: boolean
   servers: boolean
+  operator?: boolean
+  trace: boolean
 }
 
 /** The number of stretches in each run that are checked for missed change notifications (SPEC M76). */
@@ -44,6 +46,13 @@ const program = new Command('scripts/swarm')
   .option('--jobs <n>', 'number of runs to execute in parallel', whole, 2)
   .option('--peers <n>', 'number of peers, rounded to whole groups (default: random)', whole)
   .option('--servers', 'turn the classes of each scenario into clusters of servers', false)
+  .addOption(
+    new Option(
+      '--operator',
+      'play episodes, in which a random operator works on a server with lasting quirks'
+    ).conflicts(['servers', 'peers', 'replay', 'first', 'out'])
+  )
+  .option('--trace', 'with --operator, print every event that leads to a failure', false)
   .option(
     '--shrink <n>',
     'maximum number of runs to spend on shrinking a failing scenario, or 0 to skip shrinking',
@@ -98,6 +107,8 @@ async function replay(file: string): Promise<boolean> {
 
 async function sweep(options: Options): Promise<boolean> {
   const { seed = freshSeed(Date.now()), seeds, jobs, peers, servers } = options
+  // Only episodes need the daemon's code.
+  if (options.operator) return await (await import('./search.ts')).searchEpisodes({ ...options, seed })
   const commit = readCommit()
   const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, servers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))

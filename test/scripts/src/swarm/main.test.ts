@@ -3,9 +3,9 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 
-const MAIN = join(import.meta.dirname, '../../../sim/swarm/main.ts')
+const MAIN = join(import.meta.dirname, '../../../../scripts/src/swarm/main.ts')
 
-describe('sim/swarm/main', () => {
+describe('scripts/swarm', () => {
   it('M47: --replay reports a missing file in one line, without a stack trace', () => {
     const file = join(import.meta.dirname, 'missing.json')
     const { status, stderr } = spawnSync(process.execPath, [MAIN, '--replay', file], { encoding: 'utf8' })

@@ -1,0 +1,234 @@
+/**
+ * The operator's commands in an episode. Each reads the status of one peer, and gives that peer what the real command would sign.
+ * A command that the real one would refuse does nothing. `restart` follows the product's own plan.
+ */
+import { parseArgs } from 'node:util'
+import { RestartPlan } from '../../../node/cli/rollout/restart-plan.ts'
+import { isGone } from '../../../node/operator/peer-status.ts'
+import { listRehearsals } from '../../../node/operator/rehearsal-status.ts'
+import { findMembers } from '../../../node/operator/server-rollback.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import type { Said } from '../../../sim/fleet/operator.ts'
+import type { Machine } from '../../../sim/machine/machine.ts'
+import { groupName, indexOfPeer } from '../../../sim/names.ts'
+import type { Code } from '../../../sim/swarm/episode.ts'
+import { LINEAGE, OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
+import { attempt, Refusal } from '../../../src/errors.ts'
+import { defaultSchedule } from '../../../src/schedule/dsl.ts'
+import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
+import type { Schedule } from '../../../src/schedule/schedule.ts'
+import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
+import type { Entry } from '../../../src/upgrade/manifest.ts'
+import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
+import { finishTarget } from '../../../src/upgrade/server.ts'
+import type { SimulatedDaemon } from './daemon.ts'
+import type { Site } from './site.ts'
+
+const GROUP = groupName(0)
+const PAUSE_MS = 7 * 24 * 3_600_000
+/** How often `restart` reads the status, and how long it runs at most. */
+const [POLL_MS, RESTART_MS] = [4000, 600_000]
+const MIN_READY = { firstMs: 60_000, othersMs: 10_000 }
+
+const [TEXT, FLAG] = [{ type: 'string' }, { type: 'boolean' }] as const
+const OPTIONS = { node: TEXT, group: TEXT, members: TEXT, roster: TEXT, reload: FLAG, again: FLAG, force: FLAG }
+const parse = (args: string[]) => parseArgs({ args, options: OPTIONS, allowPositionals: true })
+type Flags = ReturnType<typeof parse>['values']
+
+export class Commands {
+  readonly #site: Site
+  #sequence = 0
+  #restart: { plan: RestartPlan; untilMs: number; isForced: boolean } | undefined
+
+  constructor(site: Site) {
+    this.#site = site
+    site.repeat(POLL_MS, () => this.#continueRestart())
+  }
+
+  get isBusy(): boolean {
+    return this.#restart !== undefined
+  }
+
+  /** The peer that commands connect to, or undefined if no member's peer is running. */
+  get entrance(): Machine | undefined {
+    const { cluster, fleet, episode } = this.#site
+    const running = cluster.listed.map(({ node }) => fleet.machines[node]!).filter(({ up }) => up)
+    return running[episode.seed % running.length]
+  }
+
+  status(): Status | undefined {
+    return (this.entrance?.peer as SimulatedDaemon | undefined)?.status()
+  }
+
+  /** Runs an `upstart` command. @throws Error if the simulator does not know the command or one of its options */
+  run(...args: string[]): void {
+    const { positionals, values: flags } = parse(args)
+    const [name, argument] = positionals
+    const status = this.status()
+    if (status === undefined) return
+    switch (name) {
+      case 'undo':
+        return this.#undo(status)
+      case 'restart':
+        return this.#beginRestart(status, flags)
+      case 'pause':
+        return this.#sign({ what: 'pause', target: null }, PAUSE_MS)
+      case 'hold':
+        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } }, PAUSE_MS)
+      case 'resume':
+        for (const { hash } of status.pauses)
+          if (hash.startsWith(argument ?? '')) this.#sign({ what: 'resume', lifts: hash })
+        return
+      case 'roster':
+        return this.#signRoster(
+          status,
+          flags.members?.split(',') ?? status.peers.flatMap((one) => (isGone(one) ? [] : one.peer))
+        )
+      case 'leave':
+      case 'exclude':
+        return this.#remove(status, name, argument!)
+      default:
+        return this.#decide(status, name!, Number(argument ?? status.head.version), flags)
+    }
+  }
+
+  /** Ships a version. Like `init --running`, it replaces an aborted version and everything after it. */
+  deploy(code: Code): void {
+    const { log = [] } = this.status() ?? {}
+    const { entries } = this.#site.fleet.world
+    if (this.entrance === undefined || log.length < entries.length) return this.resend()
+    const first = log.findIndex(({ aborted, hash }) => aborted && !log.some(({ replaces }) => replaces.includes(hash)))
+    const schedule: Schedule =
+      log.length === 0 ? { when: { kind: 'immediately' }, constraints: [] } : defaultSchedule(first >= 0)
+    this.#ship(code, schedule, first < 0 ? [] : entries.slice(first))
+  }
+
+  /** Injects the versions that the entrance lacks, as an operator repeats a `deploy` that was interrupted. */
+  resend(): void {
+    const { entrance } = this
+    for (const { manifest, bytes, version } of this.#site.fleet.world.entries) {
+      if (
+        entrance === undefined ||
+        (entrance.knownVersion >= version && entrance.disk.isUnpacked(manifest.bundle.sha256))
+      )
+        continue
+      entrance.storePiece(manifest.bundle.sha256, 0)
+      entrance.step({ type: 'inject', request: -1, topic: 'entry', bytes })
+    }
+  }
+
+  #decide(status: Status, name: string, version: number, { node }: Flags): void {
+    const upgrade = status.log[version - 1]
+    if (upgrade === undefined) return
+    const { hash: target, aborted, servers = [] } = upgrade
+    const { announcedLosses } = this.#site.cluster
+    const isRunBy = (least: number): boolean =>
+      findMembers(status, OBJECT).every(({ objects }) => objects[OBJECT]!.version >= least)
+    switch (name) {
+      case 'abort':
+        return this.#sign({ what: 'abort', target })
+      case 'retry':
+        return aborted ? undefined : this.#sign({ what: 'retry', target, peer: node ?? null })
+      case 'hasten':
+        announcedLosses.add(version)
+        return this.#sign({ what: 'hasten', target })
+      case 'accept':
+        if (listRehearsals(status, version).every(({ result }) => result.level === undefined)) return
+        announcedLosses.add(version)
+        return this.#sign({ what: 'approve', target: acceptanceTarget(target, 'data') })
+      case 'finish':
+        if (servers.some(({ finish }) => finish) && isRunBy(version))
+          this.#sign({ what: 'approve', target: finishTarget(target) })
+        return
+      case 'retire':
+        return isRunBy(version + 1) ? this.#sign({ what: 'retire', target, callers: false }) : undefined
+      default:
+        throw new Error(`the simulated operator does not know the command "${name}"`)
+    }
+  }
+
+  #undo({ log }: Status): void {
+    const { fleet, cluster, rollbacks } = this.#site
+    const { entries } = fleet.world
+    const newest = log.at(-1)
+    if (newest?.rollback !== true || log.length < entries.length) return
+    const kept = log.findLast((one) => one !== newest && !log.some(({ replaces }) => replaces.includes(one.hash)))
+    const { losesData: _, ...code } = cluster.codes.get(kept?.version ?? newest.version - 1)!
+    rollbacks.add(newest.version + 1)
+    this.#ship(code, rollbackSchedule(defaultSchedule(true), undefined), entries.slice(kept?.version ?? 0))
+  }
+
+  #ship(code: Code, { when, constraints }: Schedule, replaces: Entry[]): void {
+    const { fleet, cluster, episode, rollbacks, journal } = this.#site
+    const version = fleet.world.entries.length + 1
+    const downgrades = rollbacks.has(version)
+    const hooks = Object.fromEntries(episode.quirks.hooks.map((hook) => [hook, hook !== 'finish' || !downgrades]))
+    const isClass = episode.service === 'class'
+    cluster.codes.set(version, code)
+    if (code.isBroken) fleet.world.broken.set(version, 1)
+    fleet.world.makeEntry({
+      ...{ lineages: [LINEAGE], pieces: 1, future: isClass, past: isClass },
+      schedule: {
+        when,
+        constraints: episode.service === 'unit' ? [...constraints, { kind: 'unit', name: UNIT }] : constraints
+      },
+      ...(replaces.length > 0 && { replaces }),
+      ...(!isClass && { server: { ...hooks, downgrades, minReady: MIN_READY } })
+    })
+    journal.note(`version ${version} is ${JSON.stringify(code)}, and replaces [${replaces.map((one) => one.version)}]`)
+    this.resend()
+  }
+
+  #signRoster({ rosters }: Status, members: string[]): void {
+    const { cluster, episode, fleet } = this.#site
+    // The operator reads the list, and signs none that brings a removed member back or drops a member that still exists.
+    const nodes = members.map(indexOfPeer).filter((node) => cluster.members[node]!.isListed || node === episode.members)
+    const dropped = cluster.listed.filter(({ node }) => !nodes.includes(node))
+    if (dropped.some(({ node }) => !fleet.machines[node]!.departed)) return
+    for (const { node } of dropped) cluster.remove(node)
+    for (const node of nodes) if (!cluster.members[node]!.isListed) cluster.add(node)
+    const number = (rosters[0]?.number ?? 0) + 1
+    this.#sign({ what: 'roster', group: GROUP, number, members: nodes.map((node) => fleet.machines[node]!.id).sort() })
+  }
+
+  #remove({ rosters: [roster] }: Status, what: 'leave' | 'exclude', peer: string): void {
+    if (roster === undefined) return
+    const { number, members } = roster
+    this.#site.cluster.remove(indexOfPeer(peer))
+    if (what === 'exclude') return this.#sign({ what, group: GROUP, peer, roster: number })
+    if (members.includes(peer))
+      this.#sign({ what: 'roster', group: GROUP, number: number + 1, members: members.filter((one) => one !== peer) })
+    this.#sign({ what, peer })
+  }
+
+  #beginRestart(status: Status, { reload = false, again = false, force = false }: Flags): void {
+    const wish = { name: OBJECT, isReload: reload, isAgain: again, isForced: force }
+    const plan = attempt(() => new RestartPlan(status, wish))
+    if (plan instanceof Refusal) return this.#site.journal.note(`restart refuses: ${plan.message}`)
+    this.#restart = { plan, untilMs: this.#site.now + RESTART_MS, isForced: force }
+    this.#continueRestart()
+  }
+
+  #continueRestart(): void {
+    if (this.#restart === undefined) return
+    const { plan, untilMs, isForced } = this.#restart
+    const { journal, runner, now } = this.#site
+    const status = this.status()
+    const { orders = [], end } = (status && plan.step(status, this.#sequence)) ?? {}
+    for (const order of orders) {
+      if (isForced) runner.forced.add(indexOfPeer(order.peer))
+      this.#sequence = order.sequence - 1
+      this.#sign({ what: 'retry', target: encodeRestartOrder(OBJECT, order), peer: order.peer }, RESTART_MS)
+    }
+    if (end === undefined && now < untilMs) return
+    journal.note(`restart ends: ${end?.outcome ?? 'time is over'} ${end?.reason ?? ''}`)
+    this.#restart = undefined
+  }
+
+  #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
+    const { world, scenario, kernel } = this.#site.fleet
+    const body = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '', ...said } as const
+    const { bytes } = world.makeStatement(body, scenario.startsAtMs + Math.floor(kernel.now) + lastsMs)
+    this.entrance?.step({ type: 'inject', request: -1, topic: 'statement', bytes })
+  }
+}

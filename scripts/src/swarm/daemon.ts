@@ -1,0 +1,107 @@
+/**
+ * Adds to a simulated core what the daemon adds to a real one: its own problems, its annex, its status and its rehearsals. All but
+ * the rehearsals are the product's code, so an episode's operator reads the same problems and remedies as a real operator.
+ */
+import { pino } from 'pino'
+import { OwnAnnex } from '../../../node/daemon/reports/own-annex.ts'
+import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
+import { findPostponed } from '../../../node/daemon/reports/own-reports.ts'
+import { findUnreversed } from '../../../node/daemon/reports/server-report.ts'
+import { findUnitProblems } from '../../../node/daemon/reports/unit-problems.ts'
+import { fromSetting } from '../../../node/operator/problems/setting-problems.ts'
+import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import { statusOf } from '../../../node/operator/status-report.ts'
+import { EventKind } from '../../../sim/kernel/event-queue.ts'
+import type { Machine } from '../../../sim/machine/machine.ts'
+import { OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
+import { Peer } from '../../../src/overlay/peer.ts'
+import type { Authority, Effect, Event, Persist } from '../../../src/overlay/protocol/events.ts'
+
+const SILENT = pino({ enabled: false })
+const REHEARSAL_MS = 5000
+const ANNEX = { release: '0.0.0', countsTraffic: true, appliesMinReady: true, takesTurns: true } as const
+
+export interface DaemonHost {
+  machine: Machine
+  isUnitStopped(): boolean
+  losesData(version: number): boolean
+  hasRollback(version: number): boolean
+}
+
+export class SimulatedDaemon extends Peer {
+  readonly #host: DaemonHost
+  readonly #problems: OwnProblems
+  readonly #annex: OwnAnnex
+  readonly #startedAtMs: number
+
+  constructor(host: DaemonHost, authority: Authority) {
+    const { machine } = host
+    super({ ...machine.init, annex: ANNEX, rehearses: true }, authority, machine.disk)
+    this.#host = host
+    this.#startedAtMs = machine.kernel.now
+    const now = (): number => machine.clockMs
+    const since = new Date(now()).toISOString()
+    this.#problems = new OwnProblems(now, () => [...findUnreversed(this)].map((one) => fromSetting({ ...one, since })))
+    this.#problems.add(() => findPostponed(this))
+    this.#problems.add(() => {
+      const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }
+      return findUnitProblems(OBJECT, unit, this.turn?.held !== undefined, now())
+    })
+    const commit = ({ put }: Persist): void => {
+      for (const [key, value] of put) machine.disk.set(key, value)
+    }
+    this.#annex = new OwnAnnex({
+      ...{ core: this, store: { commit }, snapshot: machine.disk, log: SILENT, now },
+      post: (event) => this.#post(0, event),
+      faults: () => this.#problems.faults()
+    })
+  }
+
+  override step(event: Event, now: number): Effect[] {
+    if (event.type === 'died') this.#annex.onDied(event)
+    const effects = super.step(event, now)
+    for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
+    return effects
+  }
+
+  publishReports(): void {
+    this.#annex.publishChanges()
+  }
+
+  status(): Status {
+    const { machine, hasRollback } = this.#host
+    return statusOf({
+      peer: this,
+      now: machine.clockMs,
+      upMs: machine.kernel.now - this.#startedAtMs,
+      tally: new RolloutProgress((peer) => this.neighbours.isUnreachable(peer)).of(this),
+      problems: this.#problems.current(),
+      rollbackIn: ({ content }) => (hasRollback(content.version) ? '' : null),
+      ...{ release: ANNEX.release, http: null, sandbox: { bwrap: 'bwrap' }, joined: true, relaying: undefined },
+      ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
+      bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
+      failure: () => undefined,
+      unavailable: () => ({ unavailableMs: [], unavailableAt: [], cutCalls: 0 }),
+      progress: () => 0
+    })
+  }
+
+  #rehearse({ object, entry, number, request }: Extract<Effect, { type: 'rehearsal' }>): void {
+    const event = { type: 'rehearsal', object, number } as const
+    if (request.step === 'read')
+      this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
+    if (request.step !== 'run') return
+    const { version } = this.log.chain.find(({ hash }) => hash === entry)!
+    const found = this.#host.losesData(version)
+      ? { level: 'data' as const, findings: ['entries went missing'] }
+      : { findings: [] }
+    if (found.findings.length > 0) this.#host.machine.onFailed(version)
+    this.#post(REHEARSAL_MS, { ...event, result: { version, scope: request.scope, notes: [], skipped: [], ...found } })
+  }
+
+  #post(delayMs: number, event: Event): void {
+    const { kernel, index, process } = this.#host.machine
+    kernel.after(delayMs, EventKind.completion, index, process, event)
+  }
+}

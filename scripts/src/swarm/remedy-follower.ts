@@ -1,0 +1,86 @@
+/**
+ * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
+ * action, and never by its words. It tries each option before it repeats one, and forces something only as a last resort.
+ */
+import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import { indexOfPeer } from '../../../sim/names.ts'
+import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
+import type { Commands } from './commands.ts'
+import type { Site } from './site.ts'
+
+const MAX_TRIES = 2
+const STEP_MS = 1000
+/** These commands change nothing in the fleet. */
+const PASSIVE = new Set(['init', 'logs', 'explain', 'findings', 'status', 'wait'])
+
+export class RemedyFollower {
+  followed = 0
+  readonly #site: Site
+  readonly #commands: Commands
+  readonly #tries = new Map<string, number>()
+
+  constructor(site: Site, commands: Commands) {
+    this.#site = site
+    this.#commands = commands
+  }
+
+  /** Follows one option. Returns false if none is left. */
+  followOne(problems: readonly DescribedProblem[]): boolean {
+    const choices = problems.flatMap((problem) =>
+      problem.remedy!.flatMap((option) => {
+        const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
+        const tries = this.#tries.get(key) ?? 0
+        // Every new version brings new problems, so the rank must not depend on the version.
+        const sort = `${problem.kind} ${option.action}`
+        const rank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
+        return tries < MAX_TRIES && this.#applies(problem, option) ? [{ problem, option, keys: [key, sort], rank }] : []
+      })
+    )
+    const [choice] = choices.sort((a, b) => a.rank - b.rank)
+    if (choice === undefined) return false
+    const { problem, option, keys } = choice
+    for (const key of keys) this.#tries.set(key, (this.#tries.get(key) ?? 0) + 1)
+    this.followed += 1
+    this.#site.journal.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
+    for (const step of option.steps) {
+      this.#take(problem, step)
+      this.#site.wait(STEP_MS)
+    }
+    return true
+  }
+
+  #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+    // No version loses data on purpose.
+    if (action === 'accept') return false
+    if (action === 'remove-peer') return peers.every((peer) => this.#site.fleet.machines[indexOfPeer(peer)]!.departed)
+    return steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))
+  }
+
+  #take(problem: DescribedProblem, { command, place }: RemedyStep): void {
+    const { hosts, cluster } = this.#site
+    const nodes = (place.at === 'host' && place.peer !== null ? [place.peer] : problem.peers).map(indexOfPeer)
+    const [program, name = '', ...rest] = command?.argv ?? []
+    if (command === null) for (const node of nodes) this.#workByHand(problem.kind, node)
+    else if (program === 'systemctl' && name === 'start') for (const node of nodes) hosts.startUnit(node)
+    else if (name === 'maintain' && rest.includes('--end')) for (const node of nodes) hosts.endCommand(node)
+    else if (name === 'deploy') this.#commands.deploy({ isCorrected: true })
+    else if (name === 'doctor')
+      // The operator corrects what `doctor` finds: peers that are down, and hooks that a change on the host has broken.
+      for (const node of nodes) {
+        hosts.start(node)
+        cluster.members[node]!.wrongHooks = []
+      }
+    else if (!PASSIVE.has(name)) this.#commands.run(name, ...rest)
+  }
+
+  /** A step without a command has only words, so the kind of the problem says what the operator does. */
+  #workByHand(kind: string, node: number): void {
+    const { hosts, cluster, episode } = this.#site
+    if (kind === 'unreversed') return cluster.reverseDrain(node)
+    if (kind === 'unhealthy' || kind === 'rolled-back') cluster.members[node]!.wrongHooks = []
+    if (kind === 'postponed') hosts.startUnit(node)
+    else if (kind !== 'unhealthy') hosts.start(node)
+    else if (episode.service === 'unit') hosts.stopUnit(node, STEP_MS)
+    else hosts.killPeer(node, STEP_MS)
+  }
+}

@@ -1,0 +1,84 @@
+/** Sets the simulator up for an episode: the machines with their daemons, the toy server, and the clock that drives them. */
+import { Simulator } from '../../../sim/fleet/simulator.ts'
+import { indexOfPeer } from '../../../sim/names.ts'
+import { scenario } from '../../../sim/scenario.ts'
+import { type Episode, TICK_MS } from '../../../sim/swarm/episode.ts'
+import { Journal } from '../../../sim/swarm/journal.ts'
+import { ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
+import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
+import { LINEAGE, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
+import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
+
+const YEAR_MS = 365 * 24 * 3_600_000
+/** The interval at which a daemon publishes its problems. */
+const REPORT_MS = 10_000
+
+export class Site {
+  readonly episode: Episode
+  readonly journal = new Journal(() => this.now)
+  readonly cluster: ToyCluster
+  readonly fleet: Simulator
+  readonly hosts: ToyHosts
+  /** The versions that `undo` has shipped. They have no rollback of their own. */
+  readonly rollbacks = new Set<number>()
+  runner!: ToyRunner
+
+  /** @param Daemon lets a test plant a defect */
+  constructor(episode: Episode, Daemon = SimulatedDaemon) {
+    const { seed, members, service } = episode
+    this.episode = episode
+    this.cluster = new ToyCluster(episode, this.journal, () => this.now)
+    const empty = scenario({
+      ...{ seed, peers: members + 1, groupSize: members + 1, lineages: [LINEAGE], actions: [] },
+      ...{ writesPerSecond: 0.5, strict: false, history: 0 },
+      // Laws 2 and 4 take the place of the simulator's own count of stops and of its test for convergence.
+      unavailable: Number.POSITIVE_INFINITY,
+      faults: [{ atMs: YEAR_MS, what: 'stop' }]
+    })
+    this.fleet = new Simulator(empty, {
+      makePeer: ({ peer }, authority) => new Daemon(this.#hostOf(indexOfPeer(peer)), authority),
+      makeServers: (fleet) => {
+        this.runner = new ToyRunner(fleet, this.cluster, service === 'unit')
+        return this.runner
+      }
+    })
+    // The status shows the expiry as a date.
+    Object.assign(this.fleet.world.roots[0]!, { expires: empty.startsAtMs + YEAR_MS })
+    this.fleet.machines[members]!.isSwitchedOff = true
+    this.hosts = new ToyHosts(this.fleet, this.cluster, this.runner)
+    this.repeat(TICK_MS, () => {
+      this.runner.tick()
+      this.hosts.tick()
+    })
+    this.repeat(REPORT_MS, () => {
+      for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
+    })
+  }
+
+  get now(): number {
+    return this.fleet.kernel.now
+  }
+
+  wait(ms: number): void {
+    this.fleet.advance(this.now + ms)
+    // The hosts compare each state that begins to serve with the writes that clients had acknowledged (M14).
+    for (const { rule, peer, text } of this.fleet.checkers.violations.splice(0))
+      this.journal.report(rule === 'M14' ? 'law 1' : rule, `${peer}: ${text}`)
+  }
+
+  repeat(intervalMs: number, act: () => void): void {
+    this.hosts.after(intervalMs, () => {
+      act()
+      this.repeat(intervalMs, act)
+    })
+  }
+
+  #hostOf(node: number): DaemonHost {
+    return {
+      machine: this.fleet.machines[node]!,
+      isUnitStopped: () => this.runner.isUnitStopped(node),
+      losesData: (version) => this.cluster.codes.get(version)!.losesData === true,
+      hasRollback: (version) => !this.rollbacks.has(version)
+    }
+  }
+}

@@ -1,0 +1,182 @@
+/**
+ * The processes of the toy server in an episode (SPEC M81). This is the truth by which the laws are judged: it reads nothing from
+ * any peer. A class is a toy server without hooks or a quorum.
+ */
+import type { HookName } from '../../src/upgrade/server-recipe.ts'
+import { peerName } from '../names.ts'
+import type { ClusterQuirks, WrongHook } from '../toy/quirks.ts'
+import { type HookResult, isServing, runHook, type Situation, type ToyProcess } from '../toy/rules.ts'
+import { type Observation, StopJudge, type Taking } from '../toy/stop-judge.ts'
+import type { Code, Episode } from './episode.ts'
+import type { Journal } from './journal.ts'
+
+/** A peer notices a broken connection within five seconds, and the news of an exit needs a probe and a message. */
+const NOTICE_MS = 8000
+
+export interface ToyMember {
+  readonly node: number
+  /** Whether the operator counts it as a member of the group. */
+  isListed: boolean
+  process?: ToyProcess | undefined
+  /** The version that ran last, or 0. */
+  version: number
+  isServing: boolean
+  /** When it last lost its process other than by a planned stop. */
+  failedAtMs: number
+  /** Whether clients have written to it. */
+  hasWrites: boolean
+  /** The hooks that a change on its host has broken. */
+  wrongHooks: WrongHook[]
+}
+
+export class ToyCluster {
+  readonly quirks: ClusterQuirks
+  readonly members: readonly ToyMember[]
+  readonly codes = new Map<number, Code>()
+  /** The versions for which a command has announced that they may lose data. */
+  readonly announcedLosses = new Set<number>()
+  /** When a member last started a version that it had not been running. */
+  progressMs = 0
+  readonly #journal: Journal
+  readonly #now: () => number
+  readonly #judge = new StopJudge({ limit: 1, noticeMs: NOTICE_MS })
+  #hasStoppedEntirely = false
+
+  constructor({ quirks, members }: Episode, journal: Journal, now: () => number) {
+    this.quirks = quirks
+    this.#journal = journal
+    this.#now = now
+    this.members = Array.from({ length: members + 1 }, (_, node) => ({
+      ...{ node, isListed: node < members, version: 0, isServing: false },
+      ...{ failedAtMs: Number.NEGATIVE_INFINITY, hasWrites: false, wrongHooks: [] }
+    }))
+  }
+
+  get listed(): ToyMember[] {
+    return this.members.filter(({ isListed }) => isListed)
+  }
+
+  add(node: number): void {
+    const member = this.members[node]!
+    member.isListed = true
+    if (member.isServing) this.#observe(member, 'serving')
+  }
+
+  remove(node: number): void {
+    this.#observe(this.members[node]!, 'removed')
+    this.members[node]!.isListed = false
+  }
+
+  start(node: number, version: number): void {
+    const member = this.members[node]!
+    const { defect, losesData } = this.codes.get(version)!
+    if (losesData && version > member.version && member.hasWrites && !this.announcedLosses.has(version))
+      this.#journal.report(
+        'law 1',
+        `${peerName(node)} has lost acknowledged writes in the migration to version ${version}`
+      )
+    if (version !== member.version) this.progressMs = this.#now()
+    member.version = version
+    member.process = { startedAtMs: this.#now(), defect }
+    this.#observe(member, 'started', `version ${version}`)
+    this.update()
+  }
+
+  /** Sends the stop signal of a planned stop. */
+  signal(node: number, purpose: string, isExempt: boolean): void {
+    const member = this.members[node]!
+    this.take(node, 'stop', purpose, isExempt)
+    member.process!.isStopping = true
+    const isKnownDown = ({ process, failedAtMs }: ToyMember): boolean =>
+      process === undefined ? this.#now() - failedAtMs >= NOTICE_MS : process.isStopping === true
+    const isFatal = this.quirks.needsBootstrap && !this.#hasStoppedEntirely && this.listed.every(isKnownDown)
+    if (isFatal && member.isListed && !isExempt)
+      this.#journal.report('law 4', 'a planned stop took the last process of a cluster that then needs a bootstrap')
+    this.update()
+  }
+
+  exit(node: number, cause: string): void {
+    const member = this.members[node]!
+    if (member.process === undefined) return
+    if (member.process.isStopping !== true) member.failedAtMs = this.#now()
+    member.process = undefined
+    member.isServing = false
+    this.#observe(member, 'exited', cause)
+    this.#hasStoppedEntirely ||= this.listed.every(({ process }) => process === undefined)
+    this.update()
+  }
+
+  bootstrap(): void {
+    if (this.#hasStoppedEntirely && this.quirks.needsBootstrap)
+      this.#journal.note('the operator bootstraps the cluster')
+    this.#hasStoppedEntirely = false
+  }
+
+  take(node: number, what: Taking, purpose: string, isExempt: boolean): void {
+    this.update()
+    this.#observe(this.members[node]!, what, purpose, isExempt)
+  }
+
+  endWork(node: number): void {
+    this.#observe(this.members[node]!, 'work-ended')
+  }
+
+  /** Returns what a hook of a version would do now. */
+  predict(node: number, hook: HookName, version: number): HookResult {
+    if (!this.quirks.hooks.includes(hook)) return { outcome: 'succeeds' }
+    const member = this.members[node]!
+    const { wrongHook, isCorrected } = this.codes.get(version)!
+    const wrong = isCorrected ? [] : member.wrongHooks.concat(wrongHook ?? [])
+    return runHook(hook, node, wrong, this.#situationOf(member))
+  }
+
+  run(node: number, hook: HookName, version: number): HookResult['outcome'] {
+    const { outcome, effect } = this.predict(node, hook, version)
+    if (effect === 'reverse') this.reverseDrain(node)
+    if (effect === 'drain') {
+      this.take(node, 'drain', 'beforeStop', false)
+      this.members[node]!.process!.drainedAtMs = this.#now()
+      this.update()
+    }
+    return outcome
+  }
+
+  reverseDrain(node: number): void {
+    const { process } = this.members[node]!
+    if (process !== undefined) process.drainedAtMs = undefined
+    this.update()
+  }
+
+  /** Lets a client try each member. */
+  update(): void {
+    for (const member of this.members) {
+      if (member.isServing === isServing(this.#situationOf(member))) continue
+      member.isServing = !member.isServing
+      member.hasWrites = true
+      this.#observe(member, member.isServing ? 'serving' : 'not-serving')
+    }
+  }
+
+  /** If readiness depends on the primary, nothing fails over: the first member is the primary until the operator removes it. */
+  #situationOf(member: ToyMember): Situation {
+    const { quirks, listed } = this
+    const running = listed.filter(({ process }) => process !== undefined && process.isStopping !== true)
+    const leader = quirks.readiness === 'primary' && running[0] !== listed[0] ? undefined : running[0]
+    const primary = leader === undefined ? 'none' : leader === member ? 'self' : 'other'
+    const view = {
+      size: listed.length,
+      running: running.length,
+      primary,
+      hasStoppedEntirely: this.#hasStoppedEntirely
+    } as const
+    return { quirks, process: member.process, view, nowMs: this.#now() }
+  }
+
+  #observe({ node, isListed }: ToyMember, what: Observation['what'], detail = '', isExempt = false): void {
+    const member = peerName(node)
+    this.#journal.note(`${member} ${what}${detail && ` (${detail})`}`)
+    const breach = isListed ? this.#judge.observe({ atMs: this.#now(), member, what, isExempt }) : undefined
+    if (breach !== undefined)
+      this.#journal.report('law 2', `${detail}: ${breach}`, `${detail}: ${breach.replace(/ and P\d.*/, '')}`)
+  }
+}

@@ -1,0 +1,238 @@
+/**
+ * Runs the toy server on the simulated hosts, as `node/server` and `node/units` run a real server (SPEC M81). It turns the core's
+ * commands into starts, stops and hooks, and reports probes and exits. A server under a unit outlives its peer, starts with its
+ * host, and is started by the peer only if the peer has stopped it.
+ */
+import type { EventOf, HookCommand, HostCommand } from '../../src/overlay/protocol/events.ts'
+import type { Fleet } from '../fleet/fleet.ts'
+import { EventKind } from '../kernel/event-queue.ts'
+import type { Course, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
+import { objectName } from '../names.ts'
+import type { ServerVersion } from '../scenario.ts'
+import { findExit, savingMs } from '../toy/rules.ts'
+import type { ToyCluster } from './toy-cluster.ts'
+
+export const LINEAGE = 'Toy'
+export const OBJECT = objectName(LINEAGE)
+export const UNIT = 'toy.service'
+
+/** The recipe's `start.within` and `stop.within`. */
+const [START_MS, STOP_MS] = [60_000, 30_000]
+/** The time limits of `ready`, `alive` and `leader`, and of the other hooks. */
+const [PROBE_LIMIT_MS, HOOK_LIMIT_MS] = [10_000, 60_000]
+/** A server that has been ready is overdue after it has been unready for this long. */
+const LAPSE_MS = 10_000
+const [ALIVE_INTERVAL_MS, ALIVE_FAILURES] = [10_000, 3]
+/** The unit has `Restart=on-failure` with this delay. */
+const UNIT_RESTART_MS = 2000
+
+const HOOK_OF = {
+  leader: 'leader',
+  'hand-over': 'beforeStop',
+  'after-abort': 'afterAbort',
+  finish: 'finish',
+  check: 'check',
+  probe: 'ready'
+} as const
+const LEFT_STOPPED: Course = { reason: `${UNIT} is stopped, and the peer did not stop it`, again: true }
+
+/** The probes of one launch. */
+interface Watch {
+  readonly version: number
+  ready: boolean
+  overdue: boolean
+  overdueAtMs: number
+  readySinceMs: number
+  /** The minimum ready times that have not been reported yet. */
+  pendingMs: number[]
+  hangsUntilMs?: number | undefined
+  aliveAtMs: number
+  /** A failing `alive` hook is ignored until this time. */
+  sparedUntilMs: number
+  failures: number
+}
+
+interface Host {
+  watch?: Watch | undefined
+  /** When a process that has received its stop signal exits. */
+  exitsAtMs: number
+  /** When systemd starts the unit again. */
+  restartsAtMs?: number | undefined
+  isStoppedByPeer: boolean
+  wasStoppedBefore: boolean
+}
+
+export class ToyRunner implements HostClusters {
+  /** The members whose next stop the operator has forced. */
+  readonly forced = new Set<number>()
+  readonly #fleet: Fleet
+  readonly #cluster: ToyCluster
+  readonly #isUnit: boolean
+  readonly #hosts: readonly Host[]
+
+  constructor(fleet: Fleet, cluster: ToyCluster, isUnit: boolean) {
+    this.#fleet = fleet
+    this.#cluster = cluster
+    this.#isUnit = isUnit
+    this.#hosts = cluster.members.map(() => ({ exitsAtMs: 0, isStoppedByPeer: true, wasStoppedBefore: false }))
+  }
+
+  recipeOf(version: number): ServerVersion | undefined {
+    return this.#fleet.world.servers.get(version)
+  }
+
+  onLaunched(node: number, _object: string, version: number): void {
+    const [host, member, { now }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet.kernel]
+    if (!this.#isUnit || host.isStoppedByPeer) {
+      // A reboot may have started the previous version again.
+      if (member.version !== version || member.process?.isStopping) this.#cluster.exit(node, 'installation')
+      this.#start(node, version)
+    }
+    host.isStoppedByPeer = host.wasStoppedBefore = false
+    host.watch = {
+      ...{ version, ready: false, overdue: false, overdueAtMs: now + START_MS, readySinceMs: 0, pendingMs: [] },
+      ...{ aliveAtMs: now + ALIVE_INTERVAL_MS, sparedUntilMs: now + START_MS, failures: 0 }
+    }
+  }
+
+  onStopped(node: number, object: string | undefined): void {
+    this.#hosts[node]!.watch = undefined
+    if (object === undefined && !this.#isUnit) this.#cluster.exit(node, 'its peer has stopped')
+  }
+
+  beginCommand(node: number, command: HostCommand): Course | undefined {
+    const host = this.#hosts[node]!
+    if (command.command === 'drain') return this.#stop(node, command.restarts ? 'restart' : 'upgrade')
+    if (command.command !== 'copy' && command.command !== 'warm' && command.command !== 'prove') return undefined
+    if (this.isUnitStopped(node)) return LEFT_STOPPED
+    if (command.command === 'prove' && command.inPlace !== undefined) {
+      if (!host.wasStoppedBefore) return this.#stop(node, 'resumed upgrade')
+      host.isStoppedByPeer = host.wasStoppedBefore = false
+      return LEFT_STOPPED
+    }
+    const outcome = this.#cluster.run(node, 'check', command.version)
+    if (outcome === 'succeeds') return undefined
+    return { reason: `the "check" hook ${outcome}`, ...(outcome === 'hangs' && { durationMs: HOOK_LIMIT_MS }) }
+  }
+
+  beginHook(node: number, { command, version }: HookCommand): number | undefined {
+    if (command === 'reload' || this.#cluster.predict(node, HOOK_OF[command], version).outcome !== 'hangs')
+      return undefined
+    return command === 'probe' || command === 'leader' ? PROBE_LIMIT_MS : HOOK_LIMIT_MS
+  }
+
+  endHook(node: number, { command, version }: HookCommand): HookOutcome {
+    if (command !== 'check' && this.#hosts[node]!.watch === undefined)
+      return { reason: 'the server is not running', declined: false }
+    if (command === 'reload') return { reason: '', declined: false }
+    const outcome = this.#cluster.run(node, HOOK_OF[command], version)
+    const reason = outcome === 'succeeds' ? '' : `the "${HOOK_OF[command]}" hook ${outcome}`
+    return { reason, declined: outcome === 'declines' && command !== 'check' }
+  }
+
+  /** Whether the unit is at rest although the peer has not stopped it. */
+  isUnitStopped(node: number): boolean {
+    const { isStoppedByPeer, restartsAtMs } = this.#hosts[node]!
+    return this.#isUnit && !isStoppedByPeer && restartsAtMs === undefined && !this.#cluster.members[node]!.process
+  }
+
+  startUnit(node: number): void {
+    const { version } = this.#cluster.members[node]!
+    if (this.#isUnit && version > 0) this.#start(node, version)
+  }
+
+  /** Ends the process without the peer's doing. After a `clean` end, systemd leaves the unit stopped. */
+  end(node: number, how: 'clean' | 'crash' | 'kill', cause: string): void {
+    const [host, { process }] = [this.#hosts[node]!, this.#cluster.members[node]!]
+    if (how === 'clean') host.restartsAtMs = undefined
+    if (process === undefined) return
+    if (this.#isUnit && how !== 'clean' && !process.isStopping)
+      host.restartsAtMs = this.#fleet.kernel.now + UNIT_RESTART_MS
+    this.#cluster.exit(node, cause)
+    if (host.watch === undefined) return
+    this.#report(node, { ...host.watch, ready: false, overdue: false }, { reason: '' })
+    this.#fleet.machines[node]!.host.kill(OBJECT, how !== (this.#isUnit ? 'clean' : 'kill'))
+  }
+
+  tick(): void {
+    const { now } = this.#fleet.kernel
+    this.#cluster.update()
+    for (const { node, process } of this.#cluster.members) {
+      const host = this.#hosts[node]!
+      const exit = findExit(this.#cluster.quirks, process?.defect)
+      if (exit !== undefined && now >= process!.startedAtMs + exit.afterMs)
+        this.end(node, exit.code === 0 ? 'clean' : 'crash', `code ${exit.code}`)
+      if (host.restartsAtMs !== undefined && now >= host.restartsAtMs) this.startUnit(node)
+      if (host.watch !== undefined) this.#probeAlive(node, host.watch, now)
+      if (host.watch !== undefined) this.#probeReady(node, host.watch, now)
+    }
+  }
+
+  #start(node: number, version: number): void {
+    this.#hosts[node]!.restartsAtMs = undefined
+    if (this.#cluster.members[node]!.process === undefined) this.#cluster.start(node, version)
+  }
+
+  #stop(node: number, purpose: string): Course | undefined {
+    const [host, member, { kernel }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet]
+    const { process } = member
+    host.wasStoppedBefore = this.isUnitStopped(node)
+    host.isStoppedByPeer = true
+    host.restartsAtMs = undefined
+    const isForced = this.forced.delete(node)
+    if (process === undefined) return undefined
+    const neededMs = savingMs(process.defect)
+    if (process.isStopping !== true) {
+      this.#cluster.signal(node, purpose, isForced)
+      host.exitsAtMs = kernel.now + Math.min(neededMs, STOP_MS)
+      kernel.at(host.exitsAtMs, EventKind.cluster, 0, 0, () => {
+        if (member.process === process) this.#cluster.exit(node, 'as planned')
+      })
+    }
+    const durationMs = host.exitsAtMs - kernel.now + 10
+    if (neededMs <= STOP_MS) return { durationMs }
+    // The peer may record the kill as a failure of the version that it stopped for.
+    const machine = this.#fleet.machines[node]!
+    machine.onFailed(machine.objects[OBJECT]!.target)
+    return { durationMs, killed: 'the server did not stop in time, and was killed' }
+  }
+
+  #probeAlive(node: number, watch: Watch, now: number): void {
+    if (now < watch.aliveAtMs || this.#cluster.members[node]!.process === undefined) return
+    watch.aliveAtMs = now + ALIVE_INTERVAL_MS
+    if (this.#cluster.run(node, 'alive', watch.version) === 'succeeds') watch.failures = watch.sparedUntilMs = 0
+    else if (now >= watch.sparedUntilMs && ++watch.failures >= ALIVE_FAILURES) {
+      this.end(node, 'crash', 'its "alive" hook fails')
+      this.#hosts[node]!.isStoppedByPeer = true
+      this.#hosts[node]!.restartsAtMs = undefined
+    }
+  }
+
+  #probeReady(node: number, watch: Watch, now: number): void {
+    const minReady = this.recipeOf(watch.version)?.minReady
+    if (minReady === undefined) return
+    const outcome = this.#cluster.run(node, 'ready', watch.version)
+    watch.hangsUntilMs = outcome === 'hangs' ? (watch.hangsUntilMs ?? now + PROBE_LIMIT_MS) : undefined
+    if (now < (watch.hangsUntilMs ?? 0)) return
+    const ready = outcome === 'succeeds'
+    if (watch.ready) watch.overdueAtMs = now + LAPSE_MS
+    else [watch.readySinceMs, watch.pendingMs] = [now, [minReady.firstMs, minReady.othersMs]]
+    const overdue = !ready && (now >= watch.overdueAtMs || this.isUnitStopped(node))
+    const reason = ready ? '' : `the "ready" hook ${outcome}`
+    if (ready !== watch.ready || overdue !== watch.overdue)
+      this.#report(node, Object.assign(watch, { ready, overdue }), { reason, minReady })
+    const readyMs = now - watch.readySinceMs
+    if (!ready || watch.pendingMs.every((ms) => ms > readyMs)) return
+    watch.pendingMs = watch.pendingMs.filter((ms) => ms > readyMs)
+    this.#report(node, watch, { reason, minReady, readyMs })
+  }
+
+  #report(
+    node: number,
+    { version, ready, overdue }: Watch,
+    rest: Pick<EventOf<'readiness'>, 'reason' | 'minReady' | 'readyMs'>
+  ): void {
+    if (this.recipeOf(version) !== undefined)
+      this.#fleet.machines[node]!.onEvent({ type: 'readiness', object: OBJECT, version, ready, overdue, ...rest })
+  }
+}

@@ -1,0 +1,105 @@
+/** Each law of an episode must be able to fail (SPEC M82). Each test plays an episode with sound peers, and then with a planted defect. */
+import assert from 'node:assert/strict'
+import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
+import type { Status } from '../../../../node/operator/status.ts'
+import { SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
+import { play } from '../../../../scripts/src/swarm/play.ts'
+import { type Deed, drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'
+import { shrinkEpisode } from '../../../../sim/swarm/shrink.ts'
+import type { Effect, Event } from '../../../../src/overlay/protocol/events.ts'
+
+const episodeOf = (service: Episode['service'], ...deeds: Deed[]): Episode => ({
+  ...{ seed: 3, members: 3, service, first: {} },
+  quirks: {
+    readiness: 'self',
+    needsBootstrap: false,
+    catchUpMs: 0,
+    drainMs: null,
+    hooks: service === 'class' ? [] : ['ready']
+  },
+  steps: deeds.map((deed, index) => ({ atMs: 30_000 * (index + 1), ...deed }))
+})
+
+const withEvents = (change: (event: Event) => Event) =>
+  class extends SimulatedDaemon {
+    override step(event: Event, now: number): Effect[] {
+      return super.step(change(event), now)
+    }
+  }
+
+const withProblems = (change: (problems: DescribedProblem[]) => DescribedProblem[]) =>
+  class extends SimulatedDaemon {
+    override status(): Status {
+      const status = super.status()
+      return { ...status, fleetProblems: change(status.fleetProblems!) }
+    }
+  }
+
+function assertFound(episode: Episode, Faulty: typeof SimulatedDaemon, kind: RegExp): void {
+  assert.deepEqual(play(episode).breaches, [])
+  assert.match(play(episode, Faulty).breaches[0]?.kind ?? 'no breach', kind)
+}
+
+describe('scripts/swarm: the laws of an episode', function () {
+  this.timeout(120_000)
+  const lossy: Deed = { what: 'deploy', code: { losesData: true }, replaces: false, isInterrupted: false }
+  const cron: Deed = { what: 'maintain', node: null, purpose: 'reboot', workMs: 3000, isForced: false }
+  const killed = episodeOf('server', { what: 'kill-peer', node: 1, downMs: null })
+  const Forcing = withEvents((event) =>
+    event.type === 'turn' && event.request ? { ...event, request: { ...event.request, isForced: true } } : event
+  )
+
+  it('M82: law 1 fails if peers skip the rehearsal of a version that loses data', () => {
+    const Hasty = withEvents((event) => (event.type === 'rehearsal' ? { ...event, wish: undefined } : event))
+    assertFound(episodeOf('class', lossy), Hasty, /^law 1/)
+  })
+
+  it('M82: law 1 allows a loss that the operator has accepted', () => {
+    const { breaches, lines } = play(episodeOf('class', lossy, { what: 'accept' }))
+    assert.deepEqual([breaches, lines.filter((line) => line.endsWith('started (version 2)')).length], [[], 3])
+  })
+
+  it('M82: law 2 fails if peers force a turn, but not if the operator does', () => {
+    assertFound(episodeOf('unit', cron), Forcing, /^law 2: reboot/)
+    assert.deepEqual(play(episodeOf('unit', { ...cron, isForced: true })).breaches, [])
+  })
+
+  it('M82: law 3 fails if the status hides a stopped unit', () =>
+    assertFound(
+      episodeOf('unit', { what: 'stop-unit', node: 1, downMs: null }),
+      withProblems(() => []),
+      /^law 3: no problem/
+    ))
+
+  it('M82: law 3 fails if a problem outlasts its cause', () => {
+    const seen: DescribedProblem[] = []
+    assertFound(
+      killed,
+      withProblems((problems) => Object.assign(seen, problems)),
+      /^law 3: .*the cause is over/
+    )
+  })
+
+  it('M82: law 4 fails if a remedy lacks the option that helps', () => {
+    const Unhelpful = withProblems((problems) =>
+      problems.map((one) => ({ ...one, remedy: one.remedy!.filter(({ action }) => action !== 'remove-peer') }))
+    )
+    assertFound(episodeOf('server', { what: 'lose', node: 1 }), Unhelpful, /^law 4: .*unreachable/)
+  })
+
+  it('M82: law 5 fails if the status throws', () =>
+    assertFound(
+      killed,
+      withProblems(() => assert.fail('planted')),
+      /^law 5: planted/
+    ))
+
+  it('M81: a failure is shrunk to the steps that it needs', () => {
+    const noisy = episodeOf('unit', { what: 'pause' }, { what: 'roster' }, cron, { what: 'restart' })
+    const { service, steps } = shrinkEpisode(noisy, (one) => play(one, Forcing).breaches.length > 0, 20)
+    assert.deepEqual([service, steps], ['server', [noisy.steps[2]]])
+  })
+
+  it('M81: a seed always gives the same events', () =>
+    assert.deepEqual(play(drawEpisode(4)).lines, play(drawEpisode(4)).lines))
+})
