@@ -44,13 +44,15 @@ export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =
 
 /**
  * Whether a version only fixes the code of the version that it replaced, and therefore inherits that version's rollback. Its
- * classes must have the same state and methods, and none may forbid a downgrade.
+ * classes must have the same state and methods, and none may forbid a downgrade. It must not also replace the version that
+ * the rollback would restore.
  */
 export function corrects(upgrade: Manifest, replaced: Manifest): boolean {
   const before = new Map(replaced.classes.map((one) => [one.to, one]))
   const { classes } = upgrade
   return (
     classes.length === before.size &&
+    upgrade.replaces?.includes(replaced.parent) !== true &&
     classes.every((one) => findServer(one)?.undo !== 'never') &&
     classes.every(({ from, to, transform, interface: own }) => {
       const old = before.get(to)

@@ -380,16 +380,20 @@ const ROLL_OUT: Record<string, Entry> = {
     summary: 'roll back the newest version',
     examples: {
       'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
+      'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
       'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
     },
     answer: {
       path,
       version,
       hash,
-      replaces: 'the version that it undoes',
+      replaces: 'the version that it undoes, or null with `--append`',
       classes: '`from` and `to`',
       injected: 'false if signatures are missing',
       answer,
+      next: 'the commands to run next',
+      remedy,
+      'obstacles?': obstacles,
       'notes?': notes
     }
   },

@@ -30,12 +30,6 @@ export function isHaltedByRehearsal({ rehearsals }: PeerStatus, object: string, 
   return result?.version === version && result.level !== undefined
 }
 
-/** Whether `upstart undo` would roll this version back. That command acts only on the newest version. */
-export function canUndo({ log }: Pick<Status, 'log'>, version: number): boolean {
-  const newest = log.at(-1)
-  return newest?.version === version && newest.rollback === true
-}
-
 /** Describes the states that peers keep after hand-written migrations, with one line for each version of an object. */
 export function describePreviousStates({ peers }: Pick<Status, 'peers'>): string[] {
   const kept = peers.flatMap((peer) =>

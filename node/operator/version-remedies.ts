@@ -1,38 +1,155 @@
-/** The ways on from a version that must not stay: a rollback, or a corrected version. Each option works in the state that the upgrade log shows. */
-import { option, type Remedy, type RemedyOption, step, upstart } from '../../src/remedy.ts'
-import type { Status } from './status.ts'
+/**
+ * The ways on from a version that must not stay: a rollback, or a corrected version (SPEC R9). Each option works in the state
+ * that the status shows. `init` and `deploy` find the directory of the service themselves.
+ */
+import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
+import { findMembers, forbidRollback, listRefusingGroups } from './server-rollback.ts'
+import type { LoggedUpgrade, Status } from './status.ts'
 
-type Log = Pick<Status, 'log' | 'fork'>
+type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health'>
 
-/** Returns the option that ships a corrected version in place of a faulty, aborted or forked one. */
-export function replaceVersion({ log }: Log, version: number, when: string | null): RemedyOption {
-  const isInForce = log.some((one) => one.version === version && !one.aborted)
-  return option(
-    'replace',
-    when,
-    ...(isInForce ? [step(`stop version ${version}`, upstart`abort ${version}`)] : []),
-    step('generate the next version', upstart`init --running`),
-    step('correct it and deploy it', upstart`deploy`)
-  )
+const isReplaced = ({ log }: Pick<Known, 'log'>, { hash }: LoggedUpgrade): boolean =>
+  log.some(({ replaces }) => replaces.includes(hash))
+
+/** Returns the first aborted version that nothing replaces. No peer installs that version, nor any later one. */
+export const findOpenAbort = (status: Pick<Known, 'log'>): LoggedUpgrade | undefined =>
+  status.log.find((one) => one.aborted && !isReplaced(status, one))
+
+/** Returns the newest version of an object. */
+export const findNewestOf = ({ log }: Pick<Known, 'log'>, object: string): LoggedUpgrade | undefined =>
+  log.findLast(({ classes }) => classes.some((one) => one.object === object))
+
+/** Follows the replacements of a version to the one that has not been replaced, which may be the version itself. */
+function findLastReplacement(status: Known, upgrade: LoggedUpgrade): LoggedUpgrade {
+  const next = status.log.findLast(({ replaces }) => replaces.includes(upgrade.hash))
+  return next === undefined ? upgrade : findLastReplacement(status, next)
 }
 
-/** Returns the ways on from a faulty version: its successor if it has one, or else a rollback where that is possible, and a correction. */
-export function leaveVersion(status: Log, version: number, when: string | null): Remedy {
-  const { log } = status
-  const faulty = log.find((one) => one.version === version)
-  const successor = log.findLast(({ aborted, replaces }) => !aborted && replaces.includes(faulty?.hash ?? ''))
-  if (successor !== undefined)
-    return [
-      option(
-        'wait',
-        null,
-        step(`wait for version ${successor.version}, which replaces it`, upstart`wait ${successor.version}`)
-      )
-    ]
-  if (version === 1 || log.at(-1) !== faulty || faulty?.rollback === false)
-    return [replaceVersion(status, version, when)]
-  return [
-    option('roll-back', when, step('roll back', upstart`undo`)),
-    replaceVersion(status, version, 'to correct it instead')
-  ]
+const listRecords = (status: Known, { classes }: LoggedUpgrade) =>
+  classes.flatMap(({ object }) => findMembers(status, object).map(({ objects }) => objects[object]!))
+
+/** Whether a peer has failed to install a version, and is not trying again. */
+export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listRecords(status, upgrade).some(
+    ({ version, target, failed }) =>
+      version < upgrade.version && target === 0 && failed.some((one) => one.version === upgrade.version)
+  )
+
+/** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
+export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
+  const undone = status.log.findLast(({ hash }) => replaces.includes(hash))
+  const objects = servers.filter(({ downgradeTo }) => downgradeTo !== null).map(({ object }) => object)
+  if (undone === undefined || objects.length === 0) return false
+  // A member that has rolled back shows that the cluster still accepts the older version.
+  if (objects.some((object) => findMembers(status, object).some((one) => one.objects[object]!.version >= version)))
+    return false
+  return forbidRollback(status, undone) !== undefined || listRefusingGroups(status, undone).length > 0
+}
+
+/**
+ * Whether an ordinary version cannot get past a faulty one. A peer that is behind would have to install the faulty version first,
+ * and only a replacement gets the permit while other members of a cluster are not ready.
+ */
+export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean {
+  const { version, aborted, servers = [] } = upgrade
+  const isClusterUnready = (status.health ?? []).some(
+    ({ object, versions }) =>
+      servers.some((one) => one.object === object) &&
+      versions.some((one) => one.version === version && one.run - one.well > 1)
+  )
+  return aborted || isClusterUnready || listRecords(status, upgrade).some((one) => one.version < version)
+}
+
+/** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */
+function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isBlocked = status.fork.length > 0 || (findOpenAbort(status) ?? upgrade) !== upgrade
+  if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
+  return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
+}
+
+/** The class is named if the fleet has several, so that the command cannot hit a version that was deployed in the meantime. */
+function stepToUndo({ log }: Known, { classes }: LoggedUpgrade): RemedyStep {
+  const hasOthers = log.some((one) => one.classes.some(({ object }) => !classes.some((own) => own.object === object)))
+  return step('roll back', hasOthers ? upstart`undo ${classes[0]!.name}` : upstart`undo`)
+}
+
+const stepToAbort = ({ version }: LoggedUpgrade): RemedyStep =>
+  step(`stop version ${version}`, upstart`abort ${version}`)
+const GENERATE = step('generate a replacement', upstart`init --running`)
+const DEPLOY = step('correct it and deploy it', upstart`deploy`)
+
+/** Returns the steps that ship a corrected copy of a version that has been rolled back. */
+export const stepsToRepeat = (version: number): RemedyStep[] => [
+  step(`copy version ${version}`, upstart`init --again ${version}`),
+  DEPLOY
+]
+
+function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
+  const { version, rollback, replaces, classes, servers = [] } = upgrade
+  // After a rollback, the corrected version is an ordinary upgrade, which has canaries and a rollback of its own. A server
+  // is spared that downgrade, since it has no canaries and its replacement inherits the rollback.
+  const isRepeatable = servers.length === 0 && replaces.length === 0 && !addsClass(status, upgrade)
+  if (isRepeatable && rollback === true && mayUndo(status, upgrade))
+    return [stepToUndo(status, upgrade), ...stepsToRepeat(version)]
+  const aborted = findOpenAbort(status)
+  if (aborted !== undefined && aborted.version <= version) return [GENERATE, DEPLOY]
+  if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
+    return [stepToAbort(upgrade), GENERATE, DEPLOY]
+  // An abort would also hit the later versions of other services.
+  const flags = classes.flatMap(({ object }) => [
+    '--class',
+    findNewestOf(status, object)!.classes.find((one) => one.object === object)!.name
+  ])
+  return [step('generate the next version', upstart`init --running ${flags}`), DEPLOY]
+}
+
+const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
+  classes.some(({ object }) => findNewestOf({ log: log.filter((one) => one.version < version) }, object) === undefined)
+
+/** Returns the option that ships a corrected version in place of a faulty, aborted or forked one. */
+export function replaceVersion(status: Known, version: number, when: string | null): RemedyOption {
+  if (status.fork.length > 0)
+    return option(
+      'replace',
+      when,
+      step('generate a version that replaces all branches', upstart`init --running`),
+      step('merge their changes into it and deploy it', upstart`deploy`)
+    )
+  const upgrade = status.log.find((one) => one.version === version)
+  const steps =
+    upgrade === undefined ? [GENERATE, DEPLOY] : listStepsToReplace(status, findLastReplacement(status, upgrade))
+  return option('replace', when, ...steps)
+}
+
+/** Returns the option that ships the code from before a version, when versions of other services have followed that version. */
+export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: string, when: string | null): RemedyOption {
+  const append = step('ship the previous code as a new version', upstart`undo ${name} --append`)
+  const aborted = findOpenAbort(status)
+  if (aborted === undefined && !needsReplacement(status, upgrade)) return option('roll-back', when, append)
+  const stop = aborted !== undefined && aborted.version <= upgrade.version ? [] : [stepToAbort(upgrade)]
+  const skip = step(`generate the version with which peers skip version ${upgrade.version}`, upstart`init --running`)
+  return option('roll-back', when, ...stop, append, skip, step('deploy it unchanged', upstart`deploy`))
+}
+
+/** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
+export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
+  const faulty = status.log.find((one) => one.version === version)
+  if (faulty === undefined || status.fork.length > 0) return [replaceVersion(status, version, when)]
+  const last = findLastReplacement(status, faulty)
+  if (last !== faulty) {
+    const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= last.version
+    if (isAborted || hasFailed(status, last) || isRefusedRollback(status, last))
+      return leaveVersion(status, last.version, when)
+    return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
+  }
+  const instead = replaceVersion(status, version, 'to correct it instead')
+  if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]
+  const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)
+  // The status tells only for the newest version whether it has a rollback. If this one has none, `undo` names the other way.
+  const isOrdinary = faulty.replaces.length === 0 && !addsClass(status, faulty)
+  const mayAppend =
+    isCurrent && isOrdinary && status.log.at(-1) !== faulty && forbidRollback(status, faulty) === undefined
+  return mayAppend
+    ? [appendRollback(status, faulty, faulty.classes[0]!.name, when), instead]
+    : [replaceVersion(status, version, when)]
 }

@@ -57,12 +57,27 @@ export async function deriveRollback(
     const formed = isServer ? undefined : built.former.get(from)
     const former = copyModule(`${from}.former`, object, formed ?? (await formerCode(replaced, paths)), parts.copied)
     const define = isServer ? rollBackServer : formed === undefined ? rollBackWithSwappedAdapters : rollBackWithForm
-    classes.push(define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts))
+    const defined = define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts)
+    classes.push({ ...defined, ways: [...defined.ways, ...reuseWays(upgrade, built, parts)] })
   }
   const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
   const build = () =>
     withScratchDirectory('undo', (directory) => buildTexts(directory, definition, parts.texts, parts.copied))
   return { definition, build }
+}
+
+/** Peers that have not installed a replacement reach its rollback with the migrations of that replacement. */
+function reuseWays(
+  { to, ways = [] }: ClassUpgrade,
+  built: BuiltUpgrade,
+  { texts, copied }: Parts
+): ClassDefinition['ways'] {
+  return ways.map(({ entry, transform }, at) => {
+    if (transform === null) return { from: entry, transform }
+    const name = `./${to}.way-${at}.js`
+    texts[name] = again(copyModule(`${to}.ways`, transform, collectModuleFiles(transform, built.modules), copied))
+    return { from: entry, transform: name }
+  })
 }
 
 /** Defines the rollback of a class that is a server in either version (SPEC X11). It reuses the previous version's module unchanged. */

@@ -2,8 +2,10 @@
  * Derives simulation objects and transform functions from the form of a class (SPEC U13). It decides which of them can be
  * derived, explains why the others cannot, and generates the modules that `pack` adds.
  */
+
 import { posix } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
@@ -149,7 +151,7 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   if (more.length > 0 && past !== 'form')
     why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add the same permissions to "needs", or write past: 'form' if the old methods work without them`
   if (!acceptsRequests(upgrade.interface.methods, codeOf(before, former.files)))
-    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded. To serve them sooner, first ship a version that only repacks the class ("upstart init --repack")`
+    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded. To serve them sooner, first ship a version that only repacks the class ("${formatCommand(upstart`init --running --repack --class ${upgrade.to}`)}")`
   else if (less.length > 0)
     why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not grant, so callers of the new version wait until a peer has upgraded`
   else if (transform !== null)

@@ -57,7 +57,7 @@ export async function formerCode({ upgrade, entry }: ClassInForce, paths: readon
   )
 }
 
-async function allFiles(directory: string): Promise<Map<string, Uint8Array>> {
+export async function allFiles(directory: string): Promise<Map<string, Uint8Array>> {
   const files = new Map<string, Uint8Array>()
   for (const one of await readdir(directory, { recursive: true, withFileTypes: true })) {
     const path = join(one.parentPath, one.name)

@@ -25,7 +25,14 @@ import type { BuiltUpgrade } from './built-upgrade.ts'
 import { deriveRollback } from './derived-rollback.ts'
 import { classesInForce } from './former-code.ts'
 import { draftOptions, type Packed, type PackOptions, pack, packBuilt } from './pack.ts'
-import { findMissingPart, finishRollback, forbidsRollback, planRollback, type RollbackPlan } from './rollback-plan.ts'
+import {
+  canRestoreReplaced,
+  findMissingPart,
+  finishRollback,
+  forbidsRollback,
+  planRollback,
+  type RollbackPlan
+} from './rollback-plan.ts'
 import { storeRollback } from './stored-rollback.ts'
 
 const DIRECTORY = 'undo'
@@ -119,7 +126,8 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
       const { classes, replaces, version } = upgrade.content
       const { files = [], parents } = options
       const plan = planRollback(upgrade.content, classesInForce(parents))
-      if (replaces !== undefined || files.length === 0 || plan.classes.length === 0) return new Map()
+      const isDerivable = replaces === undefined || plan.classes.every((one) => canRestoreReplaced(one, built, parents))
+      if (!isDerivable || files.length === 0 || plan.classes.length === 0) return new Map()
       if (forbidsRollback(classes)) {
         lack = "it has undo: 'never'"
         return new Map()
@@ -156,7 +164,7 @@ async function derivedFiles(
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
     if (built.undo.size === 0) return error.message
-    throw new Refusal(error.code, `the rollback: ${error.problem}`, { fix: error.fix, cause: error })
+    throw new Refusal(error.code, `the rollback: ${error.problem}`, { fix: error.remedy ?? error.fix, cause: error })
   }
 }
 

@@ -164,9 +164,17 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
   return parent.hash
 }
 
+const isVersionNumber = (name: string): boolean => /^\d{1,7}$/.test(name)
+
+/** Completes the hash of a replaced entry. Peers may still run an abandoned branch, but only the fork's resolution has its file. */
+const findAbandoned = (name: string, earlier: readonly Envelope<Manifest>[]): string | undefined =>
+  isVersionNumber(name)
+    ? undefined
+    : earlier.flatMap(({ content }) => content.replaces ?? []).find((hash) => hash.startsWith(name))
+
 /** Finds an earlier upgrade by its version number or by a prefix of its hash. */
 function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envelope<Manifest> {
-  const isVersion = /^\d{1,7}$/.test(name)
+  const isVersion = isVersionNumber(name)
   const found = earlier.filter((one) => (isVersion ? String(one.content.version) === name : one.hash.startsWith(name)))
   if (found.length === 1) return found[0]!
   const given = earlier.map((one) => `${one.content.version} (${one.hash.slice(0, 12)})`).join(', ') || 'none'
@@ -246,7 +254,7 @@ export function classUpgrade(
   const served = past === 'subtype' ? past : simulation(past)
   const former = from === null ? undefined : before.get(from)?.upgrade.interface
   const ways = definition.ways.map((way) => ({
-    entry: entryNamed(way.from, earlier).hash,
+    entry: findAbandoned(way.from, earlier) ?? entryNamed(way.from, earlier).hash,
     transform: way.transform === null ? null : bundledPath(way.transform)
   }))
   return {

@@ -29,6 +29,10 @@ export function toLogEntry({ hash, bytes, content }: Envelope<Manifest>): Entry 
 /** Builds an upgrade log from entries in any order. Their signatures are not verified. */
 export function buildLog(fleet: string, entries: readonly Envelope<Manifest>[]): UpgradeLog {
   const log = new UpgradeLog(fleet)
-  for (const one of entries.toSorted(byVersion)) log.add(toLogEntry(one))
+  for (const one of entries.toSorted(byVersion)) {
+    // An entry that has resolved a fork also replaces abandoned entries, whose files later versions do not need.
+    const replaces = one.content.replaces?.filter((hash) => log.has(hash))
+    log.add(toLogEntry(replaces === undefined ? one : { ...one, content: { ...one.content, replaces } }))
+  }
   return log
 }

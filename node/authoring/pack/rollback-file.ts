@@ -1,10 +1,12 @@
 /** Extracts the rollback from the bundle of an upgrade and writes it as a separate upgrade file, for `upstart undo` (SPEC U12, C37). */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { addSignature, type Envelope, signEntry } from '../../../src/trust/signed-metadata.ts'
+import type { Head } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { corrects, isSameRollback } from '../../bundles/rollback.ts'
@@ -24,6 +26,8 @@ export interface RollbackInit extends PackedUpgrade {
    * the code and has no rollback of its own.
    */
   replaced?: PackedUpgrade | undefined
+  /** The newest entry, if the rollback is to follow it as an ordinary version of these classes. @default it replaces the upgrade */
+  after?: (Head & { classes: readonly string[] }) | undefined
   /** The upgrade file to write. */
   out: string
   expiresMs: number
@@ -52,11 +56,23 @@ function inherited(
 ): FoundRollback {
   const { version } = upgrade.content
   const replaces = (manifest.replaces ?? []).map((hash) => (hash === replaced.hash ? upgrade.hash : hash))
-  const classes = manifest.classes.map((one) => ({
-    ...one,
-    ways: [...(one.ways ?? []), { entry: replaced.hash, transform: one.transform }]
-  }))
+  const classes = manifest.classes.map((one) => {
+    const ways = [...(one.ways ?? []), { entry: replaced.hash, transform: one.transform }]
+    // After a fork, peers on another branch may have the same state format, too.
+    const alike = (upgrade.content.classes.find(({ to }) => to === one.from)?.ways ?? [])
+      .filter(({ entry, transform }) => transform === null && ways.every((way) => way.entry !== entry))
+      .map(({ entry }) => ({ entry, transform: one.transform }))
+    return { ...one, ways: [...ways, ...alike] }
+  })
   return { manifest: { ...manifest, version: version + 1, parent: upgrade.hash, replaces, classes }, code }
+}
+
+/** Turns a rollback into an ordinary version, which every peer reaches from the undone version. */
+function appended({ replaces: _, ...rollback }: Manifest, after: NonNullable<RollbackInit['after']>): Manifest {
+  const classes = rollback.classes
+    .filter(({ from }) => after.classes.includes(from!))
+    .map(({ ways: __, ...one }) => one)
+  return { ...rollback, version: after.version + 1, parent: after.hash, classes }
 }
 
 /** Returns whether an upgrade is the rollback that was packed with the previous version. */
@@ -80,7 +96,9 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
   const { out, expiresMs, signers, check } = init
   const found = await findRollback(init, init.replaced)
   if (found === undefined) return undefined
-  const { manifest, code } = found
+  const { code } = found
+  const manifest = init.after === undefined ? found.manifest : appended(found.manifest, init.after)
+  if (manifest.classes.length === 0) return undefined
   const keys = await signers()
   const begun = await signedBefore(out, manifest, check)
   const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)

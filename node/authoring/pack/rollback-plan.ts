@@ -2,6 +2,7 @@
  * Plans a rollback: which classes it restores, what the author has to supply, and its schedule (SPEC U12, U14, X11). `pack`
  * derives a rollback from the plan or checks a hand-written rollback against it, and `init --undo` generates sources from it.
  */
+
 import { Refusal } from '../../../src/errors.ts'
 import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
@@ -11,6 +12,7 @@ import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { THIS_UPGRADE } from '../../bundles/rollback.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
+import { findRestored } from './restored-class.ts'
 import { isService } from './same-release.ts'
 
 /** A class that the undone version changes. */
@@ -40,6 +42,20 @@ export function planRollback(
     return [{ upgrade, replaced, isServer: (findServer(upgrade) ?? findServer(replaced.upgrade)) !== undefined }]
   })
   return { version: undone.version + 1, description: describeRollback(undone.version), classes }
+}
+
+/**
+ * Whether a rollback can be derived for a class of a replacement. The replaced version must be a rollback, so that the restored
+ * code is not the faulty code. The class must also keep the format of the state, so that its `ways` fit the rollback too.
+ */
+export function canRestoreReplaced(
+  { upgrade, replaced }: ClassRollback,
+  built: BuiltUpgrade,
+  parents: readonly Envelope<Manifest>[]
+): boolean {
+  if (findRestored(replaced, parents) === undefined || built.convertedByHand.has(upgrade.to)) return false
+  const { object } = built.classes.find(({ to }) => to === upgrade.to)!
+  return upgrade.transform === null || built.declared.get(object)!.statics.form!.prefixes.length === 0
 }
 
 export const describeRollback = (undone: number): string => `back to the code before version ${undone}`
@@ -116,7 +132,8 @@ function markRollback(
     marks.push(kept, ...rollback.schedule.constraints.filter(({ kind }) => kind === 'recipe' || kind === 'unit'))
   }
   if (came === undefined || (server === undefined && findServer(came) === undefined)) return marks
-  const standing = classesInForce(parents.filter(({ hash }) => undone.replaces?.includes(hash) !== true))
+  const replaced = new Set([undone, ...parents.map(({ content }) => content)].flatMap(({ replaces = [] }) => replaces))
+  const standing = classesInForce(parents.filter(({ hash }) => !replaced.has(hash)))
   const former = standing.get(rollback.to) ?? standing.get(came.from ?? '')
   return [...marks, { kind: 'downgrade', to: former?.entry.content.version ?? undone.version - 1 }]
 }

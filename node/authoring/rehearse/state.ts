@@ -2,11 +2,13 @@
  * Locates the state for a rehearsal and determines its version (SPEC Q20). The state is either in the data directory of a
  * stopped peer or in the attempt directory of one object. Neither directory is modified.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../../src/errors.ts'
+import { ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -16,7 +18,12 @@ import { storeFile } from '../../store/data-directory.ts'
 import { readStoredPeer } from '../../store/stored-peer.ts'
 import { buildLog, toLogEntry } from '../pack/parent-files.ts'
 
-const COPY = 'a copy of the data directory made with "upstart backup DIR --data DATA"'
+const OF_COPY = option(
+  'repair',
+  'to keep the peer running',
+  step('copy its data', upstart`backup DIR`, ITS_HOST),
+  step('pass that copy with --state')
+)
 
 export interface HeldState {
   /** The original attempt directory. */
@@ -76,7 +83,7 @@ export async function withoutState(
   const changed = classes.find(({ from }) => from !== null)?.from
   if (changed != null)
     throw new Refusal('Usage', `version ${version} changes the state of ${changed}`, {
-      fix: `use --state to pass the data directory of a stopped peer, or ${COPY}`
+      fix: [option('repair', null, step('use --state to pass the data directory of a stopped peer')), OF_COPY]
     })
   const log = logEndingWith(upgrade.content.fleet, parents, upgrade)
   const directory = await mkdtemp(join(workDirectory, 'nothing-'))
@@ -198,7 +205,14 @@ function keepStopped(data: string): () => void {
     database.close()
     if (sqliteCodeOf(cause) === SQLITE_BUSY)
       throw new Refusal('Locked', `${data}: the peer is running`, {
-        fix: `stop the peer, or pass ${COPY}`,
+        fix: [
+          option('repair', null, step('stop the peer')),
+          option(
+            'repair',
+            'to keep it running',
+            step('make a copy to pass instead', upstart`backup DIR --data ${data}`)
+          )
+        ],
         cause
       })
     // The peer was killed and left a journal, which a read-only connection cannot roll back. The journal is copied with the

@@ -8,6 +8,7 @@ import { ownText, usesFiles } from '../pack/former-code.ts'
 import {
   type FormBase,
   fileNameOf,
+  type GeneratedClasses,
   modelSources,
   permissionFields,
   type Running,
@@ -17,9 +18,6 @@ import {
   waySources,
   waysField
 } from './scaffold.ts'
-
-/** A running class whose next version can have a form. */
-type Formed = Running & { form: FormBase }
 
 /**
  * Returns the facts that are needed to generate the next version's form, or undefined if the class uses files or is replicated.
@@ -32,43 +30,29 @@ export function formBaseOf(methods: Interface['methods'], text: string): FormBas
   return { hasForm: /\bstatic form\s*=/.test(own), acceptsRequests: acceptsRequests(methods, text) }
 }
 
-/**
- * Returns whether every class can have a form. The scaffold uses forms either for all classes or for none, because the classes
- * share one rollback.
- */
-export const canHaveForms = (running: readonly Running[]): running is readonly Formed[] =>
-  running.length > 0 && running.every(({ form }) => form !== undefined)
+export const canHaveForms = (running: readonly Running[]): boolean => running.every(({ form }) => form !== undefined)
 
-/** Generates the next version: the same classes, with forms that do not change anything yet. */
-export function formedVersion(version: number, running: readonly Formed[], replaces: readonly number[]): Sources {
-  const sources: Sources = {
-    'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, running.map(formatFormedUpgrade), replaces)
-  }
+/** Generates the next version of classes, with forms that do not change anything yet. */
+export function formedClasses(version: number, running: readonly Running[]): GeneratedClasses {
+  const sources: Sources = {}
   for (const one of running) {
     const file = fileNameOf(one.name)
     sources[`${file}.ts`] = classWithForm(one)
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
-    Object.assign(sources, waySources(file, one.ways))
+    Object.assign(sources, waySources(file, one.ways, { version, former: one.code }))
   }
-  return {
-    ...sources,
-    ...modelSources(running, 'If you change how a class behaves or what it stores, write its new model here.')
-  }
+  return { classes: running.map(formatFormedUpgrade), sources }
 }
 
-function formatFormedUpgrade({ name, models, ways, ...permissions }: Formed): string {
+function formatFormedUpgrade({ name, models, ways, ...permissions }: Running): string {
   const file = fileNameOf(name)
   return `    ${name}: {
-      object: './${file}.ts',${waysField(file, ways)}
+      object: './${file}.ts',${waysField(file, ways, true)}
 ${models === null ? '' : `      spec: './${file}-spec.ts',\n`}${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
 
-const classWithForm = ({
-  name,
-  code,
-  form: { hasForm }
-}: Formed): string => `import { nextForm } from 'upstart-peer/forms'
+const classWithForm = ({ name, code, form }: Running): string => `import { nextForm } from 'upstart-peer/forms'
 import Former from '${code}'
 
 /** Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`. */
@@ -77,7 +61,7 @@ export default class ${name} extends Former {
    * Describes how the entries of \`context.state\` differ from the previous version's. The adapters, the migration and the rollback
    * are derived from it. See docs/forms.md.
    */
-  static ${hasForm ? 'override ' : ''}form = nextForm(Former, {})
+  static ${form?.hasForm === true ? 'override ' : ''}form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const
 }
 `

@@ -3,15 +3,10 @@ import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import {
   fileNameOf,
-  formatClassUpgrade,
-  formatProgramUpgrade,
+  type GeneratedClasses,
   literal,
-  MODEL_ADVICE,
-  modelSources,
-  nextVersion,
   permissionFields,
   type Running,
-  type RunningProgram,
   type Sources,
   scheduleField,
   specification,
@@ -72,24 +67,9 @@ export const ${name} = defineType({
 })
 `
 
-/**
- * Generates the next version. For a replicated class, the simulation objects are simply the old and the new class, with their
- * timers disabled.
- */
-export function nextReplicated(
-  version: number,
-  running: readonly Running[],
-  programs: readonly RunningProgram[],
-  replaces: readonly number[]
-): Sources {
-  const replicated = running.filter((one) => isReplicated(one.interface))
-  const others = running.filter((one) => !isReplicated(one.interface))
-  const sources: Sources = others.length + programs.length === 0 ? {} : nextVersion(version, others, programs, replaces)
-  const classes = [
-    ...running.map((one) => (isReplicated(one.interface) ? formatReplicatedUpgrade(one) : formatClassUpgrade(one))),
-    ...programs.map(formatProgramUpgrade)
-  ]
-  sources['upgrade.ts'] = upgradeFile(version, `what is new in version ${version}`, classes, replaces)
+/** Generates the next version of replicated classes. */
+export function replicatedClasses(version: number, replicated: readonly Running[]): GeneratedClasses {
+  const sources: Sources = {}
   for (const one of replicated) {
     const file = fileNameOf(one.name)
     sources[`${file}.ts`] = nextClass(one, version)
@@ -98,7 +78,7 @@ export function nextReplicated(
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
     Object.assign(sources, waySources(file, one.ways))
   }
-  return { ...sources, ...modelSources(running, MODEL_ADVICE) }
+  return { classes: replicated.map(formatReplicatedUpgrade), sources }
 }
 
 const simulation = (module: string, version: number, current: number): string =>

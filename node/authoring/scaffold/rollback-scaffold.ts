@@ -50,7 +50,7 @@ export function formerSources(
   programs: readonly Former<RunningProgram>[]
 ): Sources {
   const upgradeText = (one: Former<Running> | Former<RunningProgram>): string => {
-    const ways: Way[] = [{ from: one.since, to: version, transform: undefined }]
+    const ways: Way[] = [{ name: String(one.since), to: version, transform: undefined }]
     const text = 'program' in one ? formatProgramUpgrade({ ...one, ways }) : formatClassUpgrade({ ...one, ways })
     const named =
       one.called === one.name ? text : text.replace(`${one.name}: {`, `${one.called}: {\n      becomes: '${one.name}',`)
@@ -58,12 +58,12 @@ export function formerSources(
   }
   const all = [...running, ...programs]
   const sources: Sources = {
-    'upgrade.ts': upgradeFile(version + 1, describeRollback(version), all.map(upgradeText), [version]),
+    'upgrade.ts': upgradeFile(version + 1, describeRollback(version), all.map(upgradeText), [String(version)]),
     'transform.ts': all.some(({ converts }) => converts) ? unwritten(version) : TRANSFORM
   }
   for (const { name, since, simulations } of all) {
     const file = fileNameOf(name)
-    sources[wayFile(file, since)] = handOver(version)
+    sources[wayFile(file, String(since))] = handOver(version)
     sources[`past-${file}.ts`] = `/** Serves callers of version ${version}, as before the upgrade. */
 export { default } from '${simulations.future}'
 `

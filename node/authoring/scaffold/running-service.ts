@@ -2,7 +2,6 @@
 
 import { lstatSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { quoted } from '../../../src/shell-words.ts'
 import { isFile, isInside, SYSTEM } from '../pack/file-trees.ts'
 import { isInterpreter, wordsOf } from '../pack/started-program.ts'
 import type { ServiceFacts } from './service-facts.ts'
@@ -48,7 +47,7 @@ export interface HostSetup {
   /** The value of each of these `upstart-peer` flags. */
   settings: Record<'label' | 'allow' | 'adopt' | 'proxy', readonly string[]>
   /** The options for `upstart adopt`, or undefined if the service has no data. */
-  adopt: string | undefined
+  adopt: string[] | undefined
   /** What the operator has to know about these settings. */
   notes?: readonly string[]
 }
@@ -129,7 +128,7 @@ export function listHostFiles(service: RunningService): string[] {
 
 /** The `--from` options of `upstart adopt`. */
 export const listSources = (service: Places): string[] =>
-  dataOf(service).map(({ path, name }) => `--from ${quoted(name === WHOLE ? path : `${path}=${name}`)}`)
+  dataOf(service).flatMap(({ path, name }) => ['--from', name === WHOLE ? path : `${path}=${name}`])
 
 /**
  * Returns the target that a symlink gets in the copy of the service's directory. A symlink to the service's code or data points

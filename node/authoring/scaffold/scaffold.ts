@@ -3,12 +3,11 @@
  * version that replaces aborted versions also gets a transform function from every version that peers may be running (SPEC R1,
  * R2).
  */
+
 import { HTTP_METHOD } from '../../../src/http-method.ts'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import type { ClassUpgrade, Interface, Manifest, MethodDeclaration } from '../../../src/upgrade/manifest.ts'
+import type { ClassUpgrade, Interface, MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
-import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
-import { buildLog } from '../pack/parent-files.ts'
+import type { MigrationStep } from '../../library/forms/in-steps.ts'
 import { AMONG_MEMBERS } from '../types/client-plan.ts'
 
 /** The facts about a class that determine how the form of its next version is generated (see `form-scaffold.ts`). */
@@ -29,12 +28,21 @@ export const fileNameOf = (className: string): string =>
     .replaceAll('_', '-')
     .toLowerCase()
 
+/** Some classes of a version: their entries in upgrade.ts, and their files. */
+export interface GeneratedClasses {
+  classes: string[]
+  sources: Sources
+}
+
+/** Formats the number of a version, or the prefix of its hash. */
+const formatEntryName = (name: string): string => (/^\d{1,7}$/.test(name) ? name : literal(name))
+
 /** Returns the source of upgrade.ts, with imports for the helpers that its classes use. */
 export function upgradeFile(
   version: number,
   description: string,
   classes: readonly string[],
-  replaces: readonly number[] = []
+  replaces: readonly string[] = []
 ): string {
   const uses = (name: string): boolean => classes.some((text) => text.includes(`${name}(`))
   const used = ['guard', 'rolling', 'where'].filter(uses)
@@ -43,7 +51,7 @@ export function upgradeFile(
 ${voting}
 export default defineUpgrade({
   version: ${version},
-  description: '${description}',${replaces.length === 0 ? '' : `\n  replaces: [${replaces.join(', ')}],`}
+  description: '${description}',${replaces.length === 0 ? '' : `\n  replaces: [${replaces.map(formatEntryName).join(', ')}],`}
   classes: {
 ${classes.join(',\n')}
   }
@@ -136,18 +144,14 @@ export interface RunningProgram extends Permissions {
   ways: readonly Way[]
 }
 
-/** Generates the next version: the same classes, with simulation objects that forward every call. */
-export function nextVersion(
+/** Generates the next version of classes and programs, with simulation objects that forward every call. */
+export function simulatedClasses(
   version: number,
   running: readonly Running[],
-  programs: readonly RunningProgram[],
-  replaces: readonly number[]
-): Sources {
+  programs: readonly RunningProgram[]
+): GeneratedClasses {
   const classes = [...running.map(formatClassUpgrade), ...programs.map(formatProgramUpgrade)]
-  const sources: Sources = {
-    'upgrade.ts': upgradeFile(version, `what is new in version ${version}`, classes, replaces),
-    'transform.ts': TRANSFORM
-  }
+  const sources: Sources = classes.length === 0 ? {} : { 'transform.ts': TRANSFORM }
   for (const { name, ways } of [...running, ...programs]) Object.assign(sources, waySources(fileNameOf(name), ways))
   for (const one of programs) {
     const file = fileNameOf(one.name)
@@ -161,7 +165,7 @@ export function nextVersion(
     sources[`past-${file}.ts`] = simulation(one, 'Past', version, `./${file}.ts`)
     if (one.models !== null) sources[`${file}-spec.ts`] = specification(one.name, one.models)
   }
-  return { ...sources, ...modelSources(running, MODEL_ADVICE) }
+  return { classes, sources }
 }
 
 /**
@@ -174,7 +178,7 @@ export function modelSources(running: readonly Running[], advice?: string): Sour
   return lines.length === 0 ? {} : { 'models.ts': comment + lines.join('') }
 }
 
-export const MODEL_ADVICE = 'If you change how a class behaves, write its new model here.'
+export const MODEL_ADVICE = 'If you change how a class behaves or what it stores, write its new model here.'
 
 const DEFAULT_SCHEDULE =
   '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/schedules.md.'
@@ -371,45 +375,16 @@ export default ${name}
 ${known === '' ? '' : `\n${known.replaceAll(/\bunknown\b/g, 'any')}`}`
 }
 
-/** The conversion of a class from an older version to the version that is being replaced. */
-export interface Step {
-  from: number
+/** A migration that the new sources import from `module`. */
+export type WayStep = Omit<MigrationStep, 'transform'> & { module: string }
+
+/** The conversion of a class from a version that peers may run to version `to`, which precedes the new version. */
+export interface Way {
+  /** The number of that version, or the prefix of its hash. */
+  name: string
   to: number
-  /**
-   * The module in the bundle of version `to`. It is null if the state stays unchanged, and undefined if no single transform
-   * function does the conversion.
-   */
-  transform: string | null | undefined
-}
-
-/** A `Step` as it is represented in the generated sources. */
-export interface Way extends Omit<Step, 'transform'> {
-  /** A module that the new sources import, or a program whose files are next to them. */
-  transform: string | TransformProgram | null | undefined
-}
-
-/** For each class of a replaced upgrade, returns one step for every other version that peers may be running. */
-export function stepsOn(
-  upgrades: readonly Envelope<Manifest>[],
-  replaces: ReadonlySet<string>
-): ReadonlyMap<string, Step[]> {
-  const { schema } = buildLog(upgrades[0]!.content.fleet, upgrades)
-  const isReplaced = ({ entry }: LineageVersion): boolean => replaces.has(entry.hash) || schema.replaced.has(entry.hash)
-  const steps = new Map<string, Step[]>()
-  for (const [lineage, versions] of schema.lineages) {
-    const newest = versions.at(-1)!
-    if (!replaces.has(newest.entry.hash)) continue
-    const lastValid = versions.findLastIndex((one) => !isReplaced(one))
-    const held = versions.slice(Math.max(0, lastValid), -1)
-    const found = held.map(({ version, entry }) => {
-      const after = versions.filter((one) => one.version > version)
-      const isUnchanged = after.every((one) => one.upgrade.transform === null)
-      const transform = isUnchanged ? null : schema.wayTo(lineage, newest, entry.hash)?.transform
-      return { from: version, to: newest.version, transform }
-    })
-    steps.set(newest.className, found)
-  }
-  return steps
+  /** The modules to run in order, a program whose files are next to the new sources, or undefined if the author has to write it. */
+  transform: WayStep[] | TransformProgram | undefined
 }
 
 /** Formats plain data as a TypeScript literal. */
@@ -424,57 +399,65 @@ export function literal(value: unknown): string {
 }
 
 /** Returns the name of the module that converts the state of an older version. */
-export const wayFile = (file: string, from: number): string => `${file}-from-${from}.ts`
-const isProgram = (transform: Way['transform']): transform is TransformProgram => typeof transform === 'object'
+export const wayFile = (file: string, name: string): string => `${file}-from-${name}.ts`
+const isCommand = (transform: Way['transform']): transform is TransformProgram =>
+  transform !== undefined && !Array.isArray(transform)
+
+/** A class with a form needs a module even if no earlier migration applies, because its own form may convert entries. */
+const hasModule = ({ transform }: Way, hasForm: boolean): boolean =>
+  !isCommand(transform) && (hasForm || transform?.length !== 0)
 
 /** Returns the source of a class's `ways` field in upgrade.ts. */
-export function waysField(file: string, ways: readonly Way[]): string {
+export function waysField(file: string, ways: readonly Way[], hasForm = false): string {
   if (ways.length === 0) return ''
-  const named = ways.map((way) => {
-    const { from, transform } = way
-    if (transform === null) return `${from}: null`
-    if (!isProgram(transform)) return `${from}: './${wayFile(file, from)}'`
-    const { command, files } = transform
-    return `${from}: ${literal(files.length === 0 ? { command } : { command, files })}`
-  })
+  const format = (way: Way): string => {
+    if (!isCommand(way.transform)) return hasModule(way, hasForm) ? `'./${wayFile(file, way.name)}'` : 'null'
+    const { command, files, exclude, environment } = way.transform
+    return `{\n${formatFields({ command, files: unlessEmpty(files), exclude, environment }, ' '.repeat(8))}      }`
+  }
   const { to } = ways[0]!
-  const hint = ways.some(({ transform }) => transform !== null && isProgram(transform))
+  const hint = ways.some(({ transform }) => isCommand(transform))
     ? `
-      // (Writes by callers at version ${to} are in UPSTART_FUTURE_STATE_${to}, but the program reads UPSTART_FUTURE_STATE.)`
+      // (If an adapter has stored writes of version ${to}, they are in UPSTART_FUTURE_STATE_${to}, not in UPSTART_FUTURE_STATE.)`
     : ''
   return `
-      // Peers that never ran version ${to} skip that version. These migrations convert their state. Null leaves the state unchanged.${hint}
-      ways: { ${named.join(', ')} },`
+      // Peers that never ran version ${to} run these migrations instead of "transform". Null leaves the state unchanged.${hint}
+      ways: { ${ways.map((way) => `${formatEntryName(way.name)}: ${format(way)}`).join(', ')} },`
+}
+
+/** The new version of a class with a form, and the import path of the class that it extends. */
+interface FormedWay {
+  version: number
+  former: string
 }
 
 /** Generates the modules that the `ways` field names. */
-export function waySources(file: string, ways: readonly Way[]): Sources {
-  const sources: Sources = {}
-  for (const way of ways)
-    if (way.transform !== null && !isProgram(way.transform))
-      sources[wayFile(file, way.from)] = wayModule(way, way.transform)
-  return sources
+export function waySources(file: string, ways: readonly Way[], form?: FormedWay): Sources {
+  const written = ways.filter((way) => hasModule(way, form !== undefined))
+  return Object.fromEntries(written.map((way) => [wayFile(file, way.name), wayModule(file, way, form)]))
 }
 
-const wayModule = ({ from, to }: Way, transform: string | undefined): string =>
-  transform === undefined
-    ? `import type { TransformContext } from 'upstart-peer'
+function wayModule(file: string, { name, to, transform }: Way, form: FormedWay | undefined): string {
+  if (!Array.isArray(transform))
+    return `import type { TransformContext } from 'upstart-peer'
 
-/** Converts the state of version ${from} to the new format. Peers at version ${from} cannot upgrade until you implement this. */
+/** Converts the state of version ${name} to the new format. Peers at version ${name} cannot upgrade until you implement this. */
 export default function transform(_context: TransformContext): void {
-  throw new Error('the migration from version ${from} is not implemented yet')
+  throw new Error('the migration from version ${name} is not implemented yet')
 }
 `
-    : `import type { TransformContext } from 'upstart-peer'
-import transform from '${transform}'
-
+  const imports = transform.map(({ module }, at) => `import step${at + 1} from ${literal(module)}\n`)
+  if (form !== undefined) imports.push(`import Former from ${literal(form.former)}\nimport Class from './${file}.ts'\n`)
+  const steps = transform.map(
+    ({ module: _, ...step }, at) => `  { transform: step${at + 1},${literal(step).slice(1)},\n`
+  )
+  return `import { inSteps } from 'upstart-peer/forms'
+${imports.join('')}
 /**
- * Migrates peers at version ${from}. This function applies the migration of version ${to} to their state and to the data that
- * callers of version ${to} have written. If version ${to} was aborted because that migration is faulty, write a corrected one here.
+ * Migrates peers at version ${name} with the migrations that lead to version ${to}${form === undefined ? '' : ', and then by the form of the new class'}.
+ * If one of these migrations is faulty, replace it here. If you give this version a "transform", add it as the last step.
  */
-export default async function fromVersion${from}(context: TransformContext): Promise<void> {
-  const future = context.skipped.find(({ version }) => version === ${to})?.future ?? null
-  const skipped = context.skipped.filter(({ version }) => version < ${to})
-  await transform({ ...context, to: ${to}, future, skipped })
-}
+export default inSteps([
+${steps.join('')}]${form === undefined ? '' : `, { from: ${to}, to: ${form.version}, Former, Class }`})
 `
+}

@@ -9,14 +9,18 @@ import {
 } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
 import {
+  fileNameOf,
   formatFields,
+  type GeneratedClasses,
   literal,
   type Running,
   type Sources,
-  type Step,
   scheduleField,
   unlessEmpty,
-  upgradeFile
+  upgradeFile,
+  type Way,
+  waySources,
+  waysField
 } from './scaffold.ts'
 import { FILES } from './service-copy.ts'
 
@@ -105,15 +109,32 @@ export interface NextServer {
   recipe: ServerProgram | UnitProgram
   hosts: Running['hosts']
   /** The older versions that members may be running. They are needed if the newest version is being replaced. */
-  steps: readonly Step[]
+  ways: readonly Way[]
+  /** The rollback that this version replaces because members refuse it, and whether the undone version had a migration. */
+  refusedRollback?: { version: number; migrates: boolean }
 }
 
-export function writeNextServers(
-  version: number,
-  servers: readonly NextServer[],
-  replaces: readonly number[]
-): Sources {
-  return { 'upgrade.ts': upgradeFile(version, 'what changes', servers.map(writeNextServer), replaces) }
+export function serverClasses(servers: readonly NextServer[]): GeneratedClasses {
+  // Refer to a script that does not exist yet, so that `pack` rejects the sources until the author writes it. Null would be
+  // accepted, and the server could then open data that is in the wrong format.
+  const withScript = (way: Way): Way => ({
+    ...way,
+    transform: way.transform ?? { command: [wayScript(way.name)], files: [] }
+  })
+  const complete = servers.map((one) => ({ ...one, ways: one.ways.map(withScript) }))
+  const sources = complete.map(({ upgrade, ways }) => waySources(fileNameOf(upgrade.to), ways))
+  return { classes: complete.map(writeNextServer), sources: Object.assign({}, ...sources) }
+}
+
+function writeMigration({ recipe, refusedRollback }: NextServer): string {
+  if (refusedRollback === undefined)
+    return `${'unit' in recipe ? '' : MIGRATION_HINT}      // Without "undo", a rollback starts the previous version on this version's data. If the vendor does not support downgrades, write:
+      // undo: 'never',
+`
+  const { version, migrates } = refusedRollback
+  const transform = migrates ? { command: [wayScript(String(version))] } : undefined
+  return `      // Members refuse the rollback in version ${version}, so this version continues with the recipe that they run.
+${formatFields({ transform, undo: 'never' }, OF_CLASS)}`
 }
 
 const MIGRATION_HINT = `      // The data stays in place. If its format changes, add a migration and a reverse migration:
@@ -122,7 +143,8 @@ const MIGRATION_HINT = `      // The data stays in place. If its format changes,
 `
 
 /** Returns the next version of one server. The migration, `undo` and `finish` apply to a single upgrade, so they are not carried over. */
-function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string {
+function writeNextServer(server: NextServer): string {
+  const { upgrade, recipe, hosts, ways } = server
   const { directory, command, environment, variables, files, exclude, start, stop, ports, halfClose, finish } = recipe
   const hooks = Object.fromEntries(HOOKS.filter((name) => name !== 'finish').map((name) => [name, recipe[name]]))
   const { finish: _, ...timeouts } = recipe.timeouts ?? {}
@@ -146,17 +168,12 @@ function writeNextServer({ upgrade, recipe, hosts, steps }: NextServer): string 
     finish === undefined
       ? ''
       : `${OF_RECIPE}// The previous version had this step. Uncomment the line if this version needs the step too.\n${OF_RECIPE}// finish: ${literal(finish)},\n`
-  // Refer to a script that does not exist yet, so that `pack` rejects the sources until the author writes it. Null would be
-  // accepted, and the server could then open data that is in the wrong format.
-  const ways = steps.map(({ from, transform }) => [from, transform === null ? null : { command: [wayScript(from)] }])
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
       server: {
-${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },
-${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${formatFields({ ways: unlessEmpty(ways) && Object.fromEntries(ways) }, OF_CLASS)}${unit === undefined ? MIGRATION_HINT : ''}      // Without "undo", a rollback starts the previous version on this version's data. If the vendor does not support downgrades, write:
-      // undo: 'never',
-${schedule}    }`
+${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },${waysField(fileNameOf(upgrade.to), ways)}
+${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeMigration(server)}${schedule}    }`
 }
 
 /** Returns the path of the migration script from an older version, which the author has to write. */
-export const wayScript = (from: number): string => `./migrate-from-${from}.sh`
+export const wayScript = (from: string): string => `./migrate-from-${from}.sh`

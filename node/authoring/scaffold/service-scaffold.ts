@@ -65,7 +65,7 @@ export function describeSetup(service: RunningService, version: number): HostSet
     adopt: from.length === 0 ? [] : [name],
     proxy: hosts.map((address) => `${name}@${version}=${formatAddress({ address, port })}`)
   }
-  const adopt = [...from, `--port ${port}`, ...(isOne ? [] : ['--each-host']), `--unit ${unit}`].join(' ')
+  const adopt = [...from, '--port', String(port), ...(isOne ? [] : ['--each-host']), '--unit', unit]
   const specific = addresses.filter((address) => !isWildcard(address) && !isOwnHost({ host: address, port }))
   const notes = [
     addresses.length === 0 &&

@@ -53,28 +53,44 @@ const withServiceOptions = (command: Command): Command =>
       collect
     )
 
-export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
+function undoCommand(program: Command, terminal: Terminal, connect: Connect): void {
   withAction<UndoOptions>(
     withSigning(
       withFleet(
         program
           .command('undo')
           .alias('rollback')
+          .argument('[class]', 'act only if the newest version upgrades this class')
+          .option(
+            '--append',
+            'if other services have later versions, ship the previous code of the class as an ordinary version after them'
+          )
           .description(
             'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade'
           )
       )
     ).addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
     terminal,
-    async (options) => (await import('./undo.ts')).undo(connect, options, terminal)
+    async (options, [name]) => (await import('./undo.ts')).undo(connect, name, options, terminal)
   )
+}
+
+export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
+  undoCommand(program, terminal, connect)
   withAction<InitOptions>(
     withServiceOptions(
       program
         .command('init')
         .description('generate the sources for the first or next version of a service')
-        .argument('[directory]', 'directory of the service, with one subdirectory per version', '.')
-        .option('--class <name>', 'generate this class (repeatable; default: Notes, or all existing ones)', collect)
+        .argument(
+          '[directory]',
+          'directory of the service, with one subdirectory per version (default: the current directory; --running and --again search for it)'
+        )
+        .option(
+          '--class <name>',
+          'generate this class (repeatable; default: Notes, or those of the directory)',
+          collect
+        )
         .option('--replicated', 'generate classes that replicate their state to a majority of their group')
         .option(
           '--server',
@@ -111,7 +127,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         .addOption(peerOption())
     ),
     terminal,
-    async (options, [service = '.']) => (await import('./init.ts')).init(connect, service, options, terminal)
+    async (options, [service]) => (await import('./init.ts')).init(connect, service, options, terminal)
   )
 }
 

@@ -2,8 +2,10 @@
  * Implements `upstart check` (SPEC Q11, Q39). It tests the code of an upgrade and of its rollback against their specifications, and
  * then tests that callers do not notice the packed upgrade.
  */
+
 import { dirname } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Effort } from '../../../src/spec/check.ts'
 import { type ChainEffort, type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
 import { chainLines, failuresOf, verdictText } from '../../authoring/check/chain-text.ts'
@@ -160,9 +162,11 @@ export async function checkCommand(source: string, options: CheckOptions, termin
   const { plan, reports: there, kept } = await checkSource(source, options, progress)
   const back = await checkRollback(source, options, progress)
   const reports = [...there, ...back]
-  const retired = options.retired === undefined ? '' : ` --retired ${options.retired}`
-  const parents = (options.parent ?? []).map((path) => ` --parent ${path}`).join('') + retired
-  const again = `upstart check ${source}${parents} --effort ${options.effort} --seed ${options.seed}`
+  const retired = options.retired === undefined ? [] : ['--retired', options.retired]
+  const parents = (options.parent ?? []).flatMap((path) => ['--parent', path])
+  const again = formatCommand(
+    upstart`check ${source} ${parents} ${retired} --effort ${options.effort} --seed ${options.seed}`
+  )
   // `--replay` is not suggested for a rollback's history, because replaying it would require the packed upgrade that is being
   // rolled back.
   const replayOf = (one: ClassReport) =>

@@ -2,10 +2,12 @@
  * Implements `upstart init --again N`. After a rollback, it copies the sources of the rolled-back version into a new
  * version, where the author can fix them.
  */
+
 import { existsSync } from 'node:fs'
 import { cp, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unwritable } from '../../os/system-errors.ts'
@@ -28,7 +30,7 @@ export async function beginAgain(
   upgrades: readonly Envelope<Manifest>[],
   again: number
 ): Promise<BegunAgain> {
-  const undone = undoneVersion(upgrades, again)
+  const undone = undoneVersion(service, upgrades, again)
   const source = join(service, `v${again}`)
   const version = upgrades.at(-1)!.content.version + 1
   const directory = join(service, `v${version}`)
@@ -66,7 +68,7 @@ export async function beginAgain(
   return { directory, version, classes, files: (await readdir(directory)).sort(), notes }
 }
 
-function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): Envelope<Manifest> {
+function undoneVersion(service: string, upgrades: readonly Envelope<Manifest>[], again: number): Envelope<Manifest> {
   const found = upgrades.find(({ content }) => content.version === again)
   if (found === undefined)
     throw new Refusal(
@@ -76,7 +78,16 @@ function undoneVersion(upgrades: readonly Envelope<Manifest>[], again: number): 
     )
   if (upgrades.some(({ content }) => content.replaces?.includes(found.hash) === true)) return found
   throw new Refusal('Usage', `--again ${again}: version ${again} was not rolled back`, {
-    fix: 'roll it back with "upstart undo", or write the next version without --again'
+    fix: [
+      ...(found === upgrades.at(-1) && again > 1
+        ? [option('roll-back', 'if it is faulty', step('roll it back first', upstart`undo`))]
+        : []),
+      option(
+        'replace',
+        'to build on the newest code',
+        step('write the next version', upstart`init ${service} --running`)
+      )
+    ]
   })
 }
 

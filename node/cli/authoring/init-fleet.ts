@@ -2,8 +2,10 @@
  * Inspects the fleet before `upstart init` adds an existing service to it. This covers the fleet's existing versions
  * and the peer installed on this host.
  */
+
 import { existsSync } from 'node:fs'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import type { HostSetup } from '../../authoring/scaffold/running-service.ts'
 import { type InstalledPeer, readInstalledPeer } from '../../fleet/installed-peer.ts'
@@ -53,7 +55,7 @@ export function listHostCommands(setup: HostSetup, installed: InstalledPeer | un
     Object.entries(settings).flatMap(([flag, values]) => values.map((value) => `--${flag} ${quoted(value)}`))
   const { label, allow, adopt, proxy } = setup.settings
   const adoptAt = (data: string): string[] =>
-    setup.adopt === undefined ? [] : [[`upstart adopt ${setup.name} --data ${data}`, setup.adopt].join(' ')]
+    setup.adopt === undefined ? [] : [formatCommand(upstart`adopt ${setup.name} --data ${data} ${setup.adopt}`)]
   if (installed === undefined) {
     const flags = [...(setup.isServer ? ['--group GROUP'] : []), ...flagsOf({ label, allow, adopt, proxy })]
     return { peer: [`upstart-peer --data PEER --root root.json ${flags.join(' ')}`], adopt: adoptAt('PEER') }
@@ -70,5 +72,5 @@ export function listHostCommands(setup: HostSetup, installed: InstalledPeer | un
     proxy: merged(values['proxy'], proxy)
   })
   const configure = ['upstart-peer --config', quoted(file), ...flags, '--write-config', quoted(file)].join(' ')
-  return { peer: [configure, 'systemctl restart upstart-peer'], adopt: adoptAt(quoted(data)) }
+  return { peer: [configure, 'systemctl restart upstart-peer'], adopt: adoptAt(data) }
 }

@@ -1,24 +1,39 @@
 /** Finds the versions that precede a new version, either by asking the fleet or from the given upgrade files. */
-
-import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { canUndo, listRehearsals } from '../../operator/rehearsal-status.ts'
-import type { Status } from '../../operator/status.ts'
+import { formatOption } from '../../../src/remedy.ts'
+import { listRehearsals } from '../../operator/rehearsal-status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from '../connection.ts'
-import { fetchUpgrade } from '../rollout/inject.ts'
+import {
+  type BranchEntry,
+  type Downloads,
+  listDisputed,
+  provideUpgrade,
+  readIntactEntry,
+  rivalPath,
+  splitFork,
+  upgradePath
+} from './fleet-upgrades.ts'
 
-/** The versions that the new version has to replace, and why. */
+/** The first version that the new version has to replace, together with all later ones, and why. */
 export interface Replacement {
-  hashes: ReadonlySet<string>
+  version: number
   /** `failed` means that the version does not work on any known peer. */
-  cause: 'aborted' | 'failed'
+  cause: 'aborted' | 'failed' | 'forked'
   /** Whether the version failed to install while peers were adopting a service's data. */
   isAdopted: boolean
+}
+
+/** The phrase that explains each reason for replacing a version. */
+export const CAUSES: Readonly<Record<Replacement['cause'], string>> = {
+  aborted: 'was aborted',
+  failed: 'does not work on any peer',
+  forked: 'was signed more than once'
 }
 
 /** The options that say where the earlier versions come from. */
@@ -30,71 +45,111 @@ export interface HistoryOptions extends Partial<ConnectionOptions> {
 /** The versions that precede the new version. */
 export interface History {
   paths: readonly string[]
-  replacement: Replacement
+  /** The upgrade files of the branches of a fork that the new version abandons. */
+  rivals: readonly string[]
+  /** What has happened to the versions, or undefined if no peer was asked. */
+  status: Status | undefined
   notes: string[]
 }
 
-type Known = Pick<Status, 'log' | 'health' | 'peers'>
-const NONE: Replacement = { hashes: new Set(), cause: 'aborted', isAdopted: false }
+/** Lists the versions that peers still have to install and that upgrade one of the classes. @param names by default, all classes */
+function listInForce({ log }: Status, names: readonly string[] | undefined): LoggedUpgrade[] {
+  const objects = log
+    .flatMap(({ classes }) => classes.filter(({ name }) => names?.includes(name) ?? true))
+    .map(({ object }) => object)
+  return log.filter(({ aborted, classes }) => !aborted && classes.some(({ object }) => objects.includes(object)))
+}
 
 /**
- * Determines which versions the new version has to replace (SPEC R1). These are the first aborted version that has not been
- * replaced yet, and all of its successors. If there is no such version and the newest version does not work on any peer, the
- * newest version is replaced, because the peers on which it failed could otherwise never upgrade beyond it.
+ * Determines where the next version of some classes has to begin replacing versions (SPEC R1). An abort or a fork stops all
+ * classes. A version that works on no peer stops only its own classes, because the peers on which it failed cannot skip it.
  */
-export function replacementFor(status: Known): Replacement {
-  const { log } = status
-  const replaced = new Set(log.flatMap((one) => one.replaces))
-  const first = log.findIndex((one) => one.aborted && !replaced.has(one.hash))
-  if (first >= 0) return { ...NONE, hashes: new Set(log.slice(first).map((one) => one.hash)) }
-  const newest = log.at(-1)
-  if (newest === undefined) return NONE
-  const { isAdopted, hasFailed, works } = summarizeHealth(status, newest.version)
-  return hasFailed && !works ? { hashes: new Set([newest.hash]), cause: 'failed', isAdopted } : NONE
+export function replacementFor(status: Status | undefined, names?: readonly string[]): Replacement | undefined {
+  if (status === undefined) return undefined
+  const failed = listInForce(status, names).flatMap(({ version }): Replacement[] => {
+    const { isAdopted, isBarred, hasFailed, works } = summarizeHealth(status, version)
+    return hasFailed && !works && (isBarred || version === status.log.at(-1)!.version)
+      ? [{ version, cause: 'failed', isAdopted }]
+      : []
+  })
+  const stop = (one: { version: number } | undefined, cause: Replacement['cause']): Replacement[] =>
+    one === undefined ? [] : [{ version: one.version, cause, isAdopted: false }]
+  return [...stop(findOpenAbort(status), 'aborted'), ...stop(status.fork[0], 'forked'), ...failed].sort(
+    (a, b) => a.version - b.version
+  )[0]
 }
 
 /** Summarizes the health of a version on all known peers. */
-function summarizeHealth({ health = [], peers }: Known, version: number) {
+function summarizeHealth({ health = [], peers, log }: Status, version: number) {
   const known = health.flatMap(({ versions }) => versions.filter((one) => one.version === version))
   const objects = peers.flatMap((one) => Object.values(one.objects))
-  const isAdopted = objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
+  const isAdopted =
+    version === log.at(-1)!.version &&
+    objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
   /**
    * A peer without state can skip to the newest version. A peer with state has to install every version that has not been
    * replaced, so one failed version blocks that peer.
    */
-  const isBarred = objects.some((one) => one.version > 0 && one.failed.some((failure) => failure.version === version))
+  const isBarred = objects.some(
+    (one) => one.version > 0 && one.version <= version && one.failed.some((failure) => failure.version === version)
+  )
+  const { classes } = log.find((one) => one.version === version)!
+  const isPassed = peers.some((peer) => classes.some(({ object }) => (peer.objects[object]?.version ?? 0) > version))
   return {
     isAdopted,
     isBarred: isAdopted || isBarred,
     hasFailed: isAdopted || known.some(({ run, failed }) => run + failed > 0),
-    works: known.some(({ well }) => well > 0)
+    works: isPassed || known.some(({ well }) => well > 0)
   }
 }
 
 /**
- * Warns if the newest version works on some peers but blocks others. Only its author can tell whether the version is at fault.
- * If a rehearsal has halted the version, the note recommends its rollback instead.
+ * Warns if a version works on some peers but blocks others. Only its author can tell whether the version is at fault. If a
+ * rehearsal has halted the version, the note recommends its rollback.
  */
-export function failureNotes(status: Known): string[] {
-  const { version = 0, aborted = true } = status.log.at(-1) ?? {}
-  if (canUndo(status, version) && listRehearsals(status, version).some(({ result }) => result.level !== undefined))
-    return [
-      `a rehearsal has halted version ${version}. To correct that version, delete the new directory, run "upstart undo", and then run "upstart init --again ${version}". The corrected version then has canaries and a rollback of its own`
-    ]
-  const { works, isBarred } = summarizeHealth(status, version)
-  if (aborted || !works || !isBarred) return []
-  return [
-    `version ${version} could not be installed on every peer, and the peers on which it failed cannot skip it. If the version is at fault, run "upstart abort ${version}" and repeat this command. The new version then replaces version ${version}`
-  ]
+export function failureNotes(status: Status, names?: readonly string[]): string[] {
+  const firstReplaced = replacementFor(status, names)?.version ?? Number.POSITIVE_INFINITY
+  return listInForce(status, names).flatMap((upgrade) => {
+    const { version, rollback } = upgrade
+    const advice = formatOption(replaceVersion(status, version, null))
+    const isUndoable = rollback === true && upgrade === status.log.at(-1)
+    if (isUndoable && listRehearsals(status, version).some(({ result }) => result.level !== undefined))
+      return `a rehearsal has halted version ${version}. To give its correction canaries and a rollback of its own, delete the new directory and ${advice}`
+    const isHalted = status.halts?.some((one) => one.version === version) === true && needsReplacement(status, upgrade)
+    if (version >= firstReplaced || !(isHalted || summarizeHealth(status, version).isBarred)) return []
+    return `version ${version} could not be installed on every peer, and the remaining peers cannot skip it. If the version is at fault, delete the new directory and ${advice}`
+  })
 }
 
-/** Downloads the fleet's upgrade files into the service directory, and skips files that already exist. */
+/** Refuses a task that cannot generate a replacement, if only a replacement would reach the peers. */
+export function refuseUnreplaced(status: Status | undefined, replacement: Replacement | undefined): void {
+  if (status === undefined || replacement === undefined) return
+  const { version, cause } = replacement
+  throw new Refusal('Usage', `version ${version} ${CAUSES[cause]}, and has to be replaced first`, {
+    fix: [replaceVersion(status, version, null)]
+  })
+}
+
+/**
+ * Chooses the branch of a fork that survives. Peers only upgrade to higher numbers, so it has to be one of the longest branches.
+ * Among these, the author's own upgrade is preferred, because its sources are at hand.
+ */
+async function chooseTip(disputed: readonly BranchEntry[], service: string): Promise<BranchEntry | undefined> {
+  const tips = disputed.filter(({ version }) => version === disputed.at(-1)!.version)
+  const own = tips[0] && (await readIntactEntry(upgradePath(service, tips[0].version)))
+  return tips.find(({ hash }) => hash === own?.hash) ?? tips[0]
+}
+
+/**
+ * Downloads the fleet's upgrade files into the service directory, and skips files that it already has.
+ * @param directory the service directory, or a function that chooses it from the fleet's versions
+ */
 export async function historyOfFleet(
   connect: Connect,
-  service: string,
+  directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>),
   { root, peer }: HistoryOptions,
   terminal: Terminal
-): Promise<History> {
+): Promise<History & { service: string }> {
   if (root === undefined)
     throw new Refusal(
       'Usage',
@@ -102,36 +157,30 @@ export async function historyOfFleet(
     )
   return await withConnection(connect, { root, peer }, async (connection) => {
     const status = await connection.status()
-    const { log, fork } = status
-    if (fork.length > 0) throw forkRefusal(fork)
-    if (log.length === 0)
+    const disputed = await listDisputed(connection, status)
+    if (status.log.length + disputed.length === 0)
       throw new Refusal('Usage', 'the fleet has no upgrade yet', { fix: 'write version 1, without --running' })
+    const service = typeof directory === 'string' ? directory : await directory(status, disputed)
     await mkdir(service, { recursive: true }).catch(unwritable(service))
-    const paths: string[] = []
-    for (const { version, hash } of log) {
-      const path = join(service, `v${version}.upgrade`)
-      if (!existsSync(path)) await fetchUpgrade(connection, hash, path, terminal)
-      paths.push(path)
+    const history = { service, status, paths: [] as string[], rivals: [] as string[], notes: [] as string[] }
+    const downloads: Downloads = {
+      status,
+      terminal,
+      connected: (other, use) =>
+        other === undefined ? use(connection) : withConnection(connect, { root, peer: other }, use),
+      note: (text) => history.notes.push(text)
     }
-    return { paths, replacement: replacementFor(status), notes: failureNotes(status) }
+    const provide = async (hash: string, path: string): Promise<string> => {
+      const failure = await provideUpgrade(hash, path, downloads)
+      if (failure !== undefined) throw failure
+      return path
+    }
+    const { branch, rivals } = splitFork(disputed, await chooseTip(disputed, service))
+    for (const { version, hash } of [...status.log, ...branch])
+      history.paths.push(await provide(hash, upgradePath(service, version)))
+    for (const { hash } of rivals) history.rivals.push(await provide(hash, rivalPath(service, hash)))
+    return history
   })
-}
-
-function forkRefusal(fork: Status['fork']): Refusal {
-  const fetches = fork.map(({ hash }) => `"upstart fetch ${hash}"`).join(', ')
-  return new Refusal(
-    'Usage',
-    `two upgrades were signed as version ${fork[0]!.version}, and the next version must replace both. Run ${fetches}. Then repeat this command without --running, and pass all earlier versions and one of the two upgrades with --parent`
-  )
-}
-
-/** Explains how to resolve a fork. Its branches share a version number, so the replacing upgrade has to list their hashes. */
-function forkNotes(fork: Status['fork']): string[] {
-  if (fork.length === 0) return []
-  const names = fork.map(({ hash }) => `'${hash.slice(0, 12)}'`).join(', ')
-  return [
-    `two upgrades were signed as version ${fork[0]!.version}: write "replaces: [${names}]" in upgrade.ts, and pass the other upgrade file to "upstart pack" with --rival`
-  ]
 }
 
 /** Builds the history from the given files. Only a peer knows whether a version was aborted, so a peer is asked if one was specified. */
@@ -140,11 +189,14 @@ export async function historyOfFiles(
   paths: readonly string[],
   options: HistoryOptions
 ): Promise<History> {
-  if (!canConnect(options)) return { paths, replacement: NONE, notes: [] }
+  const unknown = { paths, rivals: [], status: undefined, notes: [] }
+  if (!canConnect(options)) return unknown
   const status = await fetchStatus(connect, options).catch(toRefusal)
-  if (status instanceof Refusal) {
-    const note = `could not check whether any of these versions was aborted: ${status.message}`
-    return { paths, replacement: NONE, notes: [note] }
-  }
-  return { paths, replacement: replacementFor(status), notes: [...forkNotes(status.fork), ...failureNotes(status)] }
+  if (status instanceof Refusal)
+    return { ...unknown, notes: [`could not check whether any of these versions was aborted: ${status.message}`] }
+  const [fork] = status.fork
+  if (fork === undefined) return { ...unknown, status }
+  const advice = formatOption(replaceVersion(status, fork.version, null))
+  const note = `version ${fork.version} ${CAUSES.forked}, and the new version does not resolve that fork. Delete the new directory and ${advice}`
+  return { ...unknown, status: { ...status, fork: [] }, notes: [note] }
 }

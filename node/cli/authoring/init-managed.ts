@@ -1,5 +1,7 @@
 /** Implements `upstart init --manage` (SPEC X37), which describes a server as it runs under its own systemd unit on the fleet's hosts. */
+
 import { Refusal } from '../../../src/errors.ts'
+import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Sources } from '../../authoring/scaffold/scaffold.ts'
 import { writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
 import { parseGrants, parseUnitName } from '../../fleet/managed-units.ts'
@@ -44,7 +46,7 @@ export function describeManaged(
   const [first] = hosts
   if (first === undefined)
     throw new Refusal('Usage', `no host in the context file lets its peer manage ${unit}`, {
-      fix: `run "upstart host add USER@HOST --manage ${unit}" first`
+      fix: advise('repair', 'add a host first', upstart`host add USER@HOST --manage ${unit}`)
     })
   const packages: Record<string, string> = {}
   // A package that some hosts lack is left out, because version 1 must not change any host.
@@ -72,7 +74,7 @@ export function describeManaged(
     ...(label === undefined
       ? []
       : [
-          `${others.map((host) => host.name).join(', ')} will not run it; label the hosts that do with "upstart host add DESTINATION --set label+=${label}=yes"`
+          `${others.map((host) => host.name).join(', ')} will not run it; label the hosts that do with "${formatCommand(upstart`host add DESTINATION --set label+=${label}=yes`)}"`
         ])
   ]
   return { sources: writeFirstUnit({ version, name, unit, packages, port, label }), notes }

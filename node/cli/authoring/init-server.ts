@@ -237,6 +237,6 @@ function describeSetup(service: RunningService, allowed: readonly string[]): Hos
     name,
     isServer: true,
     settings: { label: [], allow: ['network', ...allowed], adopt: from.length === 0 ? [] : [name], proxy: [] },
-    adopt: from.length === 0 ? undefined : [`--port ${port} --unit ${unit}`, ...from].join(' ')
+    adopt: from.length === 0 ? undefined : ['--port', String(port), '--unit', unit, ...from]
   }
 }

@@ -1,25 +1,29 @@
 /** Implements `upstart init --undo`, which generates rollback sources for a version that was packed without a rollback. */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import type { ClassUpgrade, Simulation } from '../../../src/upgrade/manifest.ts'
+import { isProgram } from '../../authoring/pack/former-code.ts'
+import type { Parent } from '../../authoring/pack/parent-files.ts'
 import { type Former, formerSources } from '../../authoring/scaffold/rollback-scaffold.ts'
 import {
+  declarationFile,
   fileNameOf,
   type Running,
   type RunningProgram,
   type Sources,
   simulation
 } from '../../authoring/scaffold/scaffold.ts'
-import { describeClass, describeProgram, isProgram, moduleFor, type RunningClass } from './previous-sources.ts'
+import { currentVersionOf, type PreviousSources, type RunningClass } from './previous-sources.ts'
 
 export interface Undone {
   /** The service directory, which contains the sources of all versions. */
   service: string
-  version: number
-  /** The upgrade file of the version to roll back. */
-  path: string
-  classes: readonly ClassUpgrade[]
+  /** The upgrade to roll back. */
+  entry: Parent
+  previous: PreviousSources
   /** The classes that were current before that version, keyed by name. */
   before: ReadonlyMap<string, RunningClass>
 }
@@ -27,7 +31,8 @@ export interface Undone {
 export async function undoSources(
   undone: Undone
 ): Promise<{ sources: Sources; classes: (Running | RunningProgram)[] }> {
-  const { service, version, classes, before } = undone
+  const { service, entry, previous, before } = undone
+  const { version, classes } = entry.content
   const shipped: Sources = {}
   const running: Former<Running>[] = []
   const programs: Former<RunningProgram>[] = []
@@ -37,10 +42,10 @@ export async function undoSources(
       throw new Refusal(
         'Usage',
         `version ${version} added the class ${upgrade.to}, which has no earlier code to roll back to`,
-        { fix: `write version ${version + 1} with "upstart init --running"` }
+        { fix: advise('replace', `write version ${version + 1}`, upstart`init ${service} --running`) }
       )
     const former = {
-      since: old.version,
+      since: currentVersionOf(old),
       called: upgrade.to,
       converts: upgrade.transform !== null,
       newer: existsSync(join(service, `v${version}`, 'models.ts')) ? `../v${version}/models.ts` : null,
@@ -49,8 +54,8 @@ export async function undoSources(
         past: await provideSimulation(undone, upgrade, old.upgrade, 'past', shipped)
       }
     }
-    if (isProgram(old)) programs.push({ ...(await describeProgram(old, service, shipped)), ...former })
-    else running.push({ ...(await describeClass(old, service, shipped)), ...former })
+    if (isProgram(old.upgrade)) programs.push({ ...(await previous.describeProgram(old)), ...former })
+    else running.push({ ...(await previous.describeClass(old)), ...former })
   }
   return { sources: { ...formerSources(version, running, programs), ...shipped }, classes: [...running, ...programs] }
 }
@@ -60,7 +65,7 @@ export async function undoSources(
  * forwards every call. The author can then adapt the stub.
  */
 async function provideSimulation(
-  { service, version, path }: Undone,
+  { entry, previous }: Undone,
   upgrade: ClassUpgrade,
   old: ClassUpgrade,
   which: 'future' | 'past',
@@ -68,7 +73,8 @@ async function provideSimulation(
 ): Promise<string> {
   const found: Simulation | 'subtype' | null = upgrade[which]
   if (found !== null && found !== 'subtype')
-    return await moduleFor({ service, version, path, name: upgrade.to, ...found }, shipped)
+    return await previous.provideModule({ entry, upgrade }, found.module, declarationFile(upgrade.to, found.interface))
+  const { version } = entry.content
   const file = `${which}-of-${version}-${fileNameOf(old.to)}.ts`
   const [served, when, delegate] =
     which === 'future' ? ([upgrade, 'Past', version + 1] as const) : ([old, 'Future', version] as const)

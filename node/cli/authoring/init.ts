@@ -2,31 +2,23 @@
  * Implements `upstart init`, which generates the sources of a first or next version. The generated sources pass
  * `check` and `pack` unchanged.
  */
+
 import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
-import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
-import { canHaveForms, formedVersion, repackedVersion } from '../../authoring/scaffold/form-scaffold.ts'
-import { firstReplicated, isReplicated, nextReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import { readParents } from '../../authoring/pack/parent-files.ts'
+import { firstReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { dataOf, type ServiceData } from '../../authoring/scaffold/running-service.ts'
-import {
-  firstVersion,
-  nextVersion,
-  type Running,
-  type RunningProgram,
-  type Sources,
-  stepsOn
-} from '../../authoring/scaffold/scaffold.ts'
+import { firstVersion, type Sources } from '../../authoring/scaffold/scaffold.ts'
 import { READY_HOOK } from '../../authoring/scaffold/server-scaffold.ts'
 import { copyService, FILES } from '../../authoring/scaffold/service-copy.ts'
 import { describeSetup, serviceSources } from '../../authoring/scaffold/service-scaffold.ts'
 import { type HostVariables, variablesOf } from '../../authoring/scaffold/service-variables.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
 import { removeTree } from '../../files/removed-trees.ts'
+import { hasFailed } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
@@ -34,14 +26,22 @@ import { findUpwards } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
 import { adviseDeploy } from './init-advice.ts'
 import { beginAgain } from './init-again.ts'
-import { initClient, selectClasses } from './init-client.ts'
+import { initClient } from './init-client.ts'
 import { findHistory, findInstalledPeer, listHostCommands } from './init-fleet.ts'
-import { type History, type HistoryOptions, historyOfFiles, historyOfFleet, type Replacement } from './init-history.ts'
-import { beginNextServers } from './init-next-server.ts'
+import {
+  type History,
+  type HistoryOptions,
+  historyOfFiles,
+  historyOfFleet,
+  refuseUnreplaced,
+  replacementFor
+} from './init-history.ts'
+import { findService, type Groundwork, planNextVersion } from './init-next.ts'
 import { type DescribedServer, describeServer } from './init-server.ts'
 import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
 import { undoSources } from './init-undo.ts'
-import { copyFiles, describeClass, describeProgram, isProgram, type RunningClass } from './previous-sources.ts'
+import { classesAfter, PreviousSources } from './previous-sources.ts'
+import { ServiceDirectories } from './service-directories.ts'
 
 export interface InitOptions extends HistoryOptions, ServiceOptions {
   undo?: boolean
@@ -80,231 +80,90 @@ async function ensurePackage(directory: string): Promise<void> {
   await writeFile(join(directory, 'package.json'), '{ "private": true, "type": "module" }\n')
 }
 
-interface LocatedUpgrade {
-  path: string
-  envelope: Envelope<Manifest>
-}
+type Parents = Pick<History, 'paths' | 'rivals'>
 
-async function openAll(paths: readonly string[]): Promise<LocatedUpgrade[]> {
-  const files = await Promise.all(paths.map(async (path) => ({ path, envelope: await readEntry(path) })))
-  return files.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
-}
+const flagsOf = ({ paths, rivals }: Parents): string[] => [
+  ...paths.flatMap((path) => ['--parent', relative('.', path)]),
+  ...rivals.flatMap((path) => ['--rival', relative('.', path)])
+]
+const formatCheckCommand = (directory: string, parents: Parents): string =>
+  formatCommand(upstart`check ${directory} ${flagsOf(parents)}`)
+const formatPackCommand = ({ directory, version }: VersionPlace, parents: Parents, key = 'KEYFILE'): string =>
+  formatCommand(upstart`pack ${directory} ${flagsOf(parents)} --sign ${key} -o v${version}.upgrade`)
 
-/** Returns the classes that are current after these upgrades, keyed by name. */
-function classesAfter(
-  files: readonly LocatedUpgrade[],
-  replaced: readonly LocatedUpgrade[]
-): ReadonlyMap<string, RunningClass> {
-  const envelopes = files.map(({ envelope }) => envelope)
-  const hashes = new Set(replaced.map(({ envelope }) => envelope.hash))
-  const steps = replaced.length === 0 ? undefined : stepsOn(envelopes, hashes)
-  const classes = new Map<string, RunningClass>()
-  for (const { path, envelope } of files) {
-    const { version, classes: upgrades } = envelope.content
-    for (const { from } of upgrades) if (from !== null) classes.delete(from)
-    for (const upgrade of upgrades)
-      classes.set(upgrade.to, {
-        ...(findRestoredClass(upgrade, envelope.content, files) ?? { upgrade, version, path }),
-        steps: steps?.get(upgrade.to) ?? []
-      })
-  }
-  return classes
-}
-
-/**
- * If a rollback has restored this class, returns the earlier version from which the class was restored. The author's sources
- * belong to that earlier version.
- */
-function findRestoredClass(
-  upgrade: ClassUpgrade,
-  { replaces }: Manifest,
-  files: readonly LocatedUpgrade[]
-): Omit<RunningClass, 'steps'> | undefined {
-  const release = replaces === undefined ? undefined : (findDowngrade(upgrade) ?? releaseOf(upgrade.object))
-  const file = files.find(({ envelope }) => envelope.content.version === release)
-  const found = file?.envelope.content.classes.find(({ to }) => to === upgrade.to)
-  if (file === undefined || found === undefined) return undefined
-  // The earlier version may itself be the rollback of a server.
-  const original =
-    findDowngrade(found) === undefined ? undefined : findRestoredClass(found, file.envelope.content, files)
-  const { object } = original?.upgrade ?? found
-  return { version: release!, path: file.path, ...original, upgrade: { ...upgrade, object } }
-}
-
-/** Returns the versions that the new version must replace (SPEC R2). Replacing a version requires the upgrade files of all versions. */
-function versionsToReplace(files: readonly LocatedUpgrade[], { replacement }: History): LocatedUpgrade[] {
-  const replaced = files.filter(({ envelope }) => replacement.hashes.has(envelope.hash))
-  const first = files[0]!.envelope.content.version
-  if (replaced.length === 0 || first === 1) return replaced
-  const { version } = replaced[0]!.envelope.content
-  throw new Refusal(
-    'StaleParent',
-    `version ${version} ${CAUSES[replacement.cause]}, and the next version must replace it; pass the upgrade file of every version with --parent, starting with version 1, or use --running`
-  )
-}
-
-function chooseClasses(
-  options: InitOptions,
-  classes: ReadonlyMap<string, RunningClass>,
-  replaced: readonly LocatedUpgrade[],
-  { cause }: Replacement
-): readonly string[] {
-  const known = [...classes.keys()]
-  const wanted = selectClasses(options.class, known)
-  const versions = replaced.map(({ envelope }) => envelope.content.version)
-  const missing = known.find((name) => !wanted.includes(name) && versions.includes(classes.get(name)!.version))
-  if (missing === undefined) return wanted
-  throw new Refusal(
-    'Usage',
-    `version ${classes.get(missing)!.version} ${CAUSES[cause]}, and its replacement must also upgrade class ${missing}`,
-    { fix: `add --class ${missing}` }
-  )
-}
-
-const parentFlags = (paths: readonly string[]): string =>
-  paths.map((path) => ` --parent ${relative('.', path)}`).join('')
-const formatCheckCommand = (directory: string, parents: readonly string[]): string =>
-  `upstart check ${directory}${parentFlags(parents)}`
-const formatPackCommand = ({ directory, version }: VersionPlace, parents: readonly string[], key = 'KEYFILE'): string =>
-  `upstart pack ${directory}${parentFlags(parents)} --sign ${key} -o v${version}.upgrade`
-
-async function writeNext(service: string, history: History, options: InitOptions): Promise<Answer> {
-  const files = await openAll(history.paths)
-  const replaced = versionsToReplace(files, history)
-  const classes = classesAfter(files, replaced)
-  const wanted = chooseClasses(options, classes, replaced, history.replacement)
-  const version = files.at(-1)!.envelope.content.version + 1
-  const replaces = replaced.map(({ envelope }) => envelope.content.version)
-  const chosen = wanted.map((name) => classes.get(name)!)
-  if (chosen.some(({ upgrade }) => findServer(upgrade) !== undefined))
-    return await writeNextServers(service, history, { version, replaces }, chosen)
-  const shipped: Sources = {}
-  const running: Running[] = []
-  const programs: RunningProgram[] = []
-  for (const one of chosen) {
-    if (isProgram(one)) programs.push(await describeProgram(one, service, shipped))
-    else running.push(await describeClass(one, service, shipped))
-  }
-  const directory = join(service, `v${version}`)
-  const since = (name: string): number => classes.get(name)!.version
-  const hasForms = programs.length === 0 && canHaveForms(running)
-  const next = { version, running, programs, replaces }
-  const sources = generateSources(next, options.repack === true ? 'repacked' : hasForms ? 'formed' : 'simulated')
-  const written = await writeSources(directory, { ...sources, ...shipped })
-  for (const one of [...running, ...programs])
-    written.push(...(await copyFiles(one, join(service, `v${since(one.name)}`), directory)))
-  await ensurePackage(service)
-  const commands = [
-    formatCheckCommand(directory, history.paths),
-    formatPackCommand({ directory, version }, history.paths)
-  ]
-  const notes = [
-    ...history.notes,
-    ...replaced.slice(0, 1).map(() => replacementNote(version, replaces, history.replacement))
-  ]
-  const unlinked = running.find(({ form }) => form?.acceptsRequests === false)?.name
-  if (hasForms && options.repack !== true && unlinked !== undefined)
-    notes.push(
-      `version ${since(unlinked)} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, run this command with --repack and deploy that version first`
-    )
-  return buildAnswer({ directory, version, classes: wanted, files: written, next: commands, replaces, notes })
-}
-
-async function writeNextServers(
-  service: string,
-  history: History,
-  { version, replaces }: Pick<NextClasses, 'version' | 'replaces'>,
-  servers: readonly RunningClass[]
-): Promise<Answer> {
-  const begun = await beginNextServers(service, version, servers, replaces)
-  const directory = join(service, `v${version}`)
-  const files = [...(await writeSources(directory, begun.sources)), ...(await begun.copyFiles(directory))]
-  await ensurePackage(service)
-  const next = [formatPackCommand({ directory, version }, history.paths)]
-  const replacing = replaces.length === 0 ? [] : [replacementNote(version, replaces, history.replacement)]
-  const notes = [...history.notes, ...replacing, ...begun.notes]
+async function writeNext(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
+  const { version, previous, sources, isCheckable, ...planned } = await planNextVersion(groundwork, options)
+  const { directory } = previous
+  const files = [...(await writeSources(directory, sources)), ...(await previous.write())]
+  await ensurePackage(groundwork.service)
+  const check = isCheckable ? [formatCheckCommand(directory, groundwork)] : []
   return buildAnswer({
     directory,
     version,
-    classes: servers.map(({ upgrade }) => upgrade.to),
+    ...planned,
     files,
-    next,
-    replaces,
-    notes
+    next: [...check, formatPackCommand({ directory, version }, groundwork)]
   })
 }
 
-interface NextClasses {
-  version: number
-  running: Running[]
-  programs: RunningProgram[]
-  replaces: readonly number[]
-}
-
-/**
- * Generates the sources of the next version.
- * @param how `repacked` packs the same classes again, `formed` describes their changes with forms, and `simulated` uses
- * hand-written simulation objects.
- */
-function generateSources(
-  { version, running, programs, replaces }: NextClasses,
-  how: 'repacked' | 'formed' | 'simulated'
-): Sources {
-  if (how === 'repacked') return repackedVersion(version, running)
-  if (how === 'formed' && canHaveForms(running)) return formedVersion(version, running, replaces)
-  if (running.some((one) => isReplicated(one.interface))) return nextReplicated(version, running, programs, replaces)
-  return nextVersion(version, running, programs, replaces)
-}
-
 /** Writes a new version that rolls back the newest version. */
-async function writeUndo(service: string, history: History): Promise<Answer> {
-  const files = await openAll(history.paths)
-  const { path, envelope } = files.at(-1)!
-  const { version, classes, replaces } = envelope.content
+async function writeUndo(groundwork: Groundwork): Promise<Answer> {
+  const { service, directories, status } = groundwork
+  const chain = await readParents(groundwork.paths)
+  const entry = chain.at(-1)!
+  const { version, classes, replaces } = entry.content
+  const replacement = replacementFor(status, [])
+  if (replacement?.version !== version || replacement.cause === 'forked') refuseUnreplaced(status, replacement)
+  const writeByHand = step(
+    'write the next version, with the code that you want to restore',
+    upstart`init ${service} --running`
+  )
   if (replaces !== undefined)
     throw new Refusal(
       'Usage',
       `version ${version} replaces another version, so peers may have reached it from different versions`,
-      { fix: `write version ${version + 1} with --running, and copy in the code that you want to restore` }
+      { fix: [option('replace', null, writeByHand)] }
     )
   if (version === 1)
     throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
-      fix: 'to stop it, run: upstart abort 1'
+      fix: advise('abort', 'to stop it, run', upstart`abort 1`)
     })
-  if (files[0]!.envelope.content.version !== 1)
+  if (chain[0]!.content.version !== 1)
     throw new Refusal(
       'StaleParent',
       'a rollback can be generated only if all earlier versions are available; pass their upgrade files with --parent, starting with version 1, or use --running'
     )
-  const before = classesAfter(files.slice(0, -1), [])
+  const before = classesAfter(chain.slice(0, -1))
   const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
   if (server !== undefined)
     throw new Refusal(
       'Usage',
       `${server.to} is or was a server, and only "upstart pack" can generate the rollback of a server`,
       {
-        fix: `run "upstart undo"; if version ${version} has no rollback, write the next version with "upstart init --running"`
+        fix: [
+          option('roll-back', null, step('roll back', upstart`undo`)),
+          option('replace', `if version ${version} has no rollback`, writeByHand)
+        ]
       }
     )
-  const found = await undoSources({ service, version, path, classes, before })
-  const directory = join(service, `v${version + 1}`)
-  const written = await writeSources(directory, found.sources)
-  for (const one of found.classes)
-    written.push(...(await copyFiles(one, join(service, `v${before.get(one.name)!.version}`), directory)))
+  const previous = new PreviousSources(service, version + 1, directories)
+  const { directory } = previous
+  const found = await undoSources({ service, entry, previous, before })
+  const files = [...(await writeSources(directory, found.sources)), ...(await previous.write())]
   await ensurePackage(service)
   return buildAnswer({
     directory,
     version: version + 1,
     classes: found.classes.map(({ name }) => name),
-    files: written,
+    files,
     next: [
-      formatCheckCommand(directory, history.paths),
-      formatPackCommand({ directory, version: version + 1 }, history.paths),
-      `upstart inject v${version + 1}.upgrade`
+      formatCheckCommand(directory, groundwork),
+      formatPackCommand({ directory, version: version + 1 }, groundwork),
+      formatCommand(upstart`inject v${version + 1}.upgrade`)
     ],
     replaces: [version],
     notes: [
-      ...history.notes,
+      ...groundwork.notes,
       ...(classes.some(({ transform }) => transform !== null)
         ? [`version ${version} converted the state: write ${join(directory, 'transform.ts')}, which converts it back`]
         : [])
@@ -313,36 +172,20 @@ async function writeUndo(service: string, history: History): Promise<Answer> {
 }
 
 /** Writes a copy of a rolled-back version as the next version (`--again`). */
-async function writeAgain(service: string, { paths, notes }: History, { again }: InitOptions): Promise<Answer> {
-  const files = await openAll(paths)
-  const begun = await beginAgain(
-    service,
-    files.map(({ envelope }) => envelope),
-    again!
-  )
+async function writeAgain(groundwork: Groundwork, { again }: InitOptions): Promise<Answer> {
+  const { service, paths, status, notes } = groundwork
+  const names = status?.log.find(({ version }) => version === again)?.classes.map(({ name }) => name) ?? []
+  const replacement = replacementFor(status, names)
+  // A rollback that peers are only just starting does not work anywhere yet, but it has not failed either.
+  const isStarting = replacement?.cause === 'failed' && !hasFailed(status!, status!.log[replacement.version - 1]!)
+  if (!isStarting) refuseUnreplaced(status, replacement)
+  const begun = await beginAgain(service, await readParents(paths), again!)
   return buildAnswer({
     ...begun,
-    next: [formatPackCommand(begun, paths)],
+    next: [formatPackCommand(begun, groundwork)],
     replaces: [],
     notes: [...notes, ...begun.notes]
   })
-}
-
-/** The phrase that explains each reason for replacing a version. */
-const CAUSES: Readonly<Record<Replacement['cause'], string>> = {
-  aborted: 'was aborted',
-  failed: 'does not work on any peer'
-}
-
-function replacementNote(version: number, replaces: readonly number[], { cause, isAdopted }: Replacement): string {
-  const [one, them] =
-    replaces.length === 1
-      ? [`version ${replaces[0]} ${CAUSES[cause]}`, 'it']
-      : [`versions ${replaces.join(', ')} were aborted`, 'them']
-  const advice = isAdopted
-    ? "fix the fault without changing the data format, because peers that have not adopted the service's data yet will start at this version"
-    : 'fix the fault, and check "ways" in upgrade.ts'
-  return `${one}: version ${version} replaces ${them} on all peers. The new version starts with the same code, so ${advice}`
 }
 
 interface Written {
@@ -405,15 +248,15 @@ function firstCommands(directory: string, { root }: InitOptions, version = 1, pa
   const installed = root === undefined ? findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
   const trust = [
-    'upstart keygen me',
-    'upstart root new --open --root me.pub --sign me',
+    formatCommand(upstart`keygen me`),
+    formatCommand(upstart`root new --open --root me.pub --sign me`),
     'export UPSTART_ROOT=root.json'
   ]
   return [
     ...(hasFleet ? [] : trust),
     ...(installed === undefined ? [] : [`export UPSTART_ROOT=${installed}`]),
-    formatPackCommand({ directory, version }, parents, hasFleet ? 'KEYFILE' : 'me'),
-    `upstart inject v${version}.upgrade`
+    formatPackCommand({ directory, version }, { paths: parents, rivals: [] }, hasFleet ? 'KEYFILE' : 'me'),
+    formatCommand(upstart`inject v${version}.upgrade`)
   ]
 }
 
@@ -441,17 +284,20 @@ async function writeRunning(
 /** Finds the version that can add a class to the fleet. */
 async function placeNewClass(connect: Connect, upgrades: string, options: InitOptions, terminal: Terminal) {
   const { history, notes: unknown } = await findHistory(connect, upgrades, options, terminal)
-  const files = await openAll(history?.paths ?? [])
-  const [replaced] = files.filter(({ envelope }) => history?.replacement.hashes.has(envelope.hash))
-  if (replaced !== undefined)
-    throw new Refusal('Usage', `version ${replaced.envelope.content.version} ${CAUSES[history!.replacement.cause]}`, {
-      fix: 'release its replacement first ("upstart init --running"), and add the service afterwards'
-    })
-  const version = (files.at(-1)?.envelope.content.version ?? 0) + 1
+  const files = await readParents(history?.paths ?? [])
+  refuseUnreplaced(history?.status, replacementFor(history?.status))
+  const version = (files.at(-1)?.content.version ?? 0) + 1
   const checkName = (name: string): void => {
-    if (!files.some(({ envelope }) => envelope.content.classes.some(({ to }) => to === name))) return
+    if (!files.some(({ content }) => content.classes.some(({ to }) => to === name))) return
     throw new Refusal('Usage', `the fleet already has a class ${name}`, {
-      fix: `give the service another name with --class, or write the next version of ${name} with "upstart init --running --class ${name}"`
+      fix: [
+        option('repair', null, step('give the service another name with --class')),
+        option(
+          'replace',
+          'if it is the same service',
+          step('write its next version', upstart`init --running --class ${name}`)
+        )
+      ]
     })
   }
   const place = { directory: join(upgrades, `v${version}`), version }
@@ -566,11 +412,12 @@ function checkOneTask(options: InitOptions): void {
 
 async function writeVersion(
   connect: Connect,
-  service: string,
+  named: string | undefined,
   options: InitOptions,
   terminal: Terminal
 ): Promise<Answer> {
   checkOneTask(options)
+  const service = named ?? '.'
   const { client } = options
   if (client !== undefined) return await initClient(connect, { ...options, client }, terminal)
   if (existsSync(join(service, 'upgrade.ts')))
@@ -580,20 +427,29 @@ async function writeVersion(
   if (options.manage !== undefined) return await writeManaged(connect, service, options, terminal)
   if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
-  if (options.running === true || (options.again !== undefined && options.parent === undefined))
-    return await write(service, await historyOfFleet(connect, service, options, terminal), options)
+  if (options.running === true || (options.again !== undefined && options.parent === undefined)) {
+    const directories = new ServiceDirectories(named, options.contextFile)
+    const history = await historyOfFleet(
+      connect,
+      named ?? ((...fleet) => findService(directories, ...fleet, options)),
+      options,
+      terminal
+    )
+    return await write({ ...history, directories }, options)
+  }
   if (options.undo === true && options.parent === undefined)
     throw new Refusal(
       'Usage',
       '--undo needs the existing versions: use --running, or pass their upgrade files with --parent'
     )
   if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
-  return await write(service, await historyOfFiles(connect, options.parent, options), options)
+  const directories = new ServiceDirectories(service, options.contextFile)
+  return await write({ ...(await historyOfFiles(connect, options.parent, options)), service, directories }, options)
 }
 
 export async function init(
   connect: Connect,
-  service: string,
+  service: string | undefined,
   options: InitOptions,
   terminal: Terminal
 ): Promise<Answer> {

@@ -1,6 +1,8 @@
 /** Implements `upstart pack`, which builds an upgrade file from the sources in a directory. */
+
 import { basename, dirname } from 'node:path'
 import { attempt, Refusal } from '../../../src/errors.ts'
+import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { blindSpots, namedPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
@@ -15,6 +17,7 @@ import { hasRollback } from '../../authoring/pack/rollback-file.ts'
 import { type TypeReport, typeErrors } from '../../authoring/types/type-errors.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
+import { stepsToRepeat } from '../../operator/version-remedies.ts'
 import { sayBytes, table } from '../../os/text-layout.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import { conflict, expiry, readSigners, readTrust, type SigningOptions } from '../options.ts'
@@ -57,10 +60,13 @@ async function checkBeforePacking(
   const back = reports.some(isFailing) ? [] : await checkRollback(source, options, progress)
   const wrong = [...reports, ...back].find(isFailing)
   if (wrong !== undefined) {
-    const again = `upstart check ${source}${parents.map((path) => ` --parent ${path}`).join('')}`
+    const again = upstart`check ${source} ${parents.flatMap((path) => ['--parent', path])}`
     const what = `${back.includes(wrong) ? 'the rollback to ' : ''}class ${wrong.becomes}`
     throw new Refusal('CheckFailed', `${what} violates its specification: ${historyText(wrong)}`, {
-      fix: `"${again}" shows the details; to pack the upgrade anyway, pass --no-check`
+      fix: [
+        option('inspect', null, step('see the details', again)),
+        option('force', 'to pack the upgrade anyway', step('pass --no-check'))
+      ]
     })
   }
   const passes = reports.flatMap((one) => one.check?.passes ?? [])
@@ -160,11 +166,21 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   // A new class has no earlier code to roll back to.
   if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
   removeFile(path)
-  const why =
-    lack ??
-    'it replaces another version, so its rollback has to be written in the directory "undo". If the faulty version has a rollback, you can instead run "upstart undo" and correct that version with "upstart init --again"'
+  const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
-    fix: 'to release it without a rollback, omit --require-undo'
+    fix: [
+      option('force', 'to release it without a rollback', step('omit --require-undo')),
+      ...(lack === undefined
+        ? [
+            option(
+              'replace',
+              'if the faulty version has a rollback',
+              step('roll back', upstart`undo`),
+              ...stepsToRepeat(manifest.version - 1)
+            )
+          ]
+        : [])
+    ]
   })
 }
 
@@ -270,6 +286,6 @@ async function buildAnswer(
       hints
     },
     text: lines.join('\n'),
-    next: signatures === 0 ? [`upstart sign ${path} --key KEYFILE`] : []
+    next: signatures === 0 ? [formatCommand(upstart`sign ${path} --key KEYFILE`)] : []
   }
 }

@@ -1,19 +1,20 @@
 /**
- * Makes the code of the running classes available to the sources of the next version. The author's original sources
+ * Makes the code of earlier versions available to the sources of the next version. The author's original sources
  * are imported if they exist. Otherwise the code is extracted from the upgrade file and written next to the new sources.
  */
 import { existsSync } from 'node:fs'
-import { cp, readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { cp, mkdir, writeFile } from 'node:fs/promises'
+import { dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { shortHash } from '../../../src/names.ts'
 import { placesOf } from '../../../src/schedule/schedule.ts'
-import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { filesOf, type TransformProgram } from '../../../src/upgrade/program.ts'
+import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
-import { findUpgrade, readDefinition } from '../../authoring/pack/author-modules.ts'
 import { BANNER } from '../../authoring/pack/build.ts'
+import { allFiles, type BundledFiles, collectModuleFiles } from '../../authoring/pack/former-code.ts'
+import { type Parent, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
+import { findRestored } from '../../authoring/pack/restored-class.ts'
 import { formBaseOf } from '../../authoring/scaffold/form-scaffold.ts'
 import { hasRealModel } from '../../authoring/scaffold/real-models.ts'
 import {
@@ -21,46 +22,57 @@ import {
   fileNameOf,
   type Running,
   type RunningProgram,
-  type Sources,
-  type Step,
   TRANSFORM_DECLARATION,
-  type Way
+  type Way,
+  type WayStep
 } from '../../authoring/scaffold/scaffold.ts'
+import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
+import type { Hop, UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { readRollback } from '../../bundles/rollback-code.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { ROOT_MARK } from '../../host-protocol/root-mark.ts'
 import { unwritable } from '../../os/system-errors.ts'
+import type { ServiceDirectories } from './service-directories.ts'
 
-/** A current class, and the upgrade file that contains its code. */
-export interface RunningClass {
+/** A class in an upgrade. */
+export interface PackedClass {
   upgrade: ClassUpgrade
-  version: number
-  path: string
-  /** The upgrade steps from each older version that peers may be running. They are used if this version is being replaced. */
-  steps: readonly Step[]
+  entry: Parent
 }
 
-export async function describeClass(running: RunningClass, service: string, shipped: Sources): Promise<Running> {
-  const { upgrade, version, path } = running
-  const name = upgrade.to
-  const source = upgrade.object.replace(/\.js$/, '.ts')
-  const earlier = `v${version}`
-  const hasModel = await hasRealModel(join(service, earlier), upgrade)
-  const ways = await provideWays(running, service, shipped)
-  const { access, needs } = upgrade
-  const hosts = findHosts(upgrade)
-  const models = hasModel ? `../${earlier}/models.ts` : null
-  const { code, types } = await shippedCode(path, upgrade.object, name)
-  const form = formBaseOf(upgrade.interface.methods, code)
-  const found = { name, interface: asCalled(upgrade.interface), models, ways, hosts, access, needs, form }
-  if (existsSync(join(service, earlier, source))) return { ...found, code: `../${earlier}/${source}` }
-  const module = `former/${fileNameOf(name)}`
-  shipped[`${module}.js`] = code
-  shipped[`${module}.d.ts`] = declarationFile(name, found.interface, types)
-  return { ...found, code: `./${module}.js` }
+/** A current class. If a rollback has restored the class, `entry` is the earlier upgrade to which the author's sources belong. */
+export interface RunningClass extends PackedClass {
+  /** All versions of the class, oldest first. */
+  versions: readonly PackedClass[]
 }
+
+/** Returns the classes that are current after these upgrades, keyed by name. */
+export function classesAfter(chain: readonly Parent[]): ReadonlyMap<string, RunningClass> {
+  const findOriginal = (one: PackedClass): PackedClass => {
+    const restored = findRestored(one, chain)
+    return restored === undefined ? one : findOriginal(restored)
+  }
+  const classes = new Map<string, RunningClass>()
+  for (const entry of chain) {
+    const before = new Map(classes)
+    for (const { from } of entry.content.classes) if (from !== null) classes.delete(from)
+    for (const upgrade of entry.content.classes) {
+      const original = findOriginal({ upgrade, entry })
+      const versions = [...(before.get(upgrade.from ?? '')?.versions ?? []), { upgrade, entry }]
+      classes.set(upgrade.to, {
+        upgrade: { ...upgrade, object: original.upgrade.object },
+        entry: original.entry,
+        versions
+      })
+    }
+  }
+  return classes
+}
+
+/** Returns the version that callers of a class name at present. */
+export const currentVersionOf = ({ versions }: RunningClass): number => versions.at(-1)!.entry.content.version
 
 /** Returns the labels of the peers that host a class, or undefined if its schedule does not restrict them. */
 function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
@@ -69,125 +81,236 @@ function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
   return { labels: places.labels, areGroups: schedule.constraints.some(({ kind }) => kind === 'rolling') }
 }
 
-/** Returns whether `pack` generated the object as a wrapper around an external program (SPEC Y1). */
-export const isProgram = ({ upgrade }: RunningClass): boolean => upgrade.object.endsWith('.object.js')
+/** Matches the modules that `pack` generates for migrations that are commands. */
+const COMMAND_MODULE = /\.(transform|undo|from-\w+)\.js$/
 
-/** Describes a running program. This requires its sources, because the bundle contains only the build output. */
-export async function describeProgram(
-  running: RunningClass,
-  service: string,
-  shipped: Sources
-): Promise<RunningProgram> {
-  const { upgrade, version } = running
-  const name = upgrade.to
-  const program = (await readSourceDefinition(service, version))?.programs[`./${upgrade.object}`]
-  if (program?.role !== 'object')
-    throw new Refusal(
-      'Usage',
-      `class ${name} is a program, and its sources are not in ${join(service, `v${version}`)}`,
-      { fix: `copy the sources of version ${version} there, or choose other classes with --class` }
+/** Collects the files that one new version takes from earlier versions. Nothing is written before `write` is called. */
+export class PreviousSources {
+  /** The directory of the new version. */
+  readonly directory: string
+  readonly #service: string
+  readonly #directories: ServiceDirectories
+  /** The files from bundles, by their paths in the new directory. */
+  readonly #extracted = new Map<string, string | Uint8Array>()
+  /** The origin of each file or directory that a program needs, by its path in the new directory. */
+  readonly #copies = new Map<string, string>()
+  readonly #rivals: readonly Parent[]
+
+  constructor(service: string, version: number, directories: ServiceDirectories, rivals: readonly Parent[] = []) {
+    this.directory = join(service, `v${version}`)
+    this.#service = service
+    this.#directories = directories
+    this.#rivals = rivals
+  }
+
+  /** Writes the collected files, and returns their paths. */
+  async write(): Promise<string[]> {
+    for (const [name, contents] of this.#extracted) {
+      const path = join(this.directory, name)
+      await mkdir(dirname(path), { recursive: true }).catch(unwritable(path))
+      await writeFile(path, contents).catch(unwritable(path))
+    }
+    for (const [name, origin] of this.#copies) {
+      const path = join(this.directory, name)
+      await cp(origin, path, { recursive: true, verbatimSymlinks: true }).catch(unwritable(path))
+    }
+    return [...this.#extracted.keys(), ...this.#copies.keys()]
+  }
+
+  async describeClass(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<Running> {
+    const { upgrade, entry } = running
+    const { to: name, object, access, needs } = upgrade
+    const sources = await this.#findSources(running)
+    const hasModel = sources !== undefined && (await hasRealModel(sources, upgrade))
+    const models = hasModel ? relative(this.directory, join(sources, 'models.ts')) : null
+    const files = await readBundle(entry)
+    const code = asAuthored(asSource(files.get(object)!))
+    const form = formBaseOf(upgrade.interface.methods, code)
+    const ways = await this.#provideWays(running, paths)
+    const found = {
+      name,
+      interface: asCalled(upgrade.interface),
+      models,
+      ways,
+      hosts: findHosts(upgrade),
+      access,
+      needs,
+      form
+    }
+    const source = await this.#findModule(running, object)
+    if (source !== undefined) return { ...found, code: source }
+    const module = `former/${fileNameOf(name)}`
+    this.#extracted.set(`${module}.js`, code)
+    this.#extracted.set(
+      `${module}.d.ts`,
+      declarationFile(name, found.interface, new TextDecoder().decode(files.get(typesFile(name))))
     )
-  const { access, needs } = upgrade
-  const hosts = findHosts(upgrade)
-  const ways = await provideWays(running, service, shipped)
-  return { name, interface: upgrade.interface, program, ways, hosts, access, needs }
-}
-
-export async function readSourceDefinition(service: string, version: number): Promise<UpgradeDefinition | undefined> {
-  const sources = join(service, `v${version}`)
-  if (!existsSync(sources)) return undefined
-  return await readDefinition(await findUpgrade(sources))
-}
-
-async function provideWays({ steps, path }: RunningClass, service: string, shipped: Sources): Promise<Way[]> {
-  const ways: Way[] = []
-  for (const step of steps) {
-    const transform = step.transform == null ? step.transform : await provideTransform(step, service, path, shipped)
-    ways.push({ ...step, transform })
+    return { ...found, code: `./${module}.js` }
   }
-  return ways
-}
 
-async function provideTransform(
-  { to, transform }: Step,
-  service: string,
-  path: string,
-  shipped: Sources
-): Promise<Way['transform']> {
-  const module = transform!
-  const source = module.replace(/\.js$/, '.ts')
-  if (existsSync(join(service, `v${to}`, source))) return `../v${to}/${source}`
-  if (module.endsWith('.transform.js')) {
-    const program = (await readSourceDefinition(service, to))?.programs[`./${module}`]
-    return program?.role === 'transform' ? program : undefined
+  /** Describes a running program. This requires its sources, because the bundle contains only the build output. */
+  async describeProgram(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<RunningProgram> {
+    const { upgrade } = running
+    const { to: name, access, needs } = upgrade
+    const program = await this.#copyProgram(running, upgrade.object)
+    if (program?.role !== 'object') throw this.#lackSources(running, 'program')
+    const ways = await this.#provideWays(running, paths)
+    return { name, interface: upgrade.interface, program, ways, hosts: findHosts(upgrade), access, needs }
   }
-  return await extractModule(path, module, TRANSFORM_DECLARATION, shipped)
+
+  async describeServer(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<NextServer> {
+    const { upgrade } = running
+    const recipe = await this.#copyProgram(running, upgrade.object)
+    if (recipe?.role !== 'server' && recipe?.role !== 'unit') throw this.#lackSources(running, 'server')
+    const hosts = findHosts(upgrade)
+    // Cluster members are upgraded one at a time, even though the first version was installed without that limit.
+    return {
+      upgrade,
+      recipe,
+      hosts: hosts && { ...hosts, areGroups: true },
+      ways: await this.#provideWays(running, paths)
+    }
+  }
+
+  /** Returns the path by which the new sources import a module of an earlier version. */
+  async provideModule(packed: PackedClass, module: string, declaration: string): Promise<string> {
+    return (
+      (await this.#findModule(packed, module)) ??
+      this.#extract(await readBundle(packed.entry), module, 'former', declaration)
+    )
+  }
+
+  #lackSources({ upgrade, entry }: PackedClass, kind: string): Refusal {
+    const { version } = entry.content
+    return new Refusal(
+      'Usage',
+      `class ${upgrade.to} is a ${kind}, and its sources are not in ${join(this.#service, `v${version}`)}`,
+      {
+        fix: `copy the sources of version ${version} there, or choose other classes with --class`
+      }
+    )
+  }
+
+  /** In the service's own directory, the number of a rival belongs to the surviving branch. */
+  #findSources({ entry, upgrade }: PackedClass): Promise<string | undefined> {
+    return this.#directories.findSources(entry, upgrade.to, this.#rivals.includes(entry) ? undefined : this.#service)
+  }
+
+  async #findModule(packed: PackedClass, module: string): Promise<string | undefined> {
+    const sources = await this.#findSources(packed)
+    const path = sources && join(sources, module.replace(/\.js$/, '.ts'))
+    return path !== undefined && existsSync(path) ? relative(this.directory, path) : undefined
+  }
+
+  /** Plans to copy the files of a program. They go into a subdirectory if another version has files of the same names. */
+  async #copyProgram(packed: PackedClass, module: string): Promise<Program | undefined> {
+    const sources = await this.#findSources(packed)
+    if (sources === undefined) return undefined
+    const program = (await this.#directories.readDefinition(sources)).programs[`./${module}`]
+    if (program === undefined) return undefined
+    const files = filesOf(program).map((file) => relative('.', file))
+    const overlap = (a: string, b: string): boolean => `${a}/`.startsWith(`${b}/`) || b.startsWith(`${a}/`)
+    const collides = [...this.#copies].some(
+      ([name, origin]) => origin !== join(sources, name) && files.some((file) => overlap(file, name))
+    )
+    const below = collides ? `${fileNameOf(packed.upgrade.to)}-${shortHash(packed.entry.hash)}` : ''
+    for (const file of files) this.#copies.set(join(below, file), join(sources, file))
+    return collides ? moveProgram(program, below) : program
+  }
+
+  async #provideWays(running: RunningClass, paths: readonly UpgradePath[]): Promise<Way[]> {
+    const ways: Way[] = []
+    for (const { name, hops } of paths)
+      ways.push({ name, to: currentVersionOf(running), transform: hops && (await this.#provideHops(hops)) })
+    return ways
+  }
+
+  async #provideHops(hops: readonly Hop[]): Promise<Way['transform']> {
+    const steps: WayStep[] = []
+    for (const hop of hops) {
+      const step = await this.#provideStep(hop)
+      if (step !== undefined) steps.push(step)
+      // A command cannot be chained with other migrations.
+      else if (hops.length > 1) return undefined
+      else {
+        const { reverses, module } = hop
+        const program = await this.#copyProgram(
+          reverses ?? hop,
+          reverses === undefined ? module : `${reverses.upgrade.to}.undo.js`
+        )
+        return program?.role === 'transform' ? program : undefined
+      }
+    }
+    return steps
+  }
+
+  /** Returns undefined if the migration is a command, or if a branch has no rollback. */
+  async #provideStep(hop: Hop): Promise<WayStep | undefined> {
+    const { from, to, entry, leavesBranch } = hop
+    const source = leavesBranch ? undefined : await this.#findModule(hop, hop.module)
+    if (source !== undefined) return { from, to, module: source }
+    const found = leavesBranch ? await readReverse(hop) : { module: hop.module, files: await readBundle(entry) }
+    if (found === undefined) return undefined
+    const { module, files } = found
+    if ([...collectModuleFiles(module, files).keys()].some((one) => COMMAND_MODULE.test(one))) return undefined
+    const below = `former/${leavesBranch ? `undo-${shortHash(entry.hash)}` : `v${to}`}`
+    return {
+      from,
+      to,
+      module: this.#extract(files, module, below, TRANSFORM_DECLARATION),
+      isPacked: true,
+      ...(leavesBranch && { leavesBranch })
+    }
+  }
+
+  /** Adds a packed module, the files that it needs and its type declaration. @returns The path by which the new sources import it. */
+  #extract(files: BundledFiles, module: string, below: string, declaration: string): string {
+    for (const [name, contents] of collectModuleFiles(module, files))
+      if (!name.endsWith('.js.map'))
+        this.#extracted.set(join(below, name), name.endsWith('.js') ? asSource(contents) : contents)
+    this.#extracted.set(join(below, module.replace(/\.js$/, '.d.ts')), declaration)
+    return `./${join(below, module)}`
+  }
 }
 
-/** Adds a packed module and its type declaration to `shipped`. @returns The path by which the new sources import the module. */
-async function extractModule(path: string, module: string, declaration: string, shipped: Sources): Promise<string> {
-  shipped[`former/${module}`] = (await shippedCode(path, module)).code
-  shipped[`former/${module.replace(/\.js$/, '.d.ts')}`] = declaration
-  return `./former/${module}`
+/** Returns a program whose files are in a subdirectory. The commands of a program with a `directory` are relative to that directory. */
+function moveProgram(program: Program, below: string): Program {
+  const move = (word: string) => (word.startsWith('./') ? `./${join(below, word)}` : word)
+  const { directory, command, health } = program as { directory?: string; command: string[]; health?: string[] }
+  const own =
+    directory === undefined ? { command: command.map(move), health: health?.map(move) } : { directory: move(directory) }
+  return {
+    ...program,
+    ...own,
+    files: program.files.map(move),
+    exclude: program.exclude?.map((one) => join(below, one))
+  } as Program
 }
 
-interface ShippedModule {
-  service: string
-  version: number
-  /** The upgrade file of the version. */
-  path: string
-  name: string
-  module: string
-  interface: ClassUpgrade['interface']
-}
-
-/**
- * Returns the path from which a later version can import one of this version's modules. It prefers the author's source, and
- * otherwise extracts the packed code into `shipped`.
- */
-export async function moduleFor(
-  { service, version, path, name, module, interface: declared }: ShippedModule,
-  shipped: Sources
-): Promise<string> {
-  const source = module.replace(/\.js$/, '.ts')
-  if (existsSync(join(service, `v${version}`, source))) return `../v${version}/${source}`
-  return await extractModule(path, module, declarationFile(name, declared), shipped)
-}
-
-/** Copies the files that the programs refer to into the new source directory, and returns their paths. */
-export async function copyFiles(
-  one: Pick<Running, 'ways'> & Partial<RunningProgram>,
-  from: string,
-  to: string
-): Promise<string[]> {
-  const ofWays = one.ways.map(({ transform }) => transform).filter((transform) => typeof transform === 'object')
-  const programs: TransformProgram[] = [one.program, ...ofWays].filter((program) => program != null)
-  const files = [...new Set(programs.flatMap(filesOf))].map((one) => one.slice(2))
-  const options = { recursive: true, verbatimSymlinks: true } as const
-  for (const file of files) await cp(join(from, file), join(to, file), options).catch(unwritable(join(to, file)))
-  return files
-}
-
-/** Extracts a module from an upgrade file. @param name The name of the class, if its type declarations are needed too. */
-async function shippedCode(
-  path: string,
-  module: string,
-  name?: string
-): Promise<{ code: string; types: string | undefined }> {
-  await using file = await openUpgradeFile(path)
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-init-'), async (work) => {
-    await unpackBundle(file.bundle(), join(work, 'bundle'), file.envelope.content.bundle)
-    const code = await readFile(join(work, 'bundle', module), 'utf8')
-    // The banner and the source map comment are removed, because the next bundle adds its own.
-    const plain = code
-      .replace(ROOT_MARK, '')
-      .replace(`${BANNER}\n`, '')
-      .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-    if (name === undefined) return { code: plain, types: undefined }
-    const types = join(work, 'bundle', typesFile(name))
-    return { code: asAuthored(plain), types: existsSync(types) ? await readFile(types, 'utf8') : undefined }
+const readBundle = ({ path }: Parent): Promise<BundledFiles> =>
+  withScratchDirectory('init', async (work) => {
+    await unpackUpgrade(path, join(work, 'bundle'))
+    return await allFiles(join(work, 'bundle'))
   })
-}
+
+/** Reads the reverse migration of a class from the rollback that was packed with it. */
+const readReverse = ({ entry, upgrade }: PackedClass): Promise<{ module: string; files: BundledFiles } | undefined> =>
+  withScratchDirectory('init', async (work) => {
+    await unpackUpgrade(entry.path, join(work, 'bundle'))
+    const rollback = await readRollback(join(work, 'bundle'), entry)
+    const module = rollback?.manifest.classes.find(({ from }) => from === upgrade.to)?.transform
+    if (rollback === undefined || module == null) return undefined
+    await unpackBundle(rollback.code, join(work, 'undo'), rollback.manifest.bundle)
+    return { module, files: await allFiles(join(work, 'undo')) }
+  })
+
+/** Removes the banner and the source map comment from a packed module, because the next bundle adds its own. */
+const asSource = (module: Uint8Array): string =>
+  new TextDecoder()
+    .decode(module)
+    .replace(ROOT_MARK, '')
+    .replace(`${BANNER}\n`, '')
+    .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
 
 /**
  * Rewrites the default export to the author's original class. `pack` wraps every class, and would treat a subclass of the

@@ -2,44 +2,114 @@
  * Implements `undo` (SPEC C37), which replaces the newest version with the previous code. It uses the rollback that was packed
  * with that version (SPEC U12).
  */
+
+import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
-import { quoted } from '../../../src/shell-words.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import {
+  appendRollback,
+  findNewestOf,
+  findOpenAbort,
+  leaveVersion,
+  needsReplacement,
+  replaceVersion,
+  stepsToRepeat
+} from '../../operator/version-remedies.ts'
 import { type Answer, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
-import { readSigners, type SigningOptions } from '../options.ts'
+import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
+import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
+import { adviseSigning, withNextSteps } from './next-steps.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
+  append?: boolean
+}
+
+const namesOf = ({ classes }: LoggedUpgrade): string => classes.map(({ name }) => name).join(', ')
+
+/** Returns the newest version of the class that has, or once had, this name. */
+function findVersionOf(status: Status, name: string): LoggedUpgrade {
+  const classes = status.log.flatMap((one) => one.classes)
+  const found = classes.findLast((one) => one.name === name)
+  if (found !== undefined) return findNewestOf(status, found.object)!
+  const known = [...new Set(classes.map((one) => one.name))]
+  throw new Refusal('UnknownClass', `the fleet has no class ${name}`, {
+    fix: `name one of ${known.join(', ')}${didYouMean(name, known)}`
+  })
 }
 
 /**
- * Returns the newest version, which is the version to roll back.
- * @throws Refusal if there is no earlier version, or if the upgrade log has forked.
+ * Returns the version to roll back, which is the newest version of the class or of the fleet.
+ * @throws Refusal if there is no earlier version, if the upgrade log has forked, or if a server forbids the rollback.
  */
-function findVersionToUndo({ log, fork }: Status): LoggedUpgrade {
-  if (fork.length > 0)
+function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
+  const [fork] = status.fork
+  if (fork !== undefined)
     throw new Refusal(
       'Fork',
-      `two conflicting upgrades claim version ${fork[0]!.version}, so no peer starts either of them`,
-      {
-        fix: 'inject a version that replaces both: upstart init --running'
-      }
+      `two conflicting upgrades claim version ${fork.version}, so no peer starts either of them`,
+      { fix: [replaceVersion(status, fork.version, null)] }
     )
-  const newest = log.at(-1)
-  if (newest === undefined) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
-  if (newest.version === 1)
+  if (status.log.length === 0) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
+  const undone = name === undefined ? status.log.at(-1)! : findVersionOf(status, name)
+  const { version } = undone
+  if (version === 1)
     throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
-      fix: 'to stop it, run: upstart abort 1'
+      fix: [replaceVersion(status, 1, 'if it is faulty')]
     })
-  return newest
+  const forbidden = forbidRollback(status, undone)
+  if (forbidden === undefined) return undone
+  throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}`, {
+    fix: [
+      replaceVersion(status, version, 'to keep the current data'),
+      option('repair', 'otherwise', step('restore a backup'))
+    ]
+  })
+}
+
+/** Warns about the services that are in trouble and that the rollback does not touch, since the operator may have meant those. */
+function warnOfOthers(status: Status, undone: LoggedUpgrade): string[] {
+  const troubles = (status.concerns ?? []).filter(
+    ({ kind, object }) =>
+      ['version', 'failed', 'halt'].includes(kind) &&
+      object !== null &&
+      undone.classes.every((one) => one.object !== object)
+  )
+  return [...Map.groupBy(troubles, ({ object }) => object!)].map(([object, [first]]) => {
+    const advice = formatRemedy(
+      advise('roll-back', 'to see how to roll that service back, run', upstart`undo ${object}`)
+    )
+    return `this rolls back only ${namesOf(undone)}, but ${first!.text}; ${advice}`
+  })
+}
+
+/** Refuses a rollback that is not the newest version's, unless it is asked for and cannot spread the faulty version. */
+function checkAppended(status: Status, undone: LoggedUpgrade, name: string, { append }: UndoOptions): void {
+  const newest = status.log.at(-1)!
+  const fix = [appendRollback(status, undone, name, null)]
+  if (append !== true)
+    throw new Refusal(
+      'Usage',
+      `the newest version, ${newest.version}, belongs to ${namesOf(newest)}, and replacing version ${undone.version} of ${name} would abort it`,
+      { fix }
+    )
+  const isStopped = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= undone.version
+  if (!isStopped && needsReplacement(status, undone))
+    throw new Refusal(
+      'Usage',
+      `version ${undone.version} has not been rolled out completely, and an ordinary version cannot get past it`,
+      { fix }
+    )
 }
 
 const DAY_MS = 24 * 3_600_000
@@ -61,39 +131,59 @@ function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
   throw opened
 }
 
-export async function undo(connect: Connect, options: UndoOptions, terminal: Terminal): Promise<Answer> {
+export async function undo(
+  connect: Connect,
+  name: string | undefined,
+  options: UndoOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  if (options.append === true && name === undefined) throw conflict('--append needs the name of a class')
   return await withConnection(connect, options, async (connection) => {
     const status = await connection.status()
-    const newest = findVersionToUndo(status)
-    const { version, hash } = newest
-    const forbidden = forbidRollback(status, newest)
-    if (forbidden !== undefined)
-      throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}`, {
-        fix: 'write a corrected version that runs on the current data (upstart init --running), or restore a backup'
-      })
-    const upgrade = await connection.upgrade(hash)
+    const undone = findVersionToUndo(status, name)
+    const upgrade = await connection.upgrade(undone.hash)
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
-    const before = await replacedBefore(status, newest, connection)
-    const replaced = before && { upgrade: before.envelope, bundle: streamBundle(before, terminal) }
-    const path = options.out ?? `undo-${version}.upgrade`
+    const before = await replacedBefore(status, undone, connection)
+    const open = (one: FetchedUpgrade) => ({ upgrade: one.envelope, bundle: streamBundle(one, terminal) })
+    const isNewest = undone === status.log.at(-1)
+    const classes = undone.classes
+      .filter(({ object }) => findNewestOf(status, object) === undone)
+      .map((one) => one.name)
+    const path = options.out ?? `undo-${undone.version}.upgrade`
     const manifest = await writeRollback({
-      upgrade: upgrade.envelope,
-      bundle: streamBundle(upgrade, terminal),
-      replaced,
+      ...open(upgrade),
+      replaced: before && open(before),
+      after: isNewest ? undefined : { ...status.head, classes },
       out: path,
       expiresMs: expiresAt(Date.now()),
-      signers: () => readSigners(options),
+      signers: () => {
+        // Only now is it certain that there is a rollback, on which the advice of the refusal relies.
+        if (!isNewest) checkAppended(status, undone, name!, options)
+        return readSigners(options)
+      },
       check: (entry) => lacksSignatures(trust, entry)
     })
     if (manifest === undefined) {
-      const isOne =
-        before !== undefined &&
-        (await isRollback(upgrade.envelope, { upgrade: before.envelope, bundle: streamBundle(before, terminal) }))
-      throw noRollback(newest, isOne)
+      const isRepeated = before !== undefined && (await isRollback(upgrade.envelope, open(before)))
+      throw isRepeated
+        ? refuseRepetition(status, undone)
+        : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
-    const answer = await send(connection, trust, path, manifest, terminal)
-    return withNotes(answer, [...listRefusingGroups(status, newest), ...describeReturningCallers(manifest)])
+    const answer = await send(connection, trust, { path, manifest, undone: undone.version }, terminal)
+    const others = name === undefined ? warnOfOthers(status, undone) : []
+    const noted = withNotes(answer, [
+      ...others,
+      ...listRefusingGroups(status, undone),
+      ...describeReturningCallers(manifest)
+    ])
+    if (answer.json['injected'] !== true) return noted
+    const obstacles = await findUpgradeObstacles(connection, { hash: String(answer.json['hash']), content: manifest })
+    // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
+    const aborted = findOpenAbort(status)
+    const isStopped = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
+    const next = isStopped ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
+    return withObstacles(withNextSteps(noted, next), obstacles)
   })
 }
 
@@ -129,47 +219,61 @@ async function replacedBefore(
   }
 }
 
-/**
- * Builds the refusal for a version without a rollback.
- * @param isRollback Whether the version is itself the result of `undo`, in which case the user has probably run the command
- * twice.
- */
-function noRollback({ version, replaces, servers = [] }: LoggedUpgrade, isRollback: boolean): Refusal {
-  if (isRollback)
-    return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, {
-      fix: `see its progress with "upstart wait ${version}"; to deploy a corrected version ${version - 1}, run: upstart init --again ${version - 1}`
-    })
-  const text = `version ${version} was packed without a rollback`
-  if (replaces.length > 0 || servers.length > 0)
-    return new Refusal('Usage', text, {
-      fix: `stop version ${version} with "upstart abort ${version}", and use "upstart init --running" to write a replacement with the code that you want to restore`
-    })
-  return new Refusal('Usage', `${text}, so its state cannot be converted back to the previous version`, {
-    fix: `write a rollback with "upstart init --running --undo". In the meantime, stop version ${version} with "upstart abort ${version}"`
+/** Builds the refusal for a version that is itself the result of `undo`. The user has probably run the command twice. */
+function refuseRepetition(status: Status, { version }: LoggedUpgrade): Refusal {
+  const ways = leaveVersion(status, version - 1, 'since it cannot reach all peers')
+  const fix: Remedy = ways.some(({ action }) => action === 'wait')
+    ? [
+        ...advise('wait', 'see its progress', upstart`wait ${version}`),
+        option('replace', `to ship a corrected version ${version - 1}`, ...stepsToRepeat(version - 1))
+      ]
+    : ways
+  return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, { fix })
+}
+
+function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes }: Manifest): Refusal {
+  const { version, replaces, aborted, servers = [] } = undone
+  const problem = `version ${version} (${namesOf(undone)}) was packed without a rollback`
+  const hasOwnCode = classes.every((one) => one.from !== null && releaseOf(one.object) === undefined)
+  const isLast = undone === status.log.at(-1) && (findOpenAbort(status) ?? undone) === undone
+  if (!isLast || !hasOwnCode || replaces.length > 0 || servers.length > 0)
+    return new Refusal('Usage', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
+  const steps = [
+    ...(aborted ? [] : [step(`stop version ${version}`, upstart`abort ${version}`)]),
+    step('generate a rollback', upstart`init --running --undo`),
+    step('complete it and deploy it', upstart`deploy`)
+  ]
+  return new Refusal('Usage', `${problem}, so its state cannot be converted back to the previous version`, {
+    fix: [option('roll-back', null, ...steps)]
   })
 }
 
 async function send(
   connection: Connection,
   trust: Trust,
-  path: string,
-  manifest: Manifest,
+  { path, manifest, undone }: { path: string; manifest: Manifest; undone: number },
   terminal: Terminal
 ): Promise<Answer> {
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
-  const what = `version ${version} restores the code from before version ${version - 1} (${classes.map(({ to }) => to).join(', ')})`
-  const json = { path, version, hash, replaces: version - 1, classes: classes.map(({ from, to }) => ({ from, to })) }
+  const what = `version ${version} restores the code from before version ${undone} (${classes.map(({ to }) => to).join(', ')})`
+  const json = {
+    path,
+    version,
+    hash,
+    replaces: manifest.replaces === undefined ? null : undone,
+    classes: classes.map(({ from, to }) => ({ from, to }))
+  }
   const missing = lacksSignatures(trust, bytes)
   if (missing !== undefined) {
-    const next = [`upstart sign ${quoted(path)} --key KEYFILE`, `upstart inject ${quoted(path)}`]
+    const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: ${what}\nnot sent yet: ${missing}`
-    return { json: { ...json, injected: false, answer: null }, text, next }
+    return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )
   const text = `${what}: ${answer}; entry ${hash}`
-  return { json: { ...json, injected: true, answer }, text, next: [`upstart wait ${version}`] }
+  return { json: { ...json, injected: true, answer }, text }
 }

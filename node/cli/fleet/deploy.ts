@@ -5,12 +5,13 @@
  * The command keeps no state. When it is run again, it compares the sources with the upgrade file and the fleet to find out
  * which steps remain.
  */
-import { existsSync } from 'node:fs'
+
 import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
+import { advise, formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
@@ -22,12 +23,24 @@ import { forbidsRollback } from '../../authoring/pack/rollback-plan.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { replaceVersion } from '../../operator/version-remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import {
+  type BranchEntry,
+  listDisputed,
+  provideUpgrade,
+  readIntactEntry,
+  rivalPath,
+  splitFork,
+  upgradePath
+} from '../authoring/fleet-upgrades.ts'
+import { replacementFor } from '../authoring/init-history.ts'
+import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
+import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
-import { dialAddresses, toUnreachable } from '../connection.ts'
+import { toUnreachable } from '../connection.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
-import { fetchUpgrade, verifyUpgradeFile } from '../rollout/inject.ts'
 import { describeMinReadyGaps, describeMissingRollbacks } from '../rollout/server-summary.ts'
 import { adviseOnListeners } from './missing-listeners.ts'
 import { warnOfMissingGuards, withRehearsals } from './rehearsal-verdict.ts'
@@ -41,9 +54,6 @@ export interface DeployOptions extends FleetOptions {
   undoOnFailure?: boolean
 }
 
-/** The maximum number of other peers to ask for a bundle if the first peer has deleted that bundle. */
-const MAX_ASKED = 8
-
 interface Sources {
   /** The parent directory of all versions, which also holds their upgrade files. */
   service: string
@@ -54,6 +64,8 @@ interface Sources {
 
 interface Fleet {
   status: Status
+  /** The entries on the branches of an unresolved fork. */
+  disputed: BranchEntry[]
   trust: Trust
   /** Whether the context file lists hosts that are managed over ssh. */
   hasHosts: boolean
@@ -64,25 +76,46 @@ interface Fleet {
  * version is used.
  */
 async function findSources(path: string): Promise<Sources> {
-  const isVersion = (directory: string) => ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
   const describe = async (service: string, directory: string): Promise<Sources> => {
     const definition = await readDefinition(await findUpgrade(directory))
     return { service, directory, version: definition.version, definition }
   }
-  if (isVersion(path)) return await describe(join(path, '..'), path)
-  const fix = `write version 1 with "upstart init ${path}"`
-  const names = await readdir(path).catch(unreadable(path, fix))
-  const versions = names.filter((name) => /^v\d+$/.test(name) && isVersion(join(path, name)))
-  const newest = versions.sort((a, b) => Number(a.slice(1)) - Number(b.slice(1))).at(-1)
-  if (newest === undefined) throw new Refusal('Usage', `${path} contains no version, such as v1/upgrade.ts`, { fix })
-  return await describe(path, join(path, newest))
+  if (isVersionDirectory(path)) return await describe(join(path, '..'), path)
+  const fix = advise('repair', 'write version 1', upstart`init ${path}`)
+  await readdir(path).catch(unreadable(path, formatRemedy(fix)))
+  const newest = findNewestVersion(path)
+  if (newest === 0) throw new Refusal('Usage', `${path} contains no version, such as v1/upgrade.ts`, { fix })
+  return await describe(path, join(path, `v${newest}`))
 }
 
-/** Reads the signed manifest of an upgrade file. Returns undefined if the file is missing or damaged. */
-async function readIntactEntry(path: string): Promise<Envelope<Manifest> | undefined> {
-  if (!existsSync(path)) return undefined
-  const entry = await verifyUpgradeFile(path).catch(toRefusal)
-  return entry instanceof Refusal ? undefined : entry
+/** Finds the service to deploy if the current directory is none. All services share the numbers, so the highest one is the next. */
+function findService(contextFile: string | undefined): string {
+  if (isVersionDirectory('.') || findNewestVersion('.') > 0) return '.'
+  const services = Map.groupBy(listServices(contextFile), findNewestVersion)
+  return chooseService(services.get(Math.max(...services.keys())) ?? [], (service) => upstart`deploy ${service}`)
+}
+
+/**
+ * Returns the branch of a fork on which a version builds, and the other entries. The version's parent is the first entry in
+ * `replaces` that has the right number and no migration in `ways`.
+ * @throws Refusal unless the version replaces all branches
+ */
+function chooseBranch({ directory, version, definition }: Sources, { status, disputed }: Fleet) {
+  const find = (name: string) =>
+    disputed.filter((one) => (name.length < 8 ? String(one.version) === name : one.hash.startsWith(name)))
+  const replaced = definition.replaces.flatMap(find)
+  const left = definition.classes.flatMap(({ ways }) => ways.flatMap(({ from }) => find(from)))
+  const tip = replaced.find((one) => one.version === version - 1 && !left.includes(one))
+  const [fork] = status.fork
+  if (fork === undefined || (tip !== undefined && disputed.every((one) => replaced.includes(one))))
+    return splitFork(disputed, tip)
+  throw new Refusal(
+    'Fork',
+    `two conflicting upgrades claim version ${fork.version}, and ${directory} does not replace them`,
+    {
+      fix: [replaceVersion(status, fork.version, null)]
+    }
+  )
 }
 
 /**
@@ -105,6 +138,10 @@ function adviseDeployFlags(error: unknown): never {
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
 }
 
+/** Returns one field of a step's result, or nothing if the step has omitted it. */
+const pick = (json: Answer['json'], name: string): Answer['json'] =>
+  json[name] === undefined ? {} : { [name]: json[name] }
+
 const withShortHash = (text: string, { hash }: Answer['json']): string =>
   text.replaceAll(String(hash), shortHash(String(hash)))
 
@@ -120,6 +157,7 @@ class Deployment {
   readonly #trust: Trust
   readonly #file: string
   readonly #hasHosts: boolean
+  readonly #fork: ReturnType<typeof splitFork>
 
   constructor(steps: Steps, options: DeployOptions, sources: Sources, fleet: Fleet) {
     this.#steps = steps
@@ -128,7 +166,8 @@ class Deployment {
     this.#status = fleet.status
     this.#trust = fleet.trust
     this.#hasHosts = fleet.hasHosts
-    this.#file = this.#fileOf(sources.version)
+    this.#file = upgradePath(sources.service, sources.version)
+    this.#fork = chooseBranch(sources, fleet)
   }
 
   async run(): Promise<Answer> {
@@ -150,7 +189,8 @@ class Deployment {
       this.#steps.say(`warning: ${warning}`)
     const { text, json } = await this.#steps.runBriefly(['inject', this.#file])
     this.#steps.sayResult(withShortHash(text, json))
-    return await this.#withVerdict(await this.#awaitOutcome(), manifest)
+    const answer = await this.#withVerdict(await this.#awaitOutcome(), manifest)
+    return { ...answer, json: { ...pick(json, 'obstacles'), ...answer.json } }
   }
 
   /** Adds what the peers have rehearsed, and after a success the listeners that are missing. */
@@ -167,23 +207,17 @@ class Deployment {
     return withNotes({ ...answer, json: { ...answer.json, next }, next }, notes)
   }
 
-  #fileOf(version: number): string {
-    return join(this.#sources.service, `v${version}.upgrade`)
-  }
-
   #checkOrder(): void {
     const { service, directory, version } = this.#sources
-    const { head, fork } = this.#status
-    if (fork.length > 0)
-      throw new Refusal('Fork', `two conflicting upgrades claim version ${fork[0]!.version}`, {
-        fix: `replace both with "upstart pack --rival"; "upstart init ${service} --running" lists the steps`
-      })
+    const head = this.#fork.branch.at(-1) ?? this.#status.head
     if (version > head.version + 1)
       throw new Refusal(
         'StaleParent',
         `${directory} is version ${version}, but the fleet needs version ${head.version + 1} next`,
         {
-          fix: this.#adviseOnNumber() ?? `run "upstart deploy ${join(service, `v${head.version + 1}`)}" first`
+          fix:
+            this.#adviseOnNumber() ??
+            advise('repair', 'deploy that version first', upstart`deploy ${join(service, `v${head.version + 1}`)}`)
         }
       )
   }
@@ -197,43 +231,39 @@ class Deployment {
 
   /** Fetches the upgrade files of earlier versions that are missing locally. @returns The flags that pass those files to `pack`. */
   async #fetchParents(): Promise<string[]> {
-    const parents = this.#status.log.filter(({ version }) => version < this.#sources.version)
+    const { service, version } = this.#sources
+    const { log } = this.#status
+    const earlier = log.filter((one) => one.version < version)
+    const parents = [...earlier, ...this.#fork.branch]
     const flags: string[] = []
     for (const parent of parents) {
-      const failure = await this.#fetch(parent)
-      if (failure === undefined) flags.push('--parent', this.#fileOf(parent.version))
+      const path = upgradePath(service, parent.version)
+      const failure = await this.#fetch(parent.hash, path)
+      if (failure === undefined) flags.push('--parent', path)
       else if (parent === parents.at(-1)) throw failure
       else this.#steps.say(`note: version ${parent.version} is skipped, because ${failure.problem}`)
     }
-    const retired = parents.findLast((one) => one.retired)
+    // If the command is repeated, the version may already have resolved the fork.
+    const abandoned = log
+      .find((one) => one.version === version)
+      ?.replaces.filter((hash) => log.every((one) => one.hash !== hash))
+    for (const hash of abandoned ?? this.#fork.rivals.map((one) => one.hash)) {
+      const failure = await this.#fetch(hash, rivalPath(service, hash))
+      if (failure !== undefined) throw failure
+      flags.push('--rival', rivalPath(service, hash))
+    }
+    const retired = earlier.findLast((one) => one.retired)
     return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
   }
 
-  /** Fetches one upgrade file unless it already exists. @returns A refusal if no peer can provide it. */
-  async #fetch({ version, hash }: LoggedUpgrade): Promise<Refusal | undefined> {
-    const path = this.#fileOf(version)
-    if ((await readIntactEntry(path))?.hash === hash) return undefined
-    if (existsSync(path)) {
-      this.#steps.say(
-        `note: ${path} does not match the fleet's version ${version}, so it is being renamed to ${path}.unused`
-      )
-      moveDurably(path, `${path}.unused`)
-    }
-    this.#steps.say(`> upstart fetch ${version} -o ${path}`)
-    const others = this.#status.peers.filter(
-      ({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0
-    )
-    const candidates = others.slice(0, MAX_ASKED).map(dialAddresses)
-    let first: Refusal | undefined
-    for (const addresses of [this.#options.peer, ...candidates]) {
-      const failure = await this.#steps
-        .connected(addresses, (connection) => fetchUpgrade(connection, hash, path, this.#steps.terminal))
-        .catch(toRefusal)
-      if (!(failure instanceof Refusal)) return undefined
-      first ??= failure
-    }
-    return new Refusal(first!.code, `version ${version} cannot be fetched from the fleet: ${first!.problem}`, {
-      fix: `copy its upgrade file to ${path}`
+  #fetch(hash: string, path: string): Promise<Refusal | undefined> {
+    const name = this.#status.log.find((one) => one.hash === hash)?.version ?? hash
+    return provideUpgrade(hash, path, {
+      status: this.#status,
+      terminal: this.#steps.terminal,
+      connected: (addresses, use) => this.#steps.connected(addresses ?? this.#options.peer, use),
+      note: (text) => this.#steps.say(`note: ${text}`),
+      onFetch: () => this.#steps.say(`> ${formatCommand(upstart`fetch ${name} -o ${path}`)}`)
     })
   }
 
@@ -260,9 +290,10 @@ class Deployment {
     }
     const problem = `the fleet already has a version ${version}, but it does not match ${directory}: either the code differs, or it was packed with different flags or by a different release`
     throw new Refusal('StaleParent', problem, {
-      fix:
-        this.#adviseOnNumber() ??
-        `put your changes into a new version (upstart init ${service} --running), or watch the existing one (upstart wait ${version})`
+      fix: this.#adviseOnNumber() ?? [
+        option('replace', null, step('put your changes into a new version', upstart`init ${service} --running`)),
+        option('wait', 'if you have changed nothing', step('watch the existing one', upstart`wait ${version}`))
+      ]
     })
   }
 
@@ -273,8 +304,13 @@ class Deployment {
   async #pack(): Promise<void> {
     const { directory, definition } = this.#sources
     const { strict, undo, effort } = this.#options
+    // A replacement often cannot have a rollback, and nothing else gets past an aborted, failed or forked version.
+    const isOnlyWay =
+      definition.replaces.length > 0 &&
+      replacementFor(this.#status) !== undefined &&
+      this.#options.undoOnFailure !== true
     // An author who has written `undo: 'never'` has already decided against a rollback.
-    const required = forbidsRollback(definition.classes) ? [] : ['--require-undo']
+    const required = isOnlyWay || forbidsRollback(definition.classes) ? [] : ['--require-undo']
     const flags = [
       ...(await this.#fetchParents()),
       strict ? '--strict' : '--rehearse',
@@ -324,14 +360,12 @@ class Deployment {
       ...(this.#options.undo ? [] : ['--no-undo']),
       ...(this.#options.undoOnFailure === true ? ['--undo-on-failure'] : [])
     ]
-    const next = [`upstart sign ${this.#file} --key KEYFILE`, `upstart ${quoteWords(['deploy', directory, ...flags])}`]
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
-    return {
-      json: { outcome: 'needs signatures', version, path: this.#file, reason, next },
-      text: reason,
-      next,
-      code: EXIT_CODES['waits for you']
-    }
+    const json = { outcome: 'needs signatures', version, path: this.#file, reason }
+    return withNextSteps(
+      { json, text: reason, code: EXIT_CODES['waits for you'] },
+      adviseSigning(this.#file, step('continue', upstart`deploy ${directory} ${flags}`))
+    )
   }
 
   #wait(version: number): Promise<Answer> {
@@ -346,10 +380,10 @@ class Deployment {
       reason: string
       halt?: { blamesVersion: boolean } | null
     }
-    const json = { outcome, version, path: this.#file, reason, next: [] }
+    const json = { outcome, version, path: this.#file, reason, next: [], ...pick(waited.json, 'remedy') }
     const { head } = this.#status
     if (outcome === 'done' && head.version > version) {
-      const note = `note: the fleet already has version ${head.version}; start the next version with "upstart init ${service} --running"`
+      const note = `note: the fleet already has version ${head.version}; start the next version: ${formatCommand(upstart`init ${service} --running`)}`
       return { json, text: `${waited.text}\n${note}` }
     }
     const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
@@ -364,12 +398,8 @@ class Deployment {
 
   async #undo(failed: Answer, json: Answer['json']): Promise<Answer> {
     const { version, service } = this.#sources
-    const notUndone = (why: string, next: string[]): Answer => ({
-      ...failed,
-      json: { ...json, next },
-      text: `${failed.text}\nversion ${version} was not rolled back: ${why}`,
-      next
-    })
+    const notUndone = (why: string, remedy: Remedy): Answer =>
+      withNextSteps({ ...failed, json, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
     // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
     const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
@@ -377,43 +407,56 @@ class Deployment {
       versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
     )
     if (origins.length > 0 && origins.every((origin) => origin === 'host'))
-      return notUndone('the fault was caused by a host, not by the version', ['upstart status'])
+      return notUndone(
+        'the fault was caused by a host, not by the version',
+        advise('inspect', 'see the cause', upstart`status`)
+      )
     this.#steps.say(`  ${failed.text}`)
     const path = join(dirname(this.#file), `undo-${version}.upgrade`)
     const undone = await this.#steps.runBriefly(['undo', '-o', path]).catch(toRefusal)
-    if (undone instanceof Refusal) return notUndone(undone.message, [])
+    if (undone instanceof Refusal)
+      return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
     if (undone.json['injected'] !== true)
-      return notUndone(`${path} needs more signatures`, [
-        `upstart sign ${path} --key KEYFILE`,
-        `upstart inject ${path}`
-      ])
+      return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
+    this.#steps.sayResult(withShortHash(undone.text, undone.json))
     const waited = await this.#wait(version + 1)
     const isComplete = waited.json['outcome'] === 'done'
     const state = isComplete
       ? `version ${version} was rolled back`
       : `the rollback of version ${version} is not complete`
-    const next = [isComplete ? `upstart init ${service} --again ${version}` : `upstart wait ${version + 1}`]
-    return {
-      json: { ...json, outcome: isComplete ? 'undone' : 'undoing', rollback: waited.json, next },
+    const remedy = isComplete
+      ? advise('replace', 'correct a copy of it', upstart`init ${service} --again ${version}`)
+      : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
+    const answer = {
+      json: {
+        ...json,
+        outcome: isComplete ? 'undone' : 'undoing',
+        rollback: waited.json,
+        ...pick(undone.json, 'obstacles')
+      },
       text: `${failed.text}\n${state}: ${waited.text}`,
-      next,
       code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
     }
+    return withNextSteps(answer, remedy)
   }
 }
 
-export async function deploy(invocation: Invocation, path: string, options: DeployOptions): Promise<Answer> {
+export async function deploy(
+  invocation: Invocation,
+  path: string | undefined,
+  options: DeployOptions
+): Promise<Answer> {
   if (options.undoOnFailure === true && !options.undo)
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
-  const sources = await findSources(path)
+  const sources = await findSources(path ?? findService(invocation.context()?.file))
   const { classes } = sources.definition
   if (options.undoOnFailure === true && forbidsRollback(classes) && classes.some(({ from }) => from !== null))
     throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)
-  const fleet = await steps.connected(options.peer, async (connection) => ({
-    status: await connection.status(),
-    trust: await connection.trust(),
-    hasHosts: invocation.context()?.hosts.some(({ ssh }) => ssh !== undefined) === true
-  }))
+  const fleet = await steps.connected(options.peer, async (connection) => {
+    const status = await connection.status()
+    const hasHosts = invocation.context()?.hosts.some(({ ssh }) => ssh !== undefined) === true
+    return { status, disputed: await listDisputed(connection, status), trust: await connection.trust(), hasHosts }
+  })
   return await new Deployment(steps, options, sources, fleet).run()
 }

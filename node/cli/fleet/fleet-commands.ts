@@ -60,8 +60,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       )
       .argument(
         '[directory]',
-        'directory of the version to deploy; for a service directory, the newest version is deployed',
-        '.'
+        'directory of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, or the service below it with the highest version)'
       )
       .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
       .addOption(
@@ -73,7 +72,7 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
       .addOption(waitOption('30m', 'maximum time to wait for the outcome')),
     terminal,
-    async (options, [directory = '.']) => (await import('./deploy.ts')).deploy(invocation, directory, options)
+    async (options, [directory]) => (await import('./deploy.ts')).deploy(invocation, directory, options)
   )
   withAction<RenewOptions>(
     withSigning(withFleet(program.command('renew')))

@@ -25,6 +25,8 @@ export const FLEET_ENTRIES = {
       path: 'the upgrade file',
       reason: '',
       next: 'the commands to run next',
+      'remedy?': 'the advice in the text, as a list of options',
+      'obstacles?': 'as for `upstart inject`',
       'rehearsals?': 'for each peer and object, what was `compared`, the `findings`, and what was `skipped`',
       'rollback?': 'the result of `upstart wait` for the rollback'
     }

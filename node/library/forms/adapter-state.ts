@@ -52,7 +52,7 @@ export function checkNothingStored({ to, future, skipped }: TransformContext): v
  * Copies the entries and moves the files. Moving is safe because a transform function works on a private copy of the files. It
  * is also fast, and it preserves links, sparse files and permissions.
  */
-function moveState(from: LinkState, to: LinkState): void {
+export function moveState(from: LinkState, to: LinkState): void {
   for (const [key, value] of from.state.entries()) to.state.put(key, value)
   if (!hasDirectory(from) || !existsSync(from.directory)) return
   removeTreeSync(to.directory)
@@ -98,7 +98,11 @@ export function throughSkipped(
     await there({ ...context, to: version, future, new: between, skipped: [] })
     const past = Object.create(between, { state: { value: DISCARDING } }) as LinkState
     await back({ ...context, from: version, old: between, past, skipped: [] })
-    for (const [key] of between.state.entries()) between.state.delete(key)
-    for (const name of filesIn(between)) removeTreeSync(join(between.directory, name))
+    clearState(between)
   }
+}
+
+export function clearState(link: LinkState): void {
+  for (const [key] of link.state.entries()) link.state.delete(key)
+  for (const name of filesIn(link)) removeTreeSync(join(link.directory, name))
 }

@@ -11,6 +11,7 @@ export {
   type StateForm,
   type StatefulClass
 } from './form.ts'
+export { inSteps, type MigrationStep } from './in-steps.ts'
 export { withOlderAdapters } from './older-adapters.ts'
 export { futureOf, pastOf } from './simulation.ts'
 export { type Entries, formSpec } from './specification.ts'

@@ -13,7 +13,7 @@ import { isHaltedByRehearsal } from '../rehearsal-status.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies.ts'
 import type { Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
-import { leaveVersion } from '../version-remedies.ts'
+import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
 
@@ -173,7 +173,9 @@ export const VERSION_KINDS = {
           known === undefined ? 'since other peers run this version' : null,
           ...repair,
           step('retry', retry)
-        )
+        ),
+        // The data differs between peers, and so does the migration if they come from different versions.
+        ...(known === undefined ? [replaceVersion(status, version, 'if its migration fails on this data')] : [])
       ]
     },
     example: {

@@ -28,7 +28,8 @@ describe('the advice after a finding', () => {
 
   it('is to roll the version back and to ship it again, and "init --running" says so too', () => {
     const status = haltedStatus(true)
-    for (const text of [adviceFor(status), ...failureNotes(status)]) assert.match(text, /upstart undo.*upstart init /)
+    for (const text of [adviceFor(status), ...failureNotes(status)])
+      assert.match(text, /upstart undo.*upstart init --again 2/)
     assert.equal(failureNotes(status).length, 1)
   })
 

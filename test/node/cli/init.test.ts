@@ -1,10 +1,12 @@
 /** Tests that the sources that `init` generates compile, pack and pass the check unchanged, over several versions. */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
+import { unpackUpgrade } from '../../../node/authoring/pack/parent-files.ts'
 import { ENTRY_FILES } from '../../../node/authoring/types/own-package.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { envelopeOf } from '../library/forms/packed-versions.ts'
@@ -195,11 +197,14 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const { classes } = await json(`pack way/v3 ${parents}`)
     assert.equal(classes.length, 2)
 
-    const { default: way } = await import(join(directory, 'way/v3/cart-from-1.ts'))
+    await unpackUpgrade(join(directory, 'v3.upgrade'), join(directory, 'way3'))
+    const { default: way } = await import(join(directory, 'way3/cart-from-1.js'))
+    const empty = { state: { get: () => undefined, entries: () => [] } }
     const made: unknown[] = []
     await way({
-      skipped: [{ version: 2, future: { directory: 'what callers of 2 wrote' } }],
-      new: { state: { put: (...entry: unknown[]) => made.push(entry) } }
+      ...{ from: 1, to: 3, old: empty, past: empty },
+      skipped: [{ version: 2, future: { directory: 'what callers of 2 wrote' }, past: empty }],
+      new: { state: { ...empty.state, put: (...entry: unknown[]) => made.push(entry) } }
     })
     assert.deepEqual(made, [['made', [2, 'what callers of 2 wrote']]])
 
@@ -212,7 +217,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
   it('R2: replaces an aborted version even if its sources are missing @long', async () => {
     const next = await json('init far --running')
     assert.deepEqual(next.replaces, [2])
-    assert(next.files.includes('former/transform.js'))
+    assert(next.files.includes('former/v2/transform.js'))
     await json('pack far/v3 --parent far/v1.upgrade --parent far/v2.upgrade --no-check')
   })
 
@@ -241,7 +246,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
       ['it ends again and again', {}, {}, [1], /^version 1 does not work.* version 2 /],
       ['peers went back', { run: 0, failed: 2 }, {}, [1], /"ways" in upgrade\.ts/],
       ['a service could not be adopted', { run: 0 }, waiting, [1], /data format/],
-      ['it works here, and not there', { run: 2, well: 1 }, failed, [], /"upstart abort 1"/],
+      ['it works here, and not there', { run: 2, well: 1 }, failed, [], /upstart abort 1;/],
       ['it works', { well: 1 }, {}, [], /^$/],
       ['no peer has begun', { run: 0 }, {}, [], /^$/]
     ]
@@ -259,14 +264,12 @@ export default ({ to, future, new: next }: TransformContext): void => {
     }
   })
 
-  it('R3: explains how to replace both branches of a fork @long', async () => {
+  it('R3: says that a version that is generated from files does not resolve a fork @long', async () => {
     const { status } = fleet
     const fork = ['c', 'd'].map((digit) => ({ version: 3, hash: digit.repeat(64) }))
     fleet.status = { ...status, fork }
-    const { error } = await upstart('init disputed --running')
-    assert.match(error, /Usage: .*version 3, .*"upstart fetch c{64}", "upstart fetch d{64}"/)
     const { notes } = await json('init disputed --parent v1.upgrade --class Cart')
-    assert.match(notes.join(), /write "replaces: \['c{12}', 'd{12}'\]" in upgrade.ts/)
+    assert.match(notes.join(), /version 3 .* fork.*upstart init --running/)
     fleet.status = status
   })
 

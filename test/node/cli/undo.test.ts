@@ -93,7 +93,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     const [hash] = fake.upgrades.keys()
     fake.status.log.push({ ...fake.status.log[0]!, version: 2, hash: hash! })
     const refused = await inProcess(directory, ['undo', '--sign', 'nobody'], 'upstart', fake.connect)
-    assert.match(refused.error, /Usage: version 2 .*"upstart init --running --undo"/)
+    assert.match(refused.error, /Usage: version 2 .*upstart init --running --undo/)
     const { directory: made, notes } = JSON.parse(
       await upstart('init . --undo --parent v1.upgrade --parent plain.upgrade --json')
     )

@@ -24,7 +24,6 @@ const EXCEPTIONS: Record<string, string> = {
   'node/authoring/check/file-crash-points.ts': 'It intercepts the functions for the code under check.',
   'node/authoring/scaffold/service-copy.ts': "It copies an author's sources.",
   'node/cli/authoring/init-again.ts': "It copies an author's sources.",
-  'node/cli/authoring/init-next-server.ts': "It copies an author's sources.",
   'node/cli/authoring/previous-sources.ts': "It copies an author's sources."
 }
 

@@ -1,0 +1,19 @@
+/** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
+import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { findDowngrade } from '../../../src/upgrade/server.ts'
+import type { ClassInForce } from './former-code.ts'
+
+/** Returns the version of a class that a rollback restores, or undefined if the class is not part of a rollback. */
+export function findRestored<Entry extends ClassInForce['entry']>(
+  { upgrade, entry: { content } }: ClassInForce,
+  chain: readonly Entry[]
+): (ClassInForce & { entry: Entry }) | undefined {
+  const version = findDowngrade(upgrade) ?? releaseOf(upgrade.object)
+  const earlier = chain.filter((one) => one.content.version < content.version)
+  const entry = earlier.find((one) => one.content.version === version)
+  const restored = entry?.content.classes.find(({ to }) => to === upgrade.to)
+  if (entry === undefined || restored === undefined) return undefined
+  // A program that reintroduces a rolled-back version also names that version, but it has code of its own.
+  const isAgain = content.replaces === undefined && earlier.some((one) => one.content.replaces?.includes(entry.hash))
+  return isAgain ? undefined : { upgrade: restored, entry }
+}
