@@ -1,0 +1,5 @@
+/** Tests each state in which the roll-out of a program is stuck (SPEC R9). */
+import { PROGRAM } from './services.ts'
+import { describeStates, SINGLES } from './table.ts'
+
+describeStates(PROGRAM, SINGLES)
