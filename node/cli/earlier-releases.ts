@@ -1,3 +1,4 @@
+/** Lets commands work with peers of earlier releases (SPEC J3), which omit fields of the status or respond before they are ready. */
 import type { Concern } from '../operator/status.ts'
 import type { Journal } from '../relocation/adoption/journal.ts'
 import type { View } from '../relocation/adoption/peer-requests.ts'
