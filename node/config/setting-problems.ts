@@ -12,6 +12,7 @@ import type { Logger } from 'pino'
 import { unlessMissing } from '../../src/error-codes.ts'
 import type { Refusal } from '../../src/errors.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
+import type { Remedy } from '../../src/remedy.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -24,6 +25,8 @@ export interface SettingProblem {
   grade: 'poor' | 'bad'
   cause: string
   fix: string
+  /** The options from which `fix` is rendered. It may be omitted if the fix is only a sentence, and releases up to 0.3.0 omit it. */
+  remedy?: Remedy
   /** How the peer reports the problem to other peers (SPEC C50). @default the kind `setting`, without fields */
   fault?: Pick<Fault, 'kind' | 'fields'>
   /** When the problem appeared, in ISO 8601 format. */
@@ -137,9 +140,9 @@ function write(directory: string, problems: readonly SettingProblem[], log: Logg
 }
 
 /** Records why a peer failed to start, because its last line on stderr may be lost. */
-export function recordRefusal(directory: string, { name, problem, fix = '' }: Refusal, log: Logger): void {
+export function recordRefusal(directory: string, { name, problem, fix = '', remedy }: Refusal, log: Logger): void {
   const [, source = 'start', value = '', text = problem] = /^(--[a-z-]+) (\S+): (.*)$/s.exec(problem) ?? []
-  const found: Problem = { source, value, grade: 'bad', cause: `${name}: ${text}`, fix }
+  const found: Problem = { source, value, grade: 'bad', cause: `${name}: ${text}`, fix, ...(remedy && { remedy }) }
   write(directory, [{ ...found, since: new Date().toISOString() }], log)
 }
 

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
+import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { BundleTable, Entry } from '../../src/upgrade/manifest.ts'
 import type { Bundles } from '../bundles/bundles.ts'
@@ -24,7 +24,7 @@ export interface BundleEffectsInit {
   bytesPerSecond: number | null
   entries(): Iterable<Entry>
   post(event: Event): void
-  alarm(name: AlarmName, text: string): void
+  alarm(name: AlarmName, text: string, about?: AlarmSubject): void
 }
 
 export class BundleEffects {
@@ -90,7 +90,7 @@ export class BundleEffects {
     } catch (error) {
       const reason = errorMessage(error)
       log.error({ bundle, index, reason }, 'a bundle piece could not be stored')
-      alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason)
+      alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason, { bundle, piece: index })
       post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: hasCode(error, 'NoSpace') })
     }
   }

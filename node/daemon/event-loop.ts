@@ -10,7 +10,7 @@ import { errorMessage } from '../../src/error-codes.ts'
 import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import type { AlarmName } from '../../src/overlay/protocol/alarms.ts'
+import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
 import { type AnnexFields, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
 import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
@@ -27,6 +27,7 @@ import { BundleEffects } from './bundle-effects.ts'
 import { HeldBatch } from './held-batch.ts'
 import type { PeerNetwork } from './late-network.ts'
 import { TurnWatch, turns } from './loop-trace.ts'
+import { OpenAlarms } from './reports/open-alarms.ts'
 
 /** The number of alarms that are kept for `status`. */
 const MAX_ALARMS = 100
@@ -85,6 +86,7 @@ export interface EventLoopInit {
 export class EventLoop {
   readonly bundles: BundleEffects
   readonly alarms: Alarm[] = []
+  readonly openAlarms: OpenAlarms
   /** The number of messages sent to other peers, by kind. */
   readonly sent: Record<string, number> = {}
   readonly #init: EventLoopInit
@@ -108,6 +110,7 @@ export class EventLoop {
   constructor(init: EventLoopInit) {
     this.#init = init
     const { peer, network, bundles, logs, uploadLimit = null } = init
+    this.openAlarms = new OpenAlarms(peer)
     this.bundles = new BundleEffects({
       bundles,
       network,
@@ -115,7 +118,7 @@ export class EventLoop {
       bytesPerSecond: uploadLimit,
       entries: () => peer.log.entries(),
       post: (event) => this.post(event),
-      alarm: (name, text) => this.alarm(name, text)
+      alarm: (...alarm) => this.alarm(...alarm)
     })
     this.#endClock = repeat(CLOCK_MS, () => {
       for (const event of this.#clockEvent()) this.post(event)
@@ -172,8 +175,8 @@ export class EventLoop {
   }
 
   /** Reports a problem to operators, both in the peer's log and in `status`. */
-  alarm(name: AlarmName, text: string): void {
-    this.#perform({ type: 'alarm', name, text })
+  alarm(name: AlarmName, text: string, about?: AlarmSubject): void {
+    this.#perform({ type: 'alarm', name, text, about })
   }
 
   #ask(eventOf: (request: number) => Event): Promise<string> {
@@ -342,13 +345,14 @@ export class EventLoop {
   }
 
   /** Logs and stores an alarm. The core refers to peers by id suffixes, which are replaced with peer names here. */
-  #onAlarm({ name, text }: Extract<Effect, { type: 'alarm' }>): void {
+  #onAlarm({ name, text, about }: Extract<Effect, { type: 'alarm' }>): void {
     const { peer, logs } = this.#init
     const known = peer.view
       .all()
       .map(({ record }) => ({ peer: record.peer, name: peer.annexOf(record.peer).name ?? null }))
     const named = namer(known)(text)
     logs.overlay.warn({ alarm: name }, named)
+    this.openAlarms.raise({ name, text: named, about }, this.now())
     this.alarms.push({ at: new Date(this.time()).toISOString(), name, text: named })
     if (this.alarms.length > MAX_ALARMS) this.alarms.shift()
   }

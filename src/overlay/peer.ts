@@ -171,6 +171,9 @@ export class Peer {
   get clockProblem(): string | undefined {
     return this.#gossip.clock.problem(this.now, 2)
   }
+  get ignoresHostClock(): boolean {
+    return this.#gossip.clock.ignoresHostClock
+  }
   /** Returns a peer's annex. For this peer, it includes changes that have not been signed yet. */
   annexOf(peer: string): AnnexFields {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
@@ -409,7 +412,7 @@ export class Peer {
     if (event.ok) return
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     const name = event.wrong === true ? 'WrongBundle' : 'UnpackFailed'
-    this.#context.outbox.alarm(name, event.reason)
+    this.#context.outbox.alarm(name, event.reason, { bundle: event.bundle })
   }
 
   #boot(bundles: EventOf<'boot'>['bundles']): void {

@@ -14,6 +14,7 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../../src/overlay/protocol/record.ts'
 import { type Adoption, adoptedVersion, hasData, notHosted } from '../../../src/overlay/rollout/adoptions.ts'
+import { advise, ITS_HOST, upstart, withFix } from '../../../src/remedy.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Configuration } from '../../config/settings.ts'
@@ -126,22 +127,26 @@ export class AdoptionRequests {
     }
   }
 
-  #findProblem(name: string, { step, failure }: Adoption): Pick<Problem, 'grade' | 'cause' | 'fix'> | undefined {
+  #findProblem(
+    name: string,
+    { step, failure }: Adoption
+  ): Pick<Problem, 'grade' | 'cause' | 'fix' | 'remedy'> | undefined {
     const { core, data } = this.#init
     const first = core.log.schema.lineageOf(name) ?? name
     if (first !== name)
       return { grade: 'bad', cause: `the class is named ${first} in version 1`, fix: `change it to ${first}` }
     if (step === 'given') return undefined
-    const fix = `run: upstart adopt ${name} --data ${data}`
+    const adopt = (...flags: string[]) =>
+      withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} ${flags}`, ITS_HOST))
     if (step === 'returned')
-      return { grade: 'bad', cause: 'the data of this class is being returned to the service', fix: `${fix} --undo` }
+      return { grade: 'bad', cause: 'the data of this class is being returned to the service', ...adopt('--undo') }
     if (this.#journal?.isInterrupted(data, name) === true) {
       const cause =
         '"upstart adopt" was interrupted: the original service and the class that replaces it may both be down'
-      return { grade: 'bad', cause, fix }
+      return { grade: 'bad', cause, ...adopt() }
     }
     const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
-    return { grade: 'poor', cause: `the class is waiting for the data of the service on this host${last}`, fix }
+    return { grade: 'poor', cause: `the class is waiting for the data of the service on this host${last}`, ...adopt() }
   }
 
   async #answer(requests: typeof Requests): Promise<void> {

@@ -104,9 +104,12 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
   upcalls.on('settled', () => servers.onSettled())
   problems.add(() => servers.problems())
   problems.add(() =>
-    [...core.objects].flatMap(([object, { host }]) => {
+    [...core.objects].flatMap(([object, { host, state }]) => {
       const unit = objects.unitOf(object)
-      return unit === undefined ? [] : [...findUnitProblems(object, unit, host.turn?.hasBegun === true, now())]
+      const found = unit === undefined ? [] : [...findUnitProblems(object, unit, host.turn?.hasBegun === true, now())]
+      // A version needs no rollback here once this peer neither runs it nor is going to install it.
+      const versions = [undefined, state.current?.version, targetOf(state.phase)]
+      return found.filter(({ subject }) => versions.includes(subject.version))
     })
   )
 }

@@ -1,11 +1,8 @@
-/** The sources of problems with the peer's host: its settings, its disk, its clock and its recent alarms (SPEC C50). */
+/** The sources of problems with the peer's host: its settings, its disk, its clock and its alarms (SPEC C50). */
 
-import { splitReason } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { advise } from '../../../src/remedy.ts'
 import { FULL_BYTES, MIB, type Room, roomIn } from '../../operator/disk-space.ts'
 import { fromSetting } from '../../operator/problems/setting-problems.ts'
-import type { Alarm } from '../../operator/status.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
@@ -22,7 +19,7 @@ export function createOwnReports(
   const problems = new OwnProblems(now, () => settings.problems().map(fromSetting))
   problems.add(diskSource(directory))
   problems.add(clockSource(core))
-  problems.add(alarmSource(loop.alarms, () => loop.time()))
+  problems.add(() => loop.openAlarms.problems(loop.now()))
   const annex = new OwnAnnex({ core, store, snapshot, log, post, now, faults: () => problems.faults() })
   return { problems, annex }
 }
@@ -48,37 +45,3 @@ export const clockSource =
     const quote = core.clockProblem
     return quote === undefined ? [] : [{ kind: 'clock', subject: {}, severity: 'bad', facts: {}, quote }]
   }
-
-/** The alarms about events that leave no state from which a problem could be derived, and on which an operator can act. */
-const LASTING_ALARMS = new Set([
-  'ClockJumped',
-  'Equivocation',
-  'ServerKilled',
-  'SimulationFailed',
-  'SimulationWithheld',
-  'SimulationQuarantined',
-  'StoreFailed',
-  'UnpackFailed',
-  'NoSpace',
-  'DiskFailure'
-])
-/** An alarm counts as a problem for this long. */
-const ALARM_MS = 3_600_000
-
-/** @param alarms the alarms, oldest first */
-export const alarmSource =
-  (alarms: readonly Alarm[], now: () => number): ProblemSource =>
-  () =>
-    alarms
-      .filter(({ name, at }) => LASTING_ALARMS.has(name) && now() - Date.parse(at) < ALARM_MS)
-      .map(({ name, text }) => {
-        const { problem: detail, fix } = splitReason(text)
-        return {
-          kind: 'alarm',
-          subject: { name },
-          severity: 'poor',
-          facts: { name },
-          detail,
-          advice: fix === undefined ? undefined : advise('repair', fix)
-        }
-      })

@@ -3,11 +3,13 @@ import { accessSync, constants, existsSync } from 'node:fs'
 import { nearest } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/remedy.ts'
 import { checkTicket } from '../../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
+import { signRoster } from '../../operator/peer-remedies.ts'
 import { findProgram } from '../../os/processes.ts'
 import { addressOf } from './listener-use.ts'
 
@@ -99,17 +101,18 @@ export function groupProblems(core: Peer, source: string, group: string | null):
     if (statements.roster(group, number)?.members.includes(core.id) !== false) return []
     const cause = `roster ${number} of the group does not list this peer, so the peer cannot get a permit to upgrade`
     return [
-      { source, value: group, grade: 'poor', cause, fix: `sign a new roster: upstart roster --group ${group}`, fault }
+      { source, value: group, grade: 'poor', cause, ...withFix([signRoster(group, null, 'sign a new roster')]), fault }
     ]
   }
   const known = new Set([...statements.all()].flatMap(({ body }) => (body.what === 'roster' ? [body.group] : [])))
   if (known.size === 0) return []
   const meant = nearest(group, [...known])
-  const fix = `sign its roster: upstart roster --group ${group}`
-  const cause = `the group has no roster, so its members cannot get permits to upgrade (groups with a roster: ${[...known].slice(0, 8).join(', ')})`
-  return [
-    { source, value: group, grade: 'bad', cause, fix: meant === null ? fix : `change it to ${meant}, or ${fix}`, fault }
+  const remedy = [
+    ...(meant === null ? [] : advise('repair', `change it to ${meant}`, null, ITS_HOST)),
+    signRoster(group, meant === null ? null : 'if the group is right', 'sign its roster')
   ]
+  const cause = `the group has no roster, so its members cannot get permits to upgrade (groups with a roster: ${[...known].slice(0, 8).join(', ')})`
+  return [{ source, value: group, grade: 'bad', cause, ...withFix(remedy), fault }]
 }
 
 /** Converts a failure to listen into a problem. The refusal's message has the form `--gateway PLACE: cause; fix`. */
@@ -218,14 +221,24 @@ export function ticketProblem(
 ): Omit<Problem, 'source' | 'value'> | undefined {
   const { own } = core.admission
   if (own === undefined) return undefined
-  const fix = `create a new ticket with "upstart admit ${core.id}" and save it at that path. The peer reloads the file when it changes`
-  const bad = (cause: string) => ({ grade: 'bad' as const, cause, fix })
+  const admit = (when: string | null) =>
+    option(
+      'repair',
+      when,
+      step('create a new ticket', upstart`admit ${core.id}`),
+      step('save it at that path. The peer reloads the file when it changes', null, ITS_HOST)
+    )
+  const bad = (cause: string) => ({ grade: 'bad' as const, cause, ...withFix([admit(null)]) })
   if (now >= own.expires)
     return {
       ...bad(
         `it expired at ${new Date(own.expires).toISOString()}, and the clock of this host shows ${new Date(now).toISOString().slice(0, 10)}`
       ),
-      fix: `if that date is wrong, correct the clock. Otherwise run "upstart renew", or ${fix}`
+      ...withFix([
+        option('repair', 'if that date is wrong', step('correct the clock', null, ITS_HOST)),
+        option('repair', 'otherwise', step('renew the tickets', upstart`renew`)),
+        admit('to do that by hand')
+      ])
     }
   if (own.number <= core.statements.revokedUpTo(core.id)) return bad('it was revoked')
   if (!core.admission.isGood(own)) return bad('the newest root does not list the key that signed it')
@@ -234,7 +247,7 @@ export function ticketProblem(
   const refusal =
     content === own.text ? undefined : content instanceof Refusal ? content : validateTicket(core, content)
   if (refusal === undefined) return undefined
-  return { grade: 'poor', cause: `${refusal.problem}; the previous ticket remains in use`, fix }
+  return { grade: 'poor', cause: `${refusal.problem}; the previous ticket remains in use`, ...withFix([admit(null)]) }
 }
 
 /** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */

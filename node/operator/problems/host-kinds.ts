@@ -2,7 +2,7 @@
 
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
-import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
+import { remedyForAlarm } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { onItsHost, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
@@ -42,10 +42,7 @@ export const HOST_KINDS = {
     concern: 'alarm',
     facts: z.object({ name: z.string().regex(/^[A-Z]\w*$/) }),
     text: ({ facts }) => `alarm ${facts.name}`,
-    remedy: ({ facts }) => {
-      const fix = meaningOf(facts.name)?.fix.replaceAll('`', '"')
-      return fix === undefined ? ASK_DOCTOR : advise('repair', fix)
-    },
+    remedy: ({ facts, subject }) => remedyForAlarm(facts.name, subject) ?? ASK_DOCTOR,
     example: { subject: { name: 'StoreFailed' }, severity: 'poor', facts: { name: 'StoreFailed' }, detail: 'EIO' }
   }),
   kept: reportedKind({

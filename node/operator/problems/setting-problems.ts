@@ -1,12 +1,12 @@
 /** Converts between problems and the released shape of settings that do not work, as in the status and in `problems.json` (SPEC J9). */
 
-import { formatRemedy } from '../../../src/remedy.ts'
+import { withFix } from '../../../src/remedy.ts'
 import type { SettingProblem } from '../../config/setting-problems.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import type { Problem } from './problem.ts'
 import { truncateText } from './published-faults.ts'
 
-export function fromSetting({ source, value, grade, cause, fix, since, fault }: SettingProblem): Problem {
+export function fromSetting({ source, value, grade, cause, fix, remedy, since, fault }: SettingProblem): Problem {
   const { kind, fields: { object, ...facts } = {} } = fault ?? { kind: 'setting' }
   const quote = `${source} ${value}`.trim()
   return {
@@ -21,7 +21,7 @@ export function fromSetting({ source, value, grade, cause, fix, since, fault }: 
     facts,
     quote,
     detail: cause,
-    advice: remedyOf({ fix }),
+    advice: remedyOf({ fix, remedy }),
     setting: { source, value }
   }
 }
@@ -35,5 +35,5 @@ export const toSettings = (problems: readonly Problem[]): SettingProblem[] =>
     const fault = { kind, ...(all.length === 0 ? {} : { fields: Object.fromEntries(all) }) }
     const grade = severity === 'bad' ? 'bad' : 'poor'
     const isPlain = kind === 'setting' && all.length === 0
-    return [{ ...setting, grade, cause: detail, fix: formatRemedy(advice), ...(isPlain ? {} : { fault }), since }]
+    return [{ ...setting, grade, cause: detail, ...withFix(advice), ...(isPlain ? {} : { fault }), since }]
   })

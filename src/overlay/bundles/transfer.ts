@@ -107,6 +107,13 @@ export class PieceTransfer {
   isReady(sha256: string): boolean {
     return this.#bundles.get(sha256)?.unpacking === 'done'
   }
+  /** Whether this peer still tries to store this piece of a bundle or, without a piece, to unpack the bundle. */
+  isAwaited(sha256: string, piece?: number): boolean {
+    const bundle = this.#bundles.get(sha256)
+    if (bundle === undefined || bundle.priority === Number.POSITIVE_INFINITY || bundle.unpacking === 'done')
+      return false
+    return piece === undefined ? bundle.isNeeded : !bundle.held.has(piece)
+  }
   isDiskFull(sha256: string): boolean {
     return this.#bundles.get(sha256)?.isDiskFull === true
   }

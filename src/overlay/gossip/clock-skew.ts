@@ -69,6 +69,11 @@ export class ClockSkew {
     return [this.areApart, this.problem(now) !== undefined, this.#lag(now)].join()
   }
 
+  /** Whether the host's clock is far from the time that this peer uses, because the peer has refused a jump. */
+  get ignoresHostClock(): boolean {
+    return Math.abs(this.#hostMs - this.#context.clockAheadMs) > MAX_SKEW_MS
+  }
+
   forget(peer: string): void {
     this.#peerClocks.delete(peer)
   }

@@ -19,7 +19,7 @@ import type { Ticket } from '../../trust/ticket.ts'
 import type { Head, SharedLogs } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { RehearsalResult, RehearsalScope, RehearsalWish } from '../../upgrade/peer-rehearsal.ts'
-import type { AlarmName } from './alarms.ts'
+import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
@@ -383,7 +383,7 @@ export type Effect =
     }
   /** The response to an operator's request. It contains only plain values, because it is sent to another process. */
   | { type: 'answer'; request: number; ok: boolean; refusal?: RefusalName; text: string }
-  | { type: 'alarm'; name: AlarmName; text: string }
+  | { type: 'alarm'; name: AlarmName; text: string; about?: AlarmSubject | undefined }
   /**
    * Measures this node's load in calls per second. For each threshold, a `load` event reports whether the load is initially
    * above or below it, and further events report every crossing. The list replaces the previous list, and an empty list stops

@@ -3,7 +3,7 @@
 import type { Refusal } from '../../errors.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { Admission } from './admission.ts'
-import type { AlarmName } from './alarms.ts'
+import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Effect } from './events.ts'
 import type { Message } from './messages.ts'
 
@@ -50,8 +50,8 @@ export class Outbox {
     return true
   }
 
-  alarm(name: AlarmName, text: string): void {
-    this.#queue({ type: 'alarm', name, text })
+  alarm(name: AlarmName, text: string, about?: AlarmSubject): void {
+    this.#queue({ type: 'alarm', name, text, about })
   }
 
   /** Responds to an operator's request with a confirmation or a refusal. */

@@ -49,6 +49,8 @@ export class FutureSos {
   #failedDiscards = 0
   /** The versions whose simulation object failed to start. This process does not try them again. */
   readonly #unsimulable = new SmallSet<number>()
+  /** For each past simulation object that was quarantined, the version that the object ran at that time. */
+  #quarantinedPast: Map<number, number> | undefined
 
   constructor(owner: FutureSosOwner) {
     this.#owner = owner
@@ -84,6 +86,22 @@ export class FutureSos {
    */
   stale(target: number): number {
     return this.#owner.state.withheld.find((version) => version <= target) ?? 0
+  }
+
+  /** Whether the failure of this version's simulation object still affects calls or an upgrade. */
+  isLacking(version: number): boolean {
+    const { state, host } = this.#owner
+    if (state.withheld.includes(version)) return true
+    const current = state.current?.version ?? 0
+    const versions = host.log.schema.versions(state.object)
+    if (version <= current) {
+      const isRetired = versions.some(
+        (one) => one.version >= version && host.statements.retired(one.entry.hash) !== undefined
+      )
+      return !isRetired && this.#quarantinedPast?.get(version) === current
+    }
+    const isInForce = versions.some((one) => one.version === version && !host.log.schema.replaced.has(one.entry.hash))
+    return isInForce && this.highest(current) < version && (this.#unsimulable.has(version) || this.#wanted >= version)
   }
 
   want(version: number): void {
@@ -170,7 +188,7 @@ export class FutureSos {
     this.#without([event.version], event.again === true || event.interrupted === true)
     const reason = `the adapter for version ${event.version} did not start: ${event.reason}`
     this.#owner.reason = reason
-    this.#alarm('SimulationFailed', reason)
+    this.#alarm('SimulationFailed', event.version, reason)
   }
 
   /** Handles a crash of the object. A simulation object that was still starting has served no call, so the next start omits it. */
@@ -187,7 +205,7 @@ export class FutureSos {
     if (loaded.length === 0) return
     this.#keepWithheld(this.#owner.state.futures)
     const text = `crashed ${deaths} times, so it is restarted without the adapter for version ${loaded.join(', ')}`
-    this.#alarm('SimulationWithheld', text)
+    this.#alarm('SimulationWithheld', loaded[0]!, text)
   }
 
   /**
@@ -205,15 +223,24 @@ export class FutureSos {
     const stray = this.loaded().find(isStray)
     if (stray === undefined) return
     this.#keepWithheld(state.futures.filter((one) => one >= stray))
-    this.#alarm('SimulationWithheld', `the adapter for version ${stray} belongs to a fork that the fleet abandoned`)
+    this.#alarm(
+      'SimulationWithheld',
+      stray,
+      `the adapter for version ${stray} belongs to a fork that the fleet abandoned`
+    )
   }
 
   /** Handles a simulation object that the host has quarantined. The simulation objects above it have stopped too (V10). */
   onQuarantined(version: number, reason: string): void {
     const { futures, withheld, current } = this.#owner.state
-    this.#alarm('SimulationQuarantined', `the adapter for version ${version} was stopped permanently: ${reason}`)
-    if (version <= (current?.version ?? 0)) return
-    if (futures.includes(version)) this.#keepWithheld([...withheld, ...futures.filter((one) => one >= version)])
+    this.#alarm(
+      'SimulationQuarantined',
+      version,
+      `the adapter for version ${version} was stopped permanently: ${reason}`
+    )
+    if (current !== null && version <= current.version)
+      this.#quarantinedPast = new Map(this.#quarantinedPast).set(version, current.version)
+    else if (futures.includes(version)) this.#keepWithheld([...withheld, ...futures.filter((one) => one >= version)])
   }
 
   /**
@@ -249,7 +276,7 @@ export class FutureSos {
     if (!event.ok) {
       // The removal is tried again after a restart of the peer, or after another retry.
       this.#failedDiscards = host.statements.discardRetries(host.self)
-      return this.#alarm('DiscardFailed', event.reason)
+      return this.#alarm('DiscardFailed', discarded[0]!, event.reason)
     }
     // Simulation objects that were quarantined after the operator's retry stay withheld, and need another retry.
     this.#without(discarded, true)
@@ -271,9 +298,9 @@ export class FutureSos {
     this.#owner.persistState({ ...state, futures: rest(state.futures), withheld: rest(state.withheld) })
   }
 
-  #alarm(name: AlarmName, text: string): void {
+  #alarm(name: AlarmName, version: number, text: string): void {
     const { state, host } = this.#owner
-    host.outbox.alarm(name, `${state.object}: ${text}`)
+    host.outbox.alarm(name, `${state.object}: ${text}`, { object: state.object, version })
   }
 }
 

@@ -195,6 +195,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#futures.onQuarantined(version, reason)
   }
 
+  lacksAdapter(version: number): boolean {
+    return this.#futures.isLacking(version)
+  }
+
   onDied(event: EventOf<'died'>, now: number): void {
     const { phase, current } = this.state
     // The host may report that a process has exited before it reports that the process was serving.

@@ -64,7 +64,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       await assert.rejects(host.client.call(list), { message: /upstart adopt Notes/ })
       const problem = (await host.client.status()).problems?.[0]
       assert.equal(problem?.source, '--adopt')
-      assert.match(problem?.fix ?? '', /^run: upstart adopt Notes --data /)
+      assert.match(problem?.fix ?? '', /^on its host, run: upstart adopt Notes --data /)
     })
 
     it('Z4: a wrong command line, a dry run, and a pause that would be too long change nothing', async () => {
