@@ -1,6 +1,8 @@
 /** The obstacles that lie with peers and their groups, whatever has been signed: unreachable peers, faults and rosters (SPEC C12). */
-import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
 import { findCase } from '../../operator/fleet-health.ts'
+import { signRoster } from '../../operator/peer-remedies.ts'
 import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 
@@ -16,9 +18,9 @@ export interface Obstacle {
   remedy: Remedy
 }
 
-/** Returns the remedy of a problem in the status. Peers of earlier releases give only a sentence. */
-export const remedyOf = (problem: { fix: string; remedy?: Remedy } | undefined): Remedy =>
-  problem?.remedy ?? advise('inspect', 'see the cause and its fix', upstart`status`)
+/** Releases up to 0.2.0 list no problems, and the status omits a peer that is away as planned. */
+const adviseOn = (problem: Parameters<typeof remedyOf>[0] | undefined): Remedy =>
+  problem === undefined ? advise('inspect', 'see the cause', upstart`status`) : remedyOf(problem)
 
 /** @param consequence a clause that follows "cannot be reached" */
 export function findUnreachable(status: Status, among: readonly PeerStatus[], consequence: string): Obstacle[] {
@@ -26,7 +28,7 @@ export function findUnreachable(status: Status, among: readonly PeerStatus[], co
   if (peers.length === 0) return []
   const text = `${namesIn(status, peers)} cannot be reached, ${consequence}`
   const problem = status.fleetProblems?.find(({ kind, subject }) => kind === 'unreachable' && subject.peer === peers[0])
-  return [{ kind: 'unreachable', text, peers, remedy: remedyOf(problem) }]
+  return [{ kind: 'unreachable', text, peers, remedy: adviseOn(problem) }]
 }
 
 /** Describes an object that is down with a fault or keeps crashing. Returns undefined for any other object. */
@@ -37,7 +39,7 @@ export function findOutage(status: Status, peer: PeerStatus, object: string): Ob
     ({ kind, subject }) => kind === 'unhealthy' && subject.peer === peer.peer && subject.object === object
   )
   const text = `${object} of ${nameOf(peer)} ${found.reason}`
-  return { kind: 'unhealthy', text, peers: [peer.peer], remedy: remedyOf(problem) }
+  return { kind: 'unhealthy', text, peers: [peer.peer], remedy: adviseOn(problem) }
 }
 
 /** Finds the peers that cannot get the permit that they need, because of their group or its roster (SPEC S20). */
@@ -49,10 +51,7 @@ export function findRosterObstacles(status: Status, needing: readonly PeerStatus
       const remedy = advise('repair', 'restart them with --group')
       return status.rosters.length === 0 ? [] : [{ kind: 'group', text, peers: all, remedy }]
     }
-    const sign = step('sign a roster', upstart`roster --group ${group}`)
-    const found = (text: string, peers = all) => [
-      { kind: 'roster', text, peers, remedy: [option('repair', null, sign)] }
-    ]
+    const found = (text: string, peers = all) => [{ kind: 'roster', text, peers, remedy: [signRoster(group, null)] }]
     const roster = status.rosters.find((one) => one.group === group)
     // A peer that is alone in its fleet needs no permit.
     if (roster === undefined)

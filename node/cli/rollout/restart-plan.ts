@@ -7,11 +7,15 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overlay/protocol/turn.ts'
+import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
-import { exclusionCommand, isSwitching, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
+import { isSwitching, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
+import { findRosterObstacles } from './peer-obstacles.ts'
+import { RestartWatch } from './restart-watch.ts'
 
 /** An older procedure is not continued, because the operator probably wants to apply newer settings by now. */
 const CONTINUED_MS = 6 * 3_600_000
@@ -19,6 +23,8 @@ const CONTINUED_MS = 6 * 3_600_000
 const UNREACHABLE_MS = 60_000
 /** After a member has declined this often, it goes although it is the leader. */
 const MAX_DECLINES = 2
+/** After a member has recovered this often before its order could begin, it counts as unstable. */
+const MAX_RECOVERIES = 3
 
 export interface PlannedOrder extends RestartOrder {
   readonly peer: string
@@ -30,7 +36,7 @@ export interface PlanStep {
   orders: PlannedOrder[]
   lines: PeerLine[]
   /** This is undefined while the procedure continues. */
-  end?: { outcome: 'done' | 'failed' | 'waits for you'; reason: string; peer?: string } | undefined
+  end?: { outcome: 'done' | 'failed' | 'waits for you'; reason: string; peer?: string; remedy?: Remedy } | undefined
 }
 
 interface Member {
@@ -39,6 +45,8 @@ interface Member {
   /** The last order of this command that has no result yet. */
   sent?: PlannedOrder | undefined
   declines: number
+  /** How many orders for a member that is down found it up again. */
+  recoveries: number
   /** The `since` of the record that showed the member as down although it was not. */
   notDownSince?: number | undefined
 }
@@ -57,6 +65,7 @@ export class RestartPlan {
   /** Whether the plan continues an interrupted procedure. */
   readonly isContinued: boolean
   readonly #isReload: boolean
+  readonly #watch: RestartWatch
   #members: Member[]
   #sequence: number
   #hasOrdered = false
@@ -66,12 +75,13 @@ export class RestartPlan {
   constructor(status: Status, { name, isReload, isAgain }: RestartWish) {
     this.object = status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     this.#isReload = isReload
+    this.#watch = new RestartWatch(this.object)
     const peers = findMembers(status, this.object)
     checkMembers(status, this.object, peers, isReload)
     const place = (peer: PeerStatus): string => `${peer.group ?? ''} ${nameOf(peer)}`
     this.#members = peers
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
-      .map((peer) => ({ status: peer, isDone: false, declines: 0 }))
+      .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
     const now = Date.parse(status.at)
     const marks = peers.flatMap((peer) => this.#marksOf(peer))
     const last = Math.max(0, ...marks.map(({ run }) => run))
@@ -88,6 +98,10 @@ export class RestartPlan {
   get done(): string[] {
     return this.#members.filter(({ isDone }) => isDone).map(({ status }) => status.peer)
   }
+  /** The names of the members that may still carry out an order after the command has ended. */
+  get ordered(): string[] {
+    return this.#members.filter((member) => this.#isActive(member)).map(({ status }) => nameOf(status))
+  }
   get size(): number {
     return this.#members.length
   }
@@ -100,7 +114,7 @@ export class RestartPlan {
       status.peers.some((one) => one.peer === peer) && !present.has(peer)
     this.#members = this.#members.filter((member) => !isGone(member.status))
     for (const member of this.#members) this.#update(member, present.get(member.status.peer) ?? member.status)
-    const failure = this.#findFailure(status)
+    const failure = this.#findFailure(status) ?? this.#findFault(status)
     const orders = failure === undefined ? this.#chooseOrders() : []
     const named = namer(status.peers)
     const lines = this.#members
@@ -136,7 +150,10 @@ export class RestartPlan {
     if (result !== undefined && result.sequence >= sent.sequence) {
       member.sent = undefined
       if (result.outcome === 'leader') member.declines += 1
-      if (result.outcome === 'not down') member.notDownSince = status.objects[this.object]?.since
+      if (result.outcome === 'not down') {
+        member.notDownSince = status.objects[this.object]?.since
+        member.recoveries += 1
+      }
     }
     // A new process of the peer ignores the order. `takesTurns` shows that the annex of that process has arrived.
     const isLost = status.incarnation !== sent.incarnation && status.takesTurns === true && !this.#isInTurn(status)
@@ -152,6 +169,22 @@ export class RestartPlan {
       return { outcome: 'failed', reason: `${nameOf(peer)}: ${reason}`, peer: peer.peer }
     }
     return undefined
+  }
+
+  #findFault(status: Status): PlanStep['end'] {
+    const open = this.#members.filter(({ isDone }) => !isDone)
+    if (open.length === 0) return undefined
+    const fault = this.#watch.findFault(
+      status,
+      open.map((member) => member.status)
+    )
+    if (fault !== undefined)
+      return { outcome: 'waits for you', reason: fault.text, peer: fault.peers[0]!, remedy: fault.remedy }
+    const unstable = open.find((member) => member.recoveries >= MAX_RECOVERIES && this.#isDown(member))?.status
+    if (unstable === undefined) return undefined
+    const { peer, objects } = unstable
+    const reason = `${this.object} of ${nameOf(unstable)} keeps going down and recovering: ${objects[this.object]!.reason || 'it is not ready'}`
+    return { outcome: 'waits for you', reason, peer, remedy: [seeOutput(status, this.object, peer)] }
   }
 
   /** A member that is away for an upgrade or a turn is expected to come back by itself. */
@@ -181,9 +214,11 @@ export class RestartPlan {
     if (down.length > 0) return down.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
     const hasRelapsed = ({ isDone, status }: Member): boolean => isDone && !status.objects[this.object]!.serving
     if (active.length > 0 || this.#members.some(hasRelapsed)) return []
+    // A member that keeps crashing goes first, so that no healthy member stops for a restart that cannot succeed.
+    const crashesOf = ({ status }: Member): number => status.objects[this.object]!.crashes ?? 0
     const [next] = reachable
       .filter((member) => this.#findBlocker(member) === undefined)
-      .sort((a, b) => a.declines - b.declines)
+      .sort((a, b) => a.declines - b.declines || crashesOf(b) - crashesOf(a))
     if (next === undefined) return []
     const hasOthers = open.some((other) => other !== next && other.status.group === next.status.group)
     return [this.#order(next, { onlyIfDown: false, unlessLeader: hasOthers && next.declines < MAX_DECLINES })]
@@ -212,8 +247,8 @@ export class RestartPlan {
     this.#stuckSince = isStuck ? (this.#stuckSince ?? now) : undefined
     if (!isStuck || (this.#hasOrdered && now < this.#stuckSince! + UNREACHABLE_MS)) return undefined
     const { peer } = blockers[0]!.status
-    const remedy = `start it, or if it is gone for good, run: ${exclusionCommand(peer, status.rosters)}`
-    return { outcome: 'waits for you', reason: `${nameOf(blockers[0]!.status)} cannot be reached; ${remedy}`, peer }
+    const remedy = [...advise('repair', 'start the peer', null, hostOf(status, peer)), removePeer(status, peer)]
+    return { outcome: 'waits for you', reason: `${nameOf(blockers[0]!.status)} cannot be reached`, peer, remedy }
   }
 
   #describe(member: Member): PeerLine {
@@ -255,7 +290,7 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
       'Usage',
       `nothing was stopped, because an earlier release that cannot restart a service runs on ${names}`,
       {
-        fix: 'install this release of upstart-peer there first: upstart host update'
+        fix: advise('repair', 'install this release of upstart-peer there first', upstart`host update`)
       }
     )
   }
@@ -263,13 +298,10 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
     throw new Refusal('Usage', `${object} is not a server, and only a server has a reload signal`, {
       fix: 'omit --reload'
     })
-  const lacking = members.find(({ group }) => group !== null && !status.rosters.some((one) => one.group === group))
-  if (lacking !== undefined && status.peers.length > 1 && members.every(({ objects }) => objects[object]!.serving))
-    throw new Refusal(
-      'Usage',
-      `nothing was stopped, because group ${lacking.group} has no roster, and so cannot give permits`,
-      {
-        fix: `sign one: upstart roster --group ${lacking.group}`
-      }
-    )
+  const [lacking] = findRosterObstacles(
+    status,
+    members.filter(({ group }) => group !== null)
+  )
+  if (lacking !== undefined && members.every(({ objects }) => objects[object]!.serving))
+    throw new Refusal('Usage', `nothing was stopped, because ${lacking.text}`, { fix: lacking.remedy })
 }

@@ -4,7 +4,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { formatCount } from '../../../src/format.ts'
+import { formatCount, formatSome } from '../../../src/format.ts'
+import { formatOption, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
@@ -36,7 +37,9 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
 const ORDER_MS = 10 * 60_000
 const MAX_NOTE = 200
 
-type Ending = NonNullable<PlanStep['end']> | { outcome: 'time is over'; reason: string; peer?: undefined }
+type Ending =
+  | NonNullable<PlanStep['end']>
+  | { outcome: 'time is over'; reason: string; peer?: undefined; remedy?: undefined }
 type Sign = (order: PlannedOrder, now: number) => Uint8Array
 
 export async function restart(
@@ -127,7 +130,11 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
   }
 }
 
-function describeEnding(plan: RestartPlan, { outcome, reason, peer }: Ending, { reload }: RestartOptions): Answer {
+function describeEnding(
+  plan: RestartPlan,
+  { outcome, reason, peer, remedy: ofCause = [] }: Ending,
+  { reload }: RestartOptions
+): Answer {
   const { object, done, size: of, isContinued: continued } = plan
   const json = {
     outcome,
@@ -140,8 +147,18 @@ function describeEnding(plan: RestartPlan, { outcome, reason, peer }: Ending, { 
   }
   const share = `${object} was ${reload === true ? 'reloaded' : 'restarted'} on ${done.length} of ${formatCount(of, 'member')}`
   if (outcome === 'done') return { json, text: share }
-  const command = `upstart restart ${object}${reload === true ? ' --reload' : ''}`
-  const text = `${outcome}: ${reason}\n${share}`
-  if (outcome === 'failed') return { json, text, next: [`correct the cause, and then run: ${command}`], failed: true }
-  return { json, text, next: [`to continue, run: ${command}`], code: EXIT_CODES[outcome] }
+  const again = step('run', upstart`restart ${object} ${reload === true ? ['--reload'] : []}`)
+  const remedy = [
+    ...ofCause,
+    option('retry', outcome === 'time is over' ? 'to continue' : 'once the cause is corrected', again)
+  ]
+  const { ordered } = plan
+  const open = ordered.length === 0 ? '' : `; ${formatSome(ordered)} may still carry out an order that was already sent`
+  const code = outcome === 'failed' ? 1 : EXIT_CODES[outcome]
+  return {
+    json: { ...json, remedy },
+    text: `${outcome}: ${reason}\n${share}${open}`,
+    next: remedy.map(formatOption),
+    code
+  }
 }

@@ -3,19 +3,29 @@
  * why its peer waits, and no record mentions a version that was injected a moment ago. Whatever follows from the upgrade log,
  * the statements and the schedule is therefore derived from those. Failures come from the problems in the status.
  */
-import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import {
+  advise,
+  formatCommand,
+  ITS_HOST,
+  option,
+  type Remedy,
+  type RemedyCommand,
+  step,
+  upstart
+} from '../../../src/remedy.ts'
 import { unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import { type Condition, childrenOf } from '../../../src/schedule/schedule.ts'
-import { isHold } from '../../../src/statements/describe.ts'
+import { commandToLift, isHold } from '../../../src/statements/describe.ts'
 import { appliesTo } from '../../../src/statements/statement-set.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { remedyOf } from '../../operator/earlier-releases.ts'
 import { isGone, isPlacedElsewhere, namesIn } from '../../operator/peer-status.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
 import { endOf } from '../../operator/upgrade-end.ts'
-import { replaceVersion } from '../../operator/version-remedies.ts'
+import { leaveVersion, replaceVersion } from '../../operator/version-remedies.ts'
 import { oneLine } from '../../os/text-layout.ts'
-import { findRosterObstacles, findUnreachable, type Obstacle, remedyOf } from './peer-obstacles.ts'
+import { findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
 
 /** An upgrade of one object that one peer has yet to install. */
 export interface Installation {
@@ -77,7 +87,7 @@ export function findEnd(status: Status, hash: string): Obstacle | undefined {
   }
   const also = end.version === upgrade.version ? '' : `, along with version ${upgrade.version}`
   const text = `version ${end.version} is aborted${also}, so no peer will install it`
-  return { kind: 'aborted', text, peers: [], remedy: [replaceVersion(status, end.version, 'to continue')] }
+  return { kind: 'aborted', text, peers: [], remedy: leaveVersion(status, end.version, 'to continue') }
 }
 
 export const isHeldBy = (
@@ -146,6 +156,13 @@ function needsApproval(condition: Condition, classes: readonly string[]): boolea
   return condition.kind === 'any' ? !needs.includes(false) : needs.includes(true)
 }
 
+/** `release` refuses to choose between several holds of the same peers, so those are lifted by their hashes. */
+export function liftCommand(pause: PauseStatus, { pauses }: Pick<Status, 'pauses'>): RemedyCommand {
+  const command = commandToLift(pause)
+  const alike = pauses.filter((one) => formatCommand(commandToLift(one)) === formatCommand(command))
+  return alike.length > 1 ? upstart`resume ${pause.hash.slice(0, 16)}` : command
+}
+
 function describePause(status: Status, pause: PauseStatus, pending: readonly Installation[]): Obstacle[] {
   const held = pending.filter((one) => isHeldBy(pause, one))
   if (held.length === 0) return []
@@ -153,7 +170,7 @@ function describePause(status: Status, pause: PauseStatus, pending: readonly Ins
   const note = pause.note === '' ? '' : ` (${oneLine(pause.note)})`
   const whom = pause.of === null ? 'the peers' : namesIn(status, peers)
   const text = `a ${kind}${note} keeps ${whom} from installing version ${held[0]!.upgrade.version}`
-  return [{ kind, text, peers, remedy: advise('proceed', 'lift it', upstart`resume ${pause.hash.slice(0, 16)}`) }]
+  return [{ kind, text, peers, remedy: advise('proceed', 'lift it', liftCommand(pause, status)) }]
 }
 
 /** A server with a `finish` hook leaves a version only when that version is finished or replaced (SPEC X9). */
@@ -204,6 +221,6 @@ function findFailures(status: Status, pending: readonly Installation[], fellows:
   return [...Map.groupBy<string, (typeof found)[number]>(found, ({ text }) => text).values()].map((alike) => {
     const { kind, text, cause, version } = alike[0]!
     const peers = [...new Set(alike.flatMap((one) => one.peers))]
-    return { kind, version, text: cause === null ? text : `${text}: ${cause}`, peers, remedy: remedyOf(alike[0]) }
+    return { kind, version, text: cause === null ? text : `${text}: ${cause}`, peers, remedy: remedyOf(alike[0]!) }
   })
 }

@@ -10,7 +10,11 @@ const WISH = { name: 'Db', isReload: false, isAgain: false }
 class Group {
   readonly peers = ['a', 'b', 'c'].map((name) => ({
     ...{ peer: `peer-${name}`, name, self: name === 'a', group: 'db', gone: false, missed: false },
-    ...{ takesTurns: true, incarnation: 1, objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1 } } }
+    ...{
+      takesTurns: true,
+      incarnation: 1,
+      objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1, reason: '' } }
+    }
   })) as unknown as PeerStatus[]
   #now = Date.UTC(2027, 0)
 
@@ -112,6 +116,47 @@ describe('the plan of a restart (SPEC X22)', () => {
     group.peers[2]!.missed = true
     const { orders, end } = group.step(new RestartPlan(group.status, WISH))
     assert.deepEqual([orders, end?.outcome, end?.peer], [[], 'waits for you', 'peer-c'])
+  })
+
+  it('X22: a crashing member gets the first order, and ends the procedure if a new process crashes too', () => {
+    const group = new Group()
+    const record = Object.assign(group.peers[1]!.objects['Db']!, { crashes: 4, reason: 'exited with 1' })
+    const plan = new RestartPlan(group.status, WISH)
+    assert.equal(group.step(plan).orders[0]!.peer, 'peer-b')
+    record.crashes = 5
+    assert.equal(group.step(plan).end, undefined)
+    record.crashes = 6
+    const { orders, end } = group.step(plan)
+    assert.deepEqual([orders, end?.outcome, end?.peer], [[], 'waits for you', 'peer-b'])
+    assert.match(end!.reason, /crashed 6 times in a row: exited with 1/)
+    assert.deepEqual(group.play(new RestartPlan(group.status, WISH)), ['b', 'a', 'c'], 'old crashes prove nothing')
+  })
+
+  it('X22: a member that always recovers before its turn gets a limited number of orders', () => {
+    const group = new Group()
+    const plan = new RestartPlan(group.status, WISH)
+    const record = group.peers[0]!.objects['Db']!
+    const ends = [2, 3, 4, 5].map((since) => {
+      Object.assign(record, { serving: false, since })
+      const { orders, end } = group.step(plan)
+      for (const order of orders) group.respond(order, 'not down')
+      for (const order of group.step(plan).orders) group.respond(order, 'lapsed')
+      return end?.outcome
+    })
+    assert.deepEqual(ends, [undefined, undefined, undefined, 'waits for you'])
+  })
+
+  it('X22: a member that stays down after its restart ends the procedure, and so does another service of the group', () => {
+    for (const object of ['Db', 'Other']) {
+      const group = new Group()
+      const plan = new RestartPlan(group.status, WISH)
+      group.play(plan, undefined, 1)
+      const { objects } = group.peers[0]!
+      objects[object] = { ...objects['Db']!, serving: false, reason: 'the disk failed' }
+      const ends = Array.from({ length: 40 }, () => group.step(plan).end)
+      assert.deepEqual([ends[0], ends.at(-1)?.outcome], [undefined, 'waits for you'])
+      assert.match(ends.at(-1)!.reason, new RegExp(`^${object} of a .*the disk failed`))
+    }
   })
 
   it('X22: an earlier release, an unknown class and the reload of a class are refused before any order', () => {
