@@ -638,7 +638,8 @@ const TRUST: Record<string, Entry> = {
       ticket: '',
       signatures,
       threshold,
-      'notes?': notes
+      'notes?': notes,
+      'remedy?': remedy
     }
   },
   revoke: statement('revoke the tickets of a peer', {

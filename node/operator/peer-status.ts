@@ -68,14 +68,6 @@ export const isPlacedElsewhere = ({ version, why }: Pick<ObjectRecord, 'version'
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
-/** Returns the command that stops the fleet from waiting for a lost peer: `exclude` for a roster member, and `leave` otherwise. */
-export function exclusionCommand(peer: string, rosters: Status['rosters']): string {
-  const group = rosters.find(({ members }) => members.includes(peer))?.group
-  // Use the short id, because a full id would wrap in a terminal and break the command when it is copied.
-  const end = peer.slice(-8)
-  return group === undefined ? `upstart leave ${end}` : `upstart exclude ${end} --group ${group}`
-}
-
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock (chrony, systemd-timesyncd)'
 

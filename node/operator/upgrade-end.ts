@@ -1,8 +1,6 @@
 /** Determines why no more peers will start an upgrade, so that commands can say so instead of waiting forever (SPEC L11, R1). */
 
-import { formatRemedy } from '../../src/remedy.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
-import { leaveVersion } from './version-remedies.ts'
 
 export type UpgradeEnd =
   /** A later version replaces the upgrade on all peers. */
@@ -17,15 +15,4 @@ export function endOf({ log }: Pick<Status, 'log'>, { version, hash }: LoggedUpg
   const replaced = new Set(log.flatMap((one) => one.replaces))
   const aborted = log.findLast((one) => one.version <= version && one.aborted && !replaced.has(one.hash))
   return aborted === undefined ? undefined : { by: 'abort', version: aborted.version }
-}
-
-/** Like `endOf`, but returns a sentence without a full stop. */
-export function endText(status: Status, upgrade: LoggedUpgrade): string | undefined {
-  const end = endOf(status, upgrade)
-  if (end === undefined) return undefined
-  const { version } = upgrade
-  if (end.by === 'replacement')
-    return `version ${version} has been replaced by version ${end.version}, so no peer will install it`
-  const also = end.version === version ? '' : `, along with version ${version}`
-  return `version ${end.version} is aborted${also}, so no peer will install it; ${formatRemedy(leaveVersion(status, end.version, 'to continue'))}`
 }

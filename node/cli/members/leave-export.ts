@@ -8,9 +8,11 @@ import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatCount, shortPeer } from '../../../src/format.ts'
+import { formatCommand, formatOption, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import { isOwnHost, pinnedOf } from '../../config/http-address.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
+import { isGone } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { lacksSpace, obstacle } from '../../os/system-errors.ts'
 import { checkPlace } from '../../relocation/backup/backup.ts'
@@ -28,6 +30,8 @@ import { sendLeave } from './leave.ts'
 
 /** How long to wait for a `leave` statement that was sent elsewhere to reach this peer. */
 const STATEMENT_WAIT_MS = 5_000
+/** How often to check that the leaving peer still runs. The check is rare, because it briefly locks the store of a stopped peer. */
+const ALIVE_CHECK_MS = 20_000
 
 export interface LeaveOptions extends StatementOptions {
   export?: string
@@ -41,6 +45,14 @@ interface Known {
   /** The peers that remain in the fleet. */
   others: readonly PeerStatus[]
 }
+
+/** Whether the fleet still counts the peer. The output says this once, and only as far as the command has observed it. */
+interface Standing {
+  text: string
+  remedy: Remedy
+}
+
+const UNCOUNTED: Standing = { text: 'the fleet no longer counts this peer', remedy: [] }
 
 export async function leaveWithExport(
   connect: Connect,
@@ -66,26 +78,27 @@ export async function leaveWithExport(
   const { draft } = exporting
   // Ctrl-C removes the unfinished export only during this first copy, which runs while the peer is still serving.
   const copyAhead = () => withUnfinishedFile(draft.path, () => exporting.copyAhead())
-  let fleetNotes: string[] = []
+  let standing = UNCOUNTED
   try {
     const isOwned = isRunning(data)
     if (!held.isAway && isOwned) {
       if (!held.isLeaving) checkSigned(options, data)
       known = await askFleet(connect, options, held)
       await copyAhead()
-      if (!held.isLeaving) {
-        const { text } = await sendLeave(connect, options, held.peer)
-        // The last line of the output describes a plain `leave` and does not apply to an export, so it is dropped.
-        say(text.split('\n').slice(0, -1).join('\n'))
-      }
+      if (!held.isLeaving) say((await sendLeave(connect, options, held.peer, true)).text)
       say('waiting until the peer has left')
       await untilLeft(data, reporter(connect, options, held, say))
     } else if (!held.isAway) {
       await copyAhead()
-      fleetNotes = await leaveStopped(connect, options, held, data)
+      if (!takeOut(data))
+        throw new Refusal('Locked', `the peer in ${data} was started during the export`, {
+          fix: 'run the command again'
+        })
     }
+    // An earlier run may have taken the peer out without telling the fleet.
+    if (held.isAway || !isOwned) standing = await tellFleet(connect, options, held)
     await untilObjectsEnded(data)
-    return buildAnswer(await exporting.complete(), { held, to, data, known, fleetNotes })
+    return buildAnswer(await exporting.complete(), { held, to, data, known, standing })
   } catch (cause) {
     const isFull = !(cause instanceof Refusal) && lacksSpace(cause)
     // The path in the error may be a temporary file on a different disk from the export.
@@ -108,7 +121,15 @@ function afterLeaving(error: Error, data: string, draft: string): Refusal {
   const [code, problem] = error instanceof Refusal ? [error.code, error.problem] : (['Usage', error.message] as const)
   const first = error instanceof Refusal && error.fix !== undefined ? error.fix : 'fix the cause'
   return new Refusal(code, `the peer has left and keeps its data, but nothing was exported: ${problem}`, {
-    fix: `${first}. Running this command again resumes the export from ${draft}. To let the peer serve again instead, run "upstart return --data ${quoted(data)}" and delete the unfinished export`,
+    fix: [
+      option('repair', null, step(first), step(`run this command again, which resumes the export from ${draft}`)),
+      option(
+        'repair',
+        'to let the peer serve again instead',
+        step('run', upstart`return --data ${data}`, ITS_HOST),
+        step('delete the unfinished export')
+      )
+    ],
     cause: error
   })
 }
@@ -165,25 +186,25 @@ function checkSigned({ sign, signWith, peer }: LeaveOptions, data: string): void
     })
 }
 
-/**
- * Marks a stopped peer as having left, and tries to tell the fleet so that other peers do not wait for it.
- * @returns A note if the fleet could not be told.
- */
-async function leaveStopped(
-  connect: Connect,
-  options: LeaveOptions,
-  { peer }: HeldData,
-  data: string
-): Promise<string[]> {
-  if (!takeOut(data))
-    throw new Refusal('Locked', `the peer in ${data} was started during the export`, { fix: 'run the command again' })
-  const command = `upstart leave ${shortPeer(peer).replace('…', '')} --sign KEYFILE`
-  const untold = (why: string) => [
-    `the fleet still counts this peer (${why}); run this against another peer: ${command}`
-  ]
-  if (options.sign === undefined && options.signWith === undefined) return untold('no key was given')
-  const sent = await sendLeave(connect, options, peer).catch(toRefusal)
-  return sent instanceof Refusal ? untold(sent.problem) : []
+/** Tries to tell the fleet about a peer that cannot announce its own departure, so that other peers do not wait for it. */
+async function tellFleet(connect: Connect, options: LeaveOptions, { peer }: HeldData): Promise<Standing> {
+  const status = await fetchStatus(connect, options).catch(toRefusal)
+  const isUnknown = status instanceof Refusal
+  if (!isUnknown && status.peers.some((one) => one.peer === peer && isGone(one))) return UNCOUNTED
+  const untold = (why: string): Standing => ({
+    text: `the fleet ${isUnknown ? 'may still count' : 'still counts'} this peer (${why})`,
+    remedy: [
+      option(
+        'remove-peer',
+        isUnknown ? 'if it does' : null,
+        step('tell another peer', upstart`leave ${peer.slice(-8)}`)
+      )
+    ]
+  })
+  if ((options.sign ?? options.signWith) === undefined)
+    return untold(isUnknown ? 'no peer could be asked' : 'no key was given')
+  const sent = isUnknown ? status : await sendLeave(connect, options, peer).catch(toRefusal)
+  return sent instanceof Refusal ? untold(sent.problem) : UNCOUNTED
 }
 
 /**
@@ -229,7 +250,7 @@ function publicListeners(proxies: readonly string[], objects: Exported['objects'
   })
 }
 
-/** Returns a function that prints why the peer has not left yet, whenever the reason changes. */
+/** Returns a function that prints why the peer has not left yet, whenever the reason changes. It throws if the peer has died. */
 function reporter(
   connect: Connect,
   options: LeaveOptions,
@@ -237,7 +258,16 @@ function reporter(
   say: (text: string) => void
 ): () => Promise<void> {
   let last: string | null = null
+  let checkedAt = performance.now()
   return async () => {
+    if (performance.now() - checkedAt >= ALIVE_CHECK_MS) {
+      checkedAt = performance.now()
+      const data = resolve(options.data!)
+      if (!isRunning(data) && !(await readHeld(data)).isAway)
+        throw new Refusal('Unreachable', `the peer in ${data} stopped before it had left`, {
+          fix: 'run this command again, which also works for a stopped peer'
+        })
+    }
     if (options.peer === undefined) return
     const statuses = await fetchStatuses(connect, options, peer).catch(toRefusal)
     // A refusal is expected here, because the peer may be exiting right now.
@@ -253,10 +283,10 @@ interface Left {
   to: string
   data: string
   known: Known | undefined
-  fleetNotes: readonly string[]
+  standing: Standing
 }
 
-function buildAnswer({ objects, notes }: Exported, { held, to, data, known, fleetNotes }: Left): Answer {
+function buildAnswer({ objects, notes }: Exported, { held, to, data, known, standing }: Left): Answer {
   const lines = objects.map(({ className, version, unit, port, entries }) => {
     const what = `${className} ${version}`
     if (unit === null) return `${what}: ${entries} ${entries === 1 ? 'entry' : 'entries'} in ${join(to, className)}`
@@ -270,15 +300,19 @@ function buildAnswer({ objects, notes }: Exported, { held, to, data, known, flee
       : [`calls to ${className} reach ${formatCount(count, 'other peer')}`]
   })
   const isChangeable = objects.some(({ unit }) => unit !== null)
+  const back = upstart`return --data ${data} ${isChangeable ? ['--from', to] : []}`
+  const when = `to rejoin the fleet${isChangeable ? ' and keep later writes' : ''}`
+  const remedy = [...standing.remedy, option('repair', when, step('run', back, ITS_HOST))]
   const text = [
-    ...noteLines(fleetNotes),
+    `note: ${[standing.text, ...standing.remedy.map(formatOption)].join('; ')}`,
     `${to}: the data of peer ${shortPeer(held.peer)} as it was when the peer left`,
     ...lines,
     ...callers,
     ...noteLines([...publicListeners((known ?? held).proxies, objects), ...notes]),
-    isChangeable
-      ? `to rejoin the fleet and keep later writes: upstart return --data ${quoted(data)} --from ${quoted(to)}`
-      : `to rejoin the fleet: upstart return --data ${quoted(data)}`
+    `${when}: ${formatCommand(back)}`
   ]
-  return { json: { path: to, peer: held.peer, objects, notes }, text: text.join('\n') }
+  return {
+    json: { path: to, peer: held.peer, objects, notes: [...notes, standing.text], remedy },
+    text: text.join('\n')
+  }
 }

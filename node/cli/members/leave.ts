@@ -1,11 +1,17 @@
 /** Implements `leave`, which removes a peer from its fleet. */
 import { Refusal } from '../../../src/errors.ts'
-import { exclusionCommand, nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import { formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { hostOf } from '../../operator/peer-remedies.ts'
+import { nameOf } from '../../operator/peer-status.ts'
+import type { Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 import { type Connect, fetchStatus } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { makeStatement, type StatementOptions } from '../rollout/statement.ts'
+
+const adviseOnReturn = (status: Status, peer: string): Remedy => [
+  option('repair', 'to bring it back', step('run', upstart`return`, hostOf(status, peer)))
+]
 
 /** Checks that the peer can leave. If a roster lists the peer along with other members, returns that roster. */
 function leavingIn(status: Status, peer: string): Status['rosters'][number] | undefined {
@@ -16,7 +22,7 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
     })
   if (known.left)
     throw new Refusal('Usage', `peer ${peer} has already left the fleet`, {
-      fix: 'to bring it back, run "upstart return" on its host'
+      fix: adviseOnReturn(status, peer)
     })
   return status.rosters.find(({ members }) => members.includes(peer) && members.length > 1)
 }
@@ -28,8 +34,14 @@ const BEFORE_THE_NEXT =
 /**
  * Signs a roster without the peer if necessary, and then the `leave` statement.
  * @param name The peer that should leave. The default is the peer that the command connects to.
+ * @param isExport Whether the caller is an export, which describes the consequences itself.
  */
-export async function sendLeave(connect: Connect, options: StatementOptions, name?: string): Promise<Answer> {
+export async function sendLeave(
+  connect: Connect,
+  options: StatementOptions,
+  name?: string,
+  isExport = false
+): Promise<Answer> {
   if (options.out !== undefined) {
     if (name === undefined)
       throw new Refusal(
@@ -52,23 +64,32 @@ export async function sendLeave(connect: Connect, options: StatementOptions, nam
   const left = await makeStatement(connect, options, async () => ({ what: 'leave', peer })).catch((error: unknown) => {
     if (!(error instanceof Refusal) || roster === undefined) throw error
     const text = `roster ${roster.number + 1} without the peer was accepted, but the command to leave was not: ${error.problem}`
-    throw new Refusal(error.code, text, { fix: error.fix, cause: error })
+    throw new Refusal(error.code, text, { fix: error.remedy ?? error.fix, cause: error })
   })
-  return {
-    json: { ...left.json, roster: answers[0]?.json ?? null },
-    text: [
-      ...[...answers, left].map(({ text }) => text),
-      ...(roster === undefined ? [] : [BEFORE_THE_NEXT]),
-      consequenceFor(status.peers.find((one) => one.peer === peer)!, roster)
-    ].join('\n')
-  }
+  const { text, remedy } = consequenceFor(status, peer, roster)
+  // Both statements may have the same warning.
+  const lines = new Set([...answers, left].flatMap((one) => one.text.split('\n')))
+  if (roster !== undefined) lines.add(BEFORE_THE_NEXT)
+  if (!isExport) lines.add(remedy.length === 0 ? text : `${text}; ${formatRemedy(remedy)}`)
+  return { json: { ...left.json, roster: answers[0]?.json ?? null, remedy }, text: [...lines].join('\n') }
 }
 
-function consequenceFor(peer: PeerStatus, roster: Status['rosters'][number] | undefined): string {
+function consequenceFor(
+  status: Status,
+  id: string,
+  roster: Status['rosters'][number] | undefined
+): { text: string; remedy: Remedy } {
+  const peer = status.peers.find((one) => one.peer === id)!
   if (!peer.missed)
-    return 'the peer finishes any running upgrade and then exits. Its data is kept. To bring it back, run "upstart return" on its host'
-  const gone = `${nameOf(peer)} cannot be reached, so the fleet no longer waits for it or counts it; if it still runs, it leaves when it receives the statement`
-  if (roster === undefined) return gone
-  const permit = `if it holds a permit of its group, the permit is released only when you exclude the peer: ${exclusionCommand(peer.peer, [roster])} --roster ${roster.number + 1}`
-  return `${gone}\n${permit}`
+    return {
+      text: 'the peer finishes any running upgrade and then exits. Its data is kept',
+      remedy: adviseOnReturn(status, id)
+    }
+  const text = `${nameOf(peer)} cannot be reached, so the fleet no longer waits for it or counts it; if it still runs, it leaves when it receives the statement`
+  if (roster === undefined) return { text, remedy: [] }
+  const exclude = upstart`exclude ${id.slice(-8)} --group ${roster.group} --roster ${roster.number + 1}`
+  return {
+    text,
+    remedy: [option('remove-peer', 'if it holds a permit of its group', step('release the permit', exclude))]
+  }
 }

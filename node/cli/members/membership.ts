@@ -6,6 +6,7 @@ import { statSync } from 'node:fs'
 import { type Command, Option } from 'commander'
 import { explain } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { peerIdOf, publicKeyFromRaw } from '../../../src/trust/keys.ts'
 import { parseTicket, signTicket } from '../../../src/trust/signed-metadata.ts'
 import { ticketBodySchema } from '../../../src/trust/ticket.ts'
@@ -106,7 +107,7 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
   const newest = rosters.find((one) => one.group === group)
   if (newest === undefined)
     throw new Refusal('Usage', `group ${group} has no roster`, {
-      fix: 'correct --group, or sign a roster with "upstart roster"'
+      fix: advise('repair', 'correct --group, or sign a roster', upstart`roster --group ${group}`)
     })
   // The lookup uses the roster, because the roster lists a member even after all peers have dropped its record.
   const members = newest.members.map((peer) => peers.find((one) => one.peer === peer) ?? { ...UNKNOWN, peer })
@@ -196,19 +197,24 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
   const { present, threshold } = trust.signatures('admission', parseTicket(bytes))
   await writeWhole(options.out, bytes)
   const use =
-    body.data.as !== 'member'
-      ? `upstart --ticket ${options.out} --identity KEYFILE`
-      : `upstart-peer --ticket ${options.out}`
-  const next =
-    present < threshold
-      ? `it has ${present} of ${threshold} signatures; add the others with "upstart sign ${options.out} --key KEYFILE"`
-      : `use it with "${use}"`
-  const json = { path: options.out, ticket: body.data, signatures: present, threshold }
+    body.data.as !== 'member' ? `--ticket ${options.out} --identity KEYFILE` : `upstart-peer --ticket ${options.out}`
+  const isComplete = present >= threshold
+  const remedy = advise('proceed', 'add the others', upstart`sign ${options.out} --key KEYFILE`)
+  const next = isComplete
+    ? `use it with "${use}"`
+    : `it has ${present} of ${threshold} signatures; ${formatRemedy(remedy)}`
+  const json = {
+    path: options.out,
+    ticket: body.data,
+    signatures: present,
+    threshold,
+    ...(isComplete ? {} : { remedy })
+  }
   return withNotes({ json, text: `${options.out} written: it admits ${peer} as ${body.data.as}; ${next}` }, notes)
 }
 
 async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
-  const answer = await makeStatement(connect, options, async (status, { now }) => {
+  return await makeStatement(connect, options, async (status, { now, note }) => {
     // Only a regular file counts as a key file. A directory, such as a data directory, may have the same name as the peer.
     const peer = statSync(name, { throwIfNoEntry: false })?.isFile()
       ? await readPeerId(name)
@@ -216,11 +222,20 @@ async function revoke(connect: Connect, name: string, options: StatementOptions)
     // Ticket numbers are timestamps, and the issuing host's clock may have been ahead. The revocation therefore explicitly
     // covers the newest known number.
     const newest = options.peer === undefined ? 0 : newestTicket(await status(), peer)
+    for (const { group, members, excluded = [] } of options.peer === undefined ? [] : (await status()).rosters) {
+      const others = members.filter((one) => one !== peer && !excluded.includes(one))
+      if (members.includes(peer) && !excluded.includes(peer) && others.length > 0)
+        note(`group ${group} still waits for the peer`, [
+          option(
+            'remove-peer',
+            'if it is gone for good',
+            step('sign a roster without it', upstart`roster --group ${group} --members ${others.join(',')}`)
+          ),
+          option('repair', 'otherwise', step('issue a new ticket', upstart`admit ${peer}`))
+        ])
+    }
     return { what: 'revoke', peer, upTo: Math.max(Date.now(), now, newest) }
   })
-  const after =
-    'if a roster lists the peer, sign a new roster without it ("upstart roster"); to admit the peer again, use "upstart admit"'
-  return { ...answer, text: `${answer.text}\n${after}` }
 }
 
 export function membershipCommands(program: Command, terminal: Terminal, connect: Connect): void {

@@ -113,6 +113,8 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
     }
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
+  // A withheld adapter of a version that has ended still blocks the version that replaces it.
+  if (command.what === 'retry' && command.discardFuture === true) return ACTS
   const end = endOf(status, upgrade)
   // A version can be aborted even if an earlier aborted version already blocks it, because its own abort stays in effect after
   // the earlier version is replaced.
@@ -153,8 +155,7 @@ const DONE: Partial<Record<UpgradeCommand['what'], Done>> = {
  * A retry applies only to failures that have already happened, because each failure records how many retries had been issued
  * when it occurred.
  */
-function retryEffect({ peer, discardFuture }: Command<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
-  if (discardFuture === true) return ACTS
+function retryEffect({ peer }: Command<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
   const names = new Set(classes.map(({ object }) => object))
   const known = status.peers.filter((one) => !isGone(one) && (peer === null || one.peer === peer))
   const hasFailed = known.some(({ objects }) =>

@@ -134,6 +134,8 @@ async function findAfterDecision(
   }
   const { what, target } = command
   if (what === 'retry') {
+    const addressed = status.peers.filter(({ peer }) => (command.peer ?? peer) === peer)
+    if (command.discardFuture === true) return findUnreachable(status, addressed, NOT_RECEIVED)
     const retried = selectUpgrades(status, target)[0]?.version
     const isCleared = ({ kind, version, peers }: Obstacle): boolean =>
       RETRIED.has(kind) && version === retried && peers.every((peer) => (command.peer ?? peer) === peer)

@@ -6,7 +6,8 @@
 import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
-import { describePauseScope, endOfPause, isHold, noteOfHold } from '../../../src/statements/describe.ts'
+import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
+import { describePauseScope, isHold, noteOfHold } from '../../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import type { PauseStatus, PeerStatus } from '../../operator/status.ts'
 import { oneLine } from '../../os/text-layout.ts'
@@ -23,6 +24,7 @@ import {
   type StatementOptions,
   statementAdder
 } from './statement.ts'
+import { isHeldBy, liftCommand, listInstallations } from './version-obstacles.ts'
 
 /** The part of the fleet that a pause is limited to. */
 type Scope = NonNullable<PauseStatus['of']>
@@ -95,8 +97,17 @@ function describePause({ target, of, note, keys }: PauseStatus, { log, keyNames 
   return `${target === null ? 'every upgrade' : upgrade}${describePauseScope(of ?? undefined)} (${why})`
 }
 
-/** Describes a pause together with the command that lifts it. */
-const listed = (pause: PauseStatus, known: Known): string => `"${endOfPause(pause)}" for ${describePause(pause, known)}`
+/** Returns one option for each pause, with the command that lifts it. */
+const liftEach = (pauses: readonly PauseStatus[], known: Known): Remedy =>
+  pauses.flatMap((one) =>
+    advise(
+      'proceed',
+      `lift the ${isHold(one) ? 'hold' : 'pause'} of ${describePause(one, known)}`,
+      liftCommand(one, known)
+    )
+  )
+
+const SEE_STATUS = advise('inspect', 'see what the peers wait for', upstart`status`)
 
 /**
  * Returns the hash of the only hold on this peer or label. If there is no hold, it falls back to the only ordinary pause with
@@ -110,16 +121,11 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
   const holds = alike.filter(isHold)
   const found = holds.length > 0 ? holds : alike
   if (found.length === 1) return found[0]!.hash
-  if (found.length > 1) {
-    const each = found.map((one) => `"upstart resume ${shortHash(one.hash)}" for ${describePause(one, known)}`)
-    throw new Refusal('Usage', `${found.length} statements hold ${name}`, {
-      fix: `lift each of them: ${each.join('; ')}`
-    })
-  }
+  if (found.length > 1)
+    throw new Refusal('Usage', `${found.length} statements hold ${name}`, { fix: liftEach(found, known) })
   if (pauses.length === 0)
-    throw new Refusal('Usage', `no hold or pause is active, so ${name} is not held`, { fix: 'see "upstart status"' })
-  const all = pauses.map((one) => listed(one, known)).join('; ')
-  throw new Refusal('Usage', `no hold applies to exactly ${name}; to lift the active pauses, run: ${all}`)
+    throw new Refusal('Usage', `no hold or pause is active, so ${name} is not held`, { fix: SEE_STATUS })
+  throw new Refusal('Usage', `no hold applies to exactly ${name}`, { fix: liftEach(pauses, known) })
 }
 
 /**
@@ -135,13 +141,12 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
   const target = known.log.find((one) => String(one.version) === name)?.hash
   const found = pauses.filter((one) => !isHold(one) && (name === undefined || one.target === target))
   if (found.length === 1) return found[0]!.hash
-  const all = pauses.map((one) => listed(one, known)).join('; ')
   if (pauses.length === 0)
-    throw new Refusal('Usage', 'no pause is active, so there is nothing to lift', { fix: 'see "upstart status"' })
+    throw new Refusal('Usage', 'no pause is active, so there is nothing to lift', { fix: SEE_STATUS })
   if (found.length > 1)
-    throw new Refusal('Usage', `${found.length} pauses are active`, { fix: `lift one of them: ${all}` })
+    throw new Refusal('Usage', `${found.length} pauses are active`, { fix: liftEach(pauses, known) })
   const what = name === undefined ? 'there are active holds, but no pauses' : `no active pause matches ${name}`
-  throw new Refusal('Usage', `${what}; to lift the active pauses, run: ${all}`)
+  throw new Refusal('Usage', what, { fix: liftEach(pauses, known) })
 }
 
 /** A new pause counts as a duplicate if it would outlast an existing pause by no more than this fraction of the new pause's duration. */
@@ -174,6 +179,7 @@ async function findDuplicate(
   const enough = same.find((one) => Date.parse(one.expires) >= endsMs - SAME_END * (endsMs - now))
   if (enough !== undefined) {
     const { hash } = enough
+    const remedy = liftEach([enough], known)
     const until = `until ${enough.expires.replace(/\.\d+Z$/, 'Z')}`
     return {
       settled: {
@@ -181,14 +187,18 @@ async function findDuplicate(
           what: 'pause',
           hash,
           statement: { what: 'pause', target, ...(of === undefined ? {} : { of }) },
-          already: true
+          already: true,
+          remedy
         },
-        text: `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; lift it with ${listed(enough, known)}`
+        text: `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; ${formatRemedy(remedy)}`
       }
     }
   }
   for (const one of same)
-    note(`an identical pause that expires sooner also stays active; lift it with ${listed(one, known)}`)
+    note(
+      'an identical pause that expires sooner also stays active',
+      advise('proceed', 'lift it', upstart`resume ${shortHash(one.hash)}`)
+    )
   return undefined
 }
 
@@ -197,10 +207,14 @@ function describeLifted(lifts: string, known: Known, { note, follows }: Making):
   const { pauses } = known
   const lifted = pauses.find(({ hash }) => hash === lifts)
   if (lifted === undefined) return
-  const others = pauses.filter((one) => one !== lifted)
+  // The pauses that hold the same upgrades are reported as obstacles.
+  const pending = listInstallations(
+    known,
+    known.log.filter(({ hash }) => (lifted.target ?? hash) === hash)
+  )
+  const others = pauses.filter((one) => one !== lifted && !pending.some((each) => isHeldBy(one, each)))
   follows(`it was for ${describePause(lifted, known)}`)
-  if (others.length > 0)
-    note(`other pauses are still active; to lift them, run: ${others.map((one) => listed(one, known)).join('; ')}`)
+  if (others.length > 0) note('other pauses are still active', liftEach(others, known))
 }
 
 const FORCE = ['--force', 'sign the pause even if no known peer has the label or class'] as const

@@ -97,7 +97,7 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
     ...(recipe.alive === undefined
       ? []
       : [`systemd restarts ${name} when it exits, but does not run its "alive" hook`]),
-    `${name} is down until you start its unit, and the fleet no longer counts it. Wait until ${name} has caught up before you export, upgrade or restart another member`,
+    `${name} is down until you start its unit. Wait until ${name} has caught up before you export, upgrade or restart another member`,
     ...nodeNotes(name, command)
   ]
   return { ...written, port: Object.values(ports)[0] ?? null, notes }

@@ -57,6 +57,7 @@ const ORDERS: Order[] = [
   row('hasten 2',                   `hasten ${UNKNOWN}`,        'acts    already   -        none     none     refused  acts     none'),
   row('abort 2',                    `abort ${UNKNOWN}`,         'acts    already   -        already  none     refused  acts     acts'),
   row('retry 2',                    `retry ${UNKNOWN}`,         'acts    acts      -        none     none     refused  acts     none', { after: 'failure' }),
+  row('retry 2 --discard-future',   '',                         'acts    acts      -        acts     acts     refused  acts     -'),
   row('undo',                       '',                         'acts    refused   -        acts     acts     acts     acts     -'),
   row('retire 1 --force',           `retire ${UNKNOWN} --force`, 'acts   already   -        acts     acts     refused  acts     none'),
   row('forget 1 --force',           `forget ${UNKNOWN} --force`, 'acts   already   -        acts     acts     refused  acts     none'),

@@ -5,6 +5,7 @@ import type { Connection } from '../../../node/cli/connection.ts'
 import type { SignedItem } from '../../../node/network/operator-protocol.ts'
 import type { History } from '../../../node/operator/history.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { Refusal } from '../../../src/errors.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 
 export const ADDRESS = '/ip4/127.0.0.1/tcp/1/p2p/12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
@@ -129,6 +130,7 @@ export class FakeFleet {
       return 'accepted'
     },
     upgrade: async (hash) => {
+      if (!this.upgrades.has(hash)) throw new Refusal('Malformed', 'the peer does not have this entry')
       const { envelope, pieces } = this.upgrades.get(hash)!
       return { envelope, piece: async (index) => pieces[index]! }
     },

@@ -477,14 +477,14 @@ describe('status and explain', () => {
     const nothing = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
     assert.match(
       nothing.error,
-      /^fleet \w{16} of \S+\nupstart: Usage: .*region=eu; .*: "upstart resume b{16}" for every upgrade \(lunch, by key c{8}\)/
+      /^fleet \w{16} of \S+\nupstart: Usage: .*region=eu; lift the pause of every upgrade \(lunch, by key c{8}\): upstart resume b{16}/
     )
     const [pause] = fleet.status.pauses
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64), of: { labels: { region: 'eu' } } })
     assert.equal((await signed('release', 'region=eu')).statement.lifts, 'd'.repeat(64))
     fleet.status.pauses.push({ ...pause!, hash: 'e'.repeat(64), of: { labels: { region: 'eu' } } })
     const several = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
-    assert.match(several.error, /Usage: 2 .*region=eu; .*resume d{16}" .*resume e{16}"/)
+    assert.match(several.error, /Usage: 2 .*region=eu; .*resume d{16}; .*resume e{16}/)
     assert.equal((await upstart('hold', 'nobody1234', '--sign', join(directory, 'key'))).code, 2)
   })
 
@@ -504,7 +504,7 @@ describe('status and explain', () => {
     assert.equal(refused.code, 2)
     assert.match(
       refused.error,
-      /Usage: .*holds.*"upstart release kSCVe2Xo" for every upgrade on \S+ \(on hold: new disk, by key c{8}\)/
+      /Usage: .*holds.*every upgrade on \S+ \(on hold: new disk, by key c{8}\): upstart release kSCVe2Xo/
     )
     assert.match(verboseText(fleet.status), /end the hold: upstart release kSCVe2Xo/)
     assert.equal((await signed('release', SECOND.slice(-8))).statement.lifts, hold.hash)
@@ -529,10 +529,10 @@ describe('status and explain', () => {
     const again = await signed('pause')
     assert.deepEqual([again.already, again.hash, fleet.injected.length], [true, pause!.hash, 0])
     const { out } = await upstart('pause', '--sign', join(directory, 'key'))
-    assert.match(out, /^already paused until \S+; lift it with "upstart resume b{16}"/)
+    assert.match(out, /^already paused until \S+; lift the pause .*: upstart resume b{16}/)
     const longer = await signed('pause', '--expires', '30d')
     assert.equal(longer.already, undefined)
-    assert.match(longer.notes.join(), /"upstart resume b{16}"/)
+    assert.match(longer.notes.join(), /: upstart resume b{16}/)
     assert.equal((await signed('pause', '1')).already, undefined, 'another upgrade')
     const file = join(directory, 'pause.json')
     assert.equal((await signed('pause', '--out', file)).path, file, 'whoever asks for a file gets it')
@@ -554,8 +554,11 @@ describe('status and explain', () => {
   })
 
   it('C12: a command reports its consequences, or notes that it has no effect yet', async () => {
-    const noted = async (...args: string[]): Promise<string> =>
-      String((await signed(...args)).notes.filter((text: string) => !text.includes('clock')))
+    // The last notes repeat the obstacles, which have tests of their own.
+    const noted = async (...args: string[]): Promise<string> => {
+      const { notes, obstacles = [] } = await signed(...args)
+      return String(notes.slice(0, notes.length - obstacles.length).filter((text: string) => !text.includes('clock')))
+    }
     assert.match(await noted('approve', '1'), /no known peer .*approval of version 1/)
     assert.match(await noted('hasten', '1'), /already runs version 1/)
     assert.match(await noted('abort', '1'), /already runs version 1 .*upstart init --running/)

@@ -88,6 +88,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     await exited
     assert.deepEqual([objects[0].port, objects[0].ports], [host.inner, { [host.outer]: host.inner }])
     assert.match(notes.join(), new RegExp(`port ${host.inner}`))
+    assert.equal(notes.filter((one: string) => /the fleet .*count/.test(one)).length, 1)
     const unit = settingsOf(objects[0].unit)
     assert.deepEqual([unit.get('KillSignal'), unit.get('TimeoutStopSec')], [['SIGINT'], ['90s']])
     assert.deepEqual(unit.get('OOMPolicy'), ['continue'])

@@ -145,7 +145,8 @@ describe('upstart leave --export, in every state of a peer', function () {
 
     await fleet.processes.stop(killed)
     const stopped = await leave(killed)
-    assert.match(stopped, /note: the fleet still counts this peer \(no key was given\); .*upstart leave \w+ --sign/)
+    assert.match(stopped, /note: the fleet may still count this peer \(no peer could be asked\); .*upstart leave \w+/)
+    assert.doesNotMatch(stopped, /no longer counts/)
     assert.match(stopped, /Slow 1: 4 entries/)
     assert.equal(entriesOf('p2', 'Slow')['value/x'], 2)
 
