@@ -7,6 +7,7 @@ import { Bootstrap, Dials, hasJoinedIn, Joining } from './joining/joining.ts'
 import type { OwnAnnex } from './reports/own-annex.ts'
 import type { OwnProblems } from './reports/own-problems.ts'
 import { createOwnReports } from './reports/own-sources.ts'
+import { createStopLogger } from './reports/planned-stops.ts'
 import { createServerReporter } from './reports/server-report.ts'
 import { SettingsMonitor, sourceOf } from './reports/settings-monitor.ts'
 import type { Resources } from './resources.ts'
@@ -70,6 +71,7 @@ export function createMonitors(below: Resources & RunningCore): Monitors {
   settings.add(() => conflict.problems())
 
   upcalls.on('settled', createServerReporter(core, directory, log))
+  upcalls.on('settled', createStopLogger(core, log, now))
 
   return { dials, joining, settings, conflict, ...createOwnReports(below, settings) }
 }
