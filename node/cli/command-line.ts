@@ -3,6 +3,7 @@
 import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import type { Credentials } from '../client.ts'
+import { applyTestSpeed } from '../config/test-speed.ts'
 import { checkCommands, initCommands, packCommands } from './authoring/authoring-commands.ts'
 import { rehearseCommands } from './authoring/rehearse.ts'
 import { Exit, exitCodeOf, printMessage, processTerminal, type Terminal, writeFailure } from './command-output.ts'
@@ -230,6 +231,7 @@ export async function run(args: readonly string[], init: ProgramInit): Promise<n
   const json = args.includes('--json')
   const program = createProgram(init, terminal, args)
   try {
+    applyTestSpeed()
     refuseVersion(program, args)
     await program.parseAsync(withoutHelp(program, args), { from: 'user' })
     return 0

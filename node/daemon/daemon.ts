@@ -26,6 +26,7 @@ import type { CallRequest, Value } from '../../src/versions/author-api.ts'
 import { CALL_PROTOCOL } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
 import type { Configuration } from '../config/settings.ts'
+import { applyTestSpeed, SPEED_VARIABLE } from '../config/test-speed.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'
 import type { Status } from '../operator/status.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
@@ -78,6 +79,9 @@ export async function startConfigured(
 
 /** @throws Refusal */
 export async function startPeer(options: PeerOptions): Promise<StartedPeer> {
+  const speed = applyTestSpeed()
+  if (speed > 1)
+    options.log.warn({ speed }, `${SPEED_VARIABLE} shortens the waiting times, which is safe only in tests`)
   // Hosted processes have other working directories, so their paths must be absolute.
   const data = resolve(options.data)
   const opened = new CloseStack()

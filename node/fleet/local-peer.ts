@@ -7,6 +7,7 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { SPEED_VARIABLE } from '../config/test-speed.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { bootId, signal, startTimeOf } from '../os/processes.ts'
@@ -53,7 +54,9 @@ export class LocalPeer {
     const files = ['--data', resolve(this.data), '--root', resolve(root), '--ticket', resolve(this.ticket)]
     const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart-peer.js')
     // The user's `UPSTART_` variables are removed, because they may be meant for a different peer.
-    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_')))
+    const env = Object.fromEntries(
+      Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_') || name === SPEED_VARIABLE)
+    )
     const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
     const args = [program, ...files, '--listen', '/ip4/127.0.0.1/tcp/0', ...flags]
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })

@@ -3,6 +3,7 @@
 import { hasBegun, type Turn } from '../../src/overlay/protocol/turn.ts'
 import { formatOption } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { shortened } from '../../src/waiting-times.ts'
 import { removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
@@ -14,7 +15,7 @@ const ageOf = ({ since }: Turn, at: string): number => Math.max(0, Date.parse(at
 
 /** @param at the time of the status */
 export const isOverdue = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
-  hasBegun(turn) && ageOf(turn!, at) >= LONGEST_TURN_MS
+  hasBegun(turn) && ageOf(turn!, at) >= shortened(LONGEST_TURN_MS)
 
 /** Whether a command is working on the peer's host or the host is rebooting, so that it is expected to be unreachable. */
 export const isAwayAsPlanned = (peer: Pick<PeerStatus, 'turn'>, at: string): boolean =>

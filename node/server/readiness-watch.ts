@@ -1,6 +1,7 @@
 /** Runs the `ready` hook of a server for as long as the server runs, and reports changes (SPEC X4). A failure never restarts the server. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { MinReady } from '../../src/overlay/protocol/events.ts'
+import { shortened } from '../../src/waiting-times.ts'
 import type { HookResult } from '../runtime/server/hook.ts'
 
 export interface Readiness {
@@ -59,7 +60,7 @@ export async function watchReadiness({
     }))
     if (signal.aborted) return
     const [now, ready] = [performance.now(), code === 0]
-    if (last.ready) [unreadySince, allowedMs] = [now, LAPSE_MS]
+    if (last.ready) [unreadySince, allowedMs] = [now, shortened(LAPSE_MS)]
     else [readySince, pendingMs] = [now, durationsMs.filter((ms) => ms > 0)]
     const overdue = !ready && (!hasRun || now - unreadySince >= allowedMs)
     const reason = ready ? '' : text
@@ -77,6 +78,9 @@ export async function watchReadiness({
     if (!ready) await pause(Math.min(LONGEST_PAUSE_MS, Math.max(SHORTEST_PAUSE_MS, PAUSE_SHARE * (now - unreadySince))))
     else
       do await pause(LONGEST_PAUSE_MS)
-      while (!isRollingOut() && performance.now() < Math.min(now + QUIET_MS, readySince + (pendingMs[0] ?? Infinity)))
+      while (
+        !isRollingOut() &&
+        performance.now() < Math.min(now + shortened(QUIET_MS), readySince + (pendingMs[0] ?? Infinity))
+      )
   }
 }

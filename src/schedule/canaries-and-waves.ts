@@ -4,6 +4,8 @@
  * canaries, and each upgrade has different ones. `domains` selects peers by label (S41), `after` by class (S42), and
  * `signalled` counts ready peers (S43).
  */
+
+import { shortened } from '../waiting-times.ts'
 import { awaitCohorts, type Cohort, type PublishedCalls, sayUnsettled } from './cohort-wait.ts'
 import { formatTime } from './duration.ts'
 import { MAX_JUDGED, type Panel, type PeerSample, SETTLE_MS } from './peer-sample.ts'
@@ -82,8 +84,8 @@ export function firstWave(first: Share, panel: Pick<Panel, 'judged'>): Panel['ju
  * its knowledge has settled.
  */
 function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, settledMs: number | undefined): Verdict {
-  if (settledMs !== undefined && settledMs >= SETTLE_MS) return { go: true, progress }
-  const leftMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
+  if (settledMs !== undefined && settledMs >= shortened(SETTLE_MS)) return { go: true, progress }
+  const leftMs = settledMs === undefined ? undefined : shortened(SETTLE_MS) - settledMs
   const when = leftMs === undefined ? 'once this peer has a neighbour' : `at ${formatTime(now + leftMs)}`
   const wave = kind === 'canary' ? 'is chosen as a canary' : 'is chosen for the first wave'
   const sentence = `${wave}; the upgrade starts ${when}, unless a peer that it does not know yet takes its place`
@@ -161,7 +163,7 @@ export function evaluateAfterClass(
   }
   const waits = wait(kind, evaluation.progress, `waits for ${name}: no peer that hosts it is known`)
   if (settledMs === undefined) return { ...waits, unsure: true }
-  return settledMs >= SETTLE_MS ? waits : { ...waits, inMs: SETTLE_MS - settledMs, unsure: true }
+  return settledMs >= shortened(SETTLE_MS) ? waits : { ...waits, inMs: shortened(SETTLE_MS) - settledMs, unsure: true }
 }
 
 const SCOPES: Readonly<Record<ConditionOf<'signalled'>['of'], string>> = {
@@ -184,9 +186,9 @@ export function evaluateSignalled(
   }
   const needed = Math.ceil((known * share) / MILLION)
   const sentence = `waits until ${needed} of ${known} peers are ready (${SCOPES[of]}): currently ${ready}`
-  if (settledMs !== undefined && settledMs >= SETTLE_MS)
+  if (settledMs !== undefined && settledMs >= shortened(SETTLE_MS))
     return ready < needed ? wait(kind, progress, sentence) : { go: true, progress: { ...progress, [path]: 1 } }
-  const inMs = settledMs === undefined ? undefined : SETTLE_MS - settledMs
+  const inMs = settledMs === undefined ? undefined : shortened(SETTLE_MS) - settledMs
   const said = ready < needed ? sentence : `${sentence}; ${sayUnsettled(settledMs === undefined)}`
   return { ...wait(kind, progress, said, inMs), unsure: true }
 }

@@ -8,6 +8,7 @@
  * indefinitely for members that know of the upgrade. A peer skips the soak if most of its own cohort already runs the version.
  */
 import { formatCount, peersInReason } from '../format.ts'
+import { shortened } from '../waiting-times.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { withoutDeadline } from './earlier-releases.ts'
 import { type Candidate, SETTLE_MS, type VersionState } from './peer-sample.ts'
@@ -67,13 +68,13 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   const { path, passedMs, now } = evaluation
   const [patience, counting] = [`${path}/patience`, `${path}/counts`]
   const settledMs = Math.min(...cohorts.map((one) => one.settledMs ?? Number.NEGATIVE_INFINITY))
-  const isSettled = settledMs >= SETTLE_MS
+  const isSettled = settledMs >= shortened(SETTLE_MS)
   const isCutOff = settledMs === Number.NEGATIVE_INFINITY
   const waits = (progress: Progress, sentence: string, inMs?: number, peers: readonly Candidate[] = []): Wait => ({
     go: false,
     progress,
     reason: { kind: rules.kind, sentence, peers: peers.map((one) => one.peer) },
-    inMs: earlier(inMs, isSettled || isCutOff ? undefined : SETTLE_MS - settledMs),
+    inMs: earlier(inMs, isSettled || isCutOff ? undefined : shortened(SETTLE_MS) - settledMs),
     ...(isSettled ? {} : { unsure: true })
   })
 
@@ -132,7 +133,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
 export const sayUnsettled = (isCutOff: boolean): string =>
   isCutOff
     ? 'this peer is not connected to any other peer'
-    : `the set of known peers must stay the same for ${formatDuration(SETTLE_MS)}`
+    : `the set of known peers must stay the same for ${formatDuration(shortened(SETTLE_MS))}`
 
 const NO_PEERS: readonly Candidate[] = []
 

@@ -40,7 +40,7 @@ const MOST_DOWN_MS = 1_000
 const [LEAST_HELD_MS, MOST_HELD_MS] = [500, 3_500]
 const DISK_MB = 192
 /** The module that is preloaded into a daemon to make its clock wrong. */
-const CLOCK = join(import.meta.dirname, '../fixtures/wrong-clock.ts')
+const CLOCK = import.meta.resolve('../fixtures/wrong-clock.ts')
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
 /** The clock errors: a wrong time zone, a day, a time after all signatures have expired, and a time before anything was signed. */

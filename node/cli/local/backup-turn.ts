@@ -3,6 +3,7 @@
  * permit. A missing backup is the greater risk, however, so the backup goes ahead if it does not get its turn in time.
  */
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { type HostTurn, takeHostTurn } from './host-turn.ts'
 
 /** Clusters elect a new leader only after several missed heartbeats, which are typically 100 ms apart. */
@@ -18,7 +19,7 @@ export class BackupTurn {
   #hasAsked = false
   #turn: HostTurn | undefined
 
-  constructor(data: string, say: (text: string) => void, patienceMs = PATIENCE_MS) {
+  constructor(data: string, say: (text: string) => void, patienceMs = shortened(PATIENCE_MS)) {
     this.#data = data
     this.#say = say
     this.#patienceMs = patienceMs

@@ -15,6 +15,7 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatOption, type Remedy, type RemedyOption, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { propertiesOf } from '../../../src/wait-kinds.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
 import { remedyOf, waitKindOf } from '../../operator/earlier-releases.ts'
 import { seeExplanation } from '../../operator/peer-remedies.ts'
@@ -347,7 +348,7 @@ export class Settling {
   #outcome: Outcome | undefined
   #since = 0
 
-  constructor(settledMs = SETTLED_MS) {
+  constructor(settledMs = shortened(SETTLED_MS)) {
     this.#settledMs = settledMs
   }
 

@@ -13,6 +13,7 @@
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../../src/overlay/protocol/annex.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 
 /**
  * The time that a peer has to refute a claim. A running peer does so at its next poll, within 10 s. The rest of the time allows
@@ -84,7 +85,7 @@ export class LostPeers {
     const { core, now } = this.#init
     if (core.neighbours.isUnreachable(peer)) return true
     const since = this.#claimedSince.get(peer)
-    return since !== undefined && now() - since >= REFUTATION_MS && !core.neighbours.isConnected(peer)
+    return since !== undefined && now() - since >= shortened(REFUTATION_MS) && !core.neighbours.isConnected(peer)
   }
 
   #holds({ peer, incarnation, alive }: LostPeer): boolean {

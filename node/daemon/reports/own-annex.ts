@@ -17,6 +17,7 @@ import {
   type ObjectHealth
 } from '../../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { truncateText } from '../../operator/problems/published-faults.ts'
 import { repeat } from '../../os/repeating.ts'
 import type { Store } from '../../store/store.ts'
@@ -218,7 +219,8 @@ export class OwnAnnex {
     const { restarts: last = 0, reason } = published ?? {}
     const isStill = roundToStep(count) <= last && 2 * count > last
     const { lastAt = Number.POSITIVE_INFINITY, longestGapMs = 0 } = known
-    const hasRecovered = this.#init.now() - lastAt >= Math.max(LEAST_RECOVERY_MS, RECOVERY_FACTOR * longestGapMs)
+    const hasRecovered =
+      this.#init.now() - lastAt >= Math.max(shortened(LEAST_RECOVERY_MS), RECOVERY_FACTOR * longestGapMs)
     const recovery = hasRecovered ? { recovered: true as const } : {}
     if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }), ...recovery }
     return { restarts: roundToStep(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }

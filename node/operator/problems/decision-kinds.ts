@@ -5,6 +5,7 @@ import { formatCount } from '../../../src/format.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { waitKindOf } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, signRoster } from '../peer-remedies.ts'
 import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn } from '../peer-status.ts'
@@ -45,7 +46,7 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
   if (roster === undefined || roster.disputed === true) return true
   if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
   // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.
-  return since !== undefined && Date.parse(at) - since * 1000 >= ASKING_MS
+  return since !== undefined && Date.parse(at) - since * 1000 >= shortened(ASKING_MS)
 }
 
 /**

@@ -4,6 +4,7 @@ import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
@@ -103,7 +104,7 @@ export const FLEET_KINDS = {
     find: ({ status: { peers, rosters, peer, upMs } }) => {
       const roster = rosters.find((one) => one.group === peers[0]?.group)
       const others = roster?.members.filter((member) => member !== peer) ?? []
-      if (peers.length > 1 || roster === undefined || others.length === 0 || upMs < JOINING_MS) return []
+      if (peers.length > 1 || roster === undefined || others.length === 0 || upMs < shortened(JOINING_MS)) return []
       const facts = { group: roster.group, others: others.length }
       return [{ subject: { name: peer }, severity: 'bad', facts, peers: others }]
     },

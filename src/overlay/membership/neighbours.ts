@@ -6,6 +6,7 @@
  */
 
 import { SmallMap } from '../../small-map.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { SelfRecord } from '../gossip/self-record.ts'
 import type { View } from '../gossip/view.ts'
 import { MAX_INTRODUCED, type MessageOf } from '../protocol/messages.ts'
@@ -181,7 +182,7 @@ export class Neighbours {
     // A peer without any neighbour keeps dialling often, because it may itself be the one that is cut off.
     const isAbsent = unanswered >= this.#dialsToAbsent && this.size > 0 && !this.#isGroup(peer)
     const absentMs = this.missingCount > 0 ? MAX_ABSENT_MS : MAX_LATE_SEED_MS
-    const waitMs = isAbsent ? absentMs : Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** failures)
+    const waitMs = isAbsent ? absentMs : Math.min(shortened(MAX_RETRY_MS), FIRST_RETRY_MS * 2 ** failures)
     this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false, unanswered })
     this.#boundDials()
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
@@ -276,7 +277,7 @@ export class Neighbours {
   /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking even though all other peers have enough. */
   #onRefused(peer: string, now: number): void {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1
-    const waitMs = Math.min(MAX_REFUSAL_MS, MAX_RETRY_MS * 2 ** Math.min(failures - 1, 10))
+    const waitMs = Math.min(MAX_REFUSAL_MS, shortened(MAX_RETRY_MS) * 2 ** Math.min(failures - 1, 10))
     this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false })
     this.#boundDials()
   }

@@ -8,6 +8,7 @@ import { evaluate } from '../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../schedule/constraints.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../schedule/verdict.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { ServerMember } from './server-member.ts'
@@ -45,13 +46,13 @@ export class Decision {
 
   /** Delays the next attempt after a failure that was not the version's fault. */
   postpone(obstacle: string, now: number): void {
-    this.#notBefore = now + TRY_AGAIN_MS
+    this.#notBefore = now + shortened(TRY_AGAIN_MS)
     this.#obstacle = obstacle
   }
 
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
   findPostponement(now: number): string | undefined {
-    return this.#obstacle !== '' && now < this.#notBefore + TRY_AGAIN_MS ? this.#obstacle : undefined
+    return this.#obstacle !== '' && now < this.#notBefore + shortened(TRY_AGAIN_MS) ? this.#obstacle : undefined
   }
 
   /** Returns how many members of the group may be down at the same time during this upgrade, or null if the upgrade needs no permit. */

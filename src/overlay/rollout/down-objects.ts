@@ -6,6 +6,7 @@
  * another member takes its turn: some `ready` hooks fail on every member while one member is away.
  */
 import { peersInReason } from '../../format.ts'
+import { shortened } from '../../waiting-times.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
@@ -50,10 +51,12 @@ export class DownObjects {
       if (!missing.some(({ state }) => state.object === name)) this.#outages.delete(name)
     for (const { state, server, isServing } of missing) {
       const known = this.#outages.get(state.object)
-      const since = known?.since ?? Math.min(now, (server?.strandedAt ?? Number.POSITIVE_INFINITY) - STRANDED_MS)
+      const since =
+        known?.since ?? Math.min(now, (server?.strandedAt ?? Number.POSITIVE_INFINITY) - shortened(STRANDED_MS))
       const cause = isServing ? this.#host.fellowMembers(state.object).find(isAwayAsPlanned)?.peer : undefined
       // When the other member is back, this member gets the usual time to become ready.
-      const unexplainedAt = known?.cause === undefined ? (known?.downAt ?? since + STRANDED_MS) : now + STRANDED_MS
+      const unexplainedAt =
+        known?.cause === undefined ? (known?.downAt ?? since + shortened(STRANDED_MS)) : now + shortened(STRANDED_MS)
       const downAt = Math.min(since + LONGEST_TURN_MS, cause === undefined ? unexplainedAt : Number.POSITIVE_INFINITY)
       this.#outages.set(state.object, { since, downAt, cause })
       if (downAt > now) next = Math.min(next, downAt)

@@ -8,6 +8,7 @@ import type { Condition } from '../../schedule/schedule.ts'
 import { earlier, type Progress, type Verdict, wait } from '../../schedule/verdict.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { AlarmName } from '../protocol/alarms.ts'
 import type { Done, HostCommand } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
@@ -183,7 +184,7 @@ export class FutureSos {
     if (event.version !== this.#simulating) return
     this.#simulating = 0
     if (event.ok || !this.#owner.isServing) return
-    if (event.again === true) this.#againAt = now + AGAIN_MS
+    if (event.again === true) this.#againAt = now + shortened(AGAIN_MS)
     else this.#wanted = 0
     this.#without([event.version], event.again === true || event.interrupted === true)
     const reason = `the adapter for version ${event.version} did not start: ${event.reason}`

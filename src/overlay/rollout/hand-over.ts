@@ -4,6 +4,7 @@
  * time, and the first refusal ends the hand-over.
  */
 import { type Wait, wait } from '../../schedule/verdict.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { Done, HookCommand } from '../protocol/events.ts'
 
 /** The delays before `beforeStop` runs again after it has responded with "not yet", and after it has failed. */
@@ -52,7 +53,7 @@ export class HandOver {
     this.#refusal =
       declined === true
         ? { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}`, until: now + NOT_YET_MS }
-        : { kind: 'hook', sentence: `cannot stop, and keeps running: ${reason}`, until: now + BROKEN_MS }
+        : { kind: 'hook', sentence: `cannot stop, and keeps running: ${reason}`, until: now + shortened(BROKEN_MS) }
     return declined === true ? 'not yet' : 'failed'
   }
 }

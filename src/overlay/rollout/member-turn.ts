@@ -17,6 +17,7 @@
  */
 import type { Reason } from '../../schedule/verdict.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { Done, HookCommand, HostCommand } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import {
@@ -371,7 +372,7 @@ export class MemberTurn implements TurnRules {
     if (event.command === 'check') {
       waiting.isChecking = false
       request.checked = event.version
-      request.lapsesAt = now + LAPSE_MS
+      request.lapsesAt = now + shortened(LAPSE_MS)
       if (!event.ok) this.#refuse('failed', event.reason, now)
       return
     }
@@ -508,7 +509,7 @@ export class MemberTurn implements TurnRules {
   /** A version that has been replaced may never stay ready, and the other members need the permit for the replacement. */
   #stayMs({ purpose }: HeldTurn, { state, server }: TurnObject): number {
     if (purpose === 'backup' || this.#host.log.schema.replaced.has(state.current!.entry)) return 0
-    return Math.max(server?.minReady?.othersMs ?? DEFAULT_STAY_MS, purpose === 'reload' ? SETTLE_MS : 0)
+    return Math.max(server?.minReady?.othersMs ?? shortened(DEFAULT_STAY_MS), purpose === 'reload' ? SETTLE_MS : 0)
   }
 
   #end({ order, outcome }: HeldTurn, now: number): number {

@@ -25,6 +25,7 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../schedule/traffic-comparison.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { JudgedPeers } from '../gossip/judged-peers.ts'
 import { changedFields } from '../protocol/annex.ts'
 import { WINDOW_MS } from '../protocol/call-sample.ts'
@@ -322,7 +323,7 @@ export class ObjectTraffic {
     }
     const since = this.#calm === undefined || (isLifting && !this.#calm.isLifting) ? now : this.#calm.since
     this.#calm = { since, isLifting }
-    const calmAt = since + (this.#owner.state.phase.name === 'idle' ? CALM_MS : CALM_BEHIND_MS)
+    const calmAt = since + (this.#owner.state.phase.name === 'idle' ? shortened(CALM_MS) : shortened(CALM_BEHIND_MS))
     if (now >= calmAt && this.#withdrawals.availableAt <= now) {
       this.#withdrawals.spend(now)
       this.#calm = undefined

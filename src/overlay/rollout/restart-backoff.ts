@@ -6,6 +6,7 @@
  * Two consecutive crashes make the object unstable, and after three crashes it is started without its future simulation
  * objects. Serving for a minute resets the count.
  */
+import { shortened } from '../../waiting-times.ts'
 
 const FIRST_RESTART_MS = 200
 const LAST_RESTART_MS = 30_000
@@ -38,10 +39,12 @@ export class RestartBackoff {
   /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
   add(wasServing: boolean, cause: Cause, now: number): number {
     const servedMs = wasServing ? now - this.#servingSince : 0
-    if (servedMs > STEADY_MS) this.count = this.#kills = 0
+    if (servedMs > shortened(STEADY_MS)) this.count = this.#kills = 0
     if (servedMs > PROMPT_MS) this.#earlyExits = 0
     const waitMs =
-      this.#earlyExits === 0 ? 0 : Math.min(LAST_RESTART_MS, FIRST_RESTART_MS * 2 ** Math.min(this.#earlyExits - 1, 10))
+      this.#earlyExits === 0
+        ? 0
+        : Math.min(shortened(LAST_RESTART_MS), FIRST_RESTART_MS * 2 ** Math.min(this.#earlyExits - 1, 10))
     this.#earlyExits += 1
     if (cause === 'space') return waitMs
     this.count += 1
@@ -58,7 +61,7 @@ export class RestartBackoff {
   /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
   tick(serves: boolean, now: number): number {
     if (this.count === 0 || !serves) return Number.POSITIVE_INFINITY
-    const steadyAt = this.#servingSince + STEADY_MS
+    const steadyAt = this.#servingSince + shortened(STEADY_MS)
     if (now <= steadyAt) return this.crashes === 0 ? Number.POSITIVE_INFINITY : steadyAt + 1
     this.count = this.#kills = 0
     return Number.POSITIVE_INFINITY

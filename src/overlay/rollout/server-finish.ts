@@ -10,6 +10,7 @@ import type { ServerConstraint } from '../../schedule/schedule.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import { finishTarget } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { FinishStep } from '../protocol/annex.ts'
 import type { Done } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
@@ -102,7 +103,7 @@ export class ServerFinish {
   onDone({ ok, declined, reason, version }: Done, now: number): void {
     if (version !== this.#current.version) return
     this.#isRunning = false
-    this.#retryAt = now + (declined === true ? NOT_YET_MS : BROKEN_MS)
+    this.#retryAt = now + (declined === true ? NOT_YET_MS : shortened(BROKEN_MS))
     this.#reason = ok ? undefined : { kind: declined === true ? 'finish' : 'hook', sentence: reason }
     if (ok) this.#owner.persistState({ ...this.#owner.state, finished: this.#current.entry.hash })
   }

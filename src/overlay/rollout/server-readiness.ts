@@ -3,6 +3,7 @@
  * server serves only while it is ready, so the other members count a server that is running but not ready as down.
  */
 import type { Reason } from '../../schedule/verdict.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { EventOf, MinReady } from '../protocol/events.ts'
 
 /**
@@ -41,7 +42,7 @@ export class ServerReadiness {
    * for a permit.
    */
   get strandedAt(): number {
-    return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + STRANDED_MS
+    return this.#isReady ? Number.POSITIVE_INFINITY : this.#unreadySince + shortened(STRANDED_MS)
   }
 
   /**

@@ -8,6 +8,7 @@
  */
 import { hasAfterAbort } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { Done } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
@@ -117,7 +118,7 @@ export class ServerReversal {
     if (this.#isRunning || !isServing || 'attempt' in phase || need === 'now') return never
     this.#attemptEndedAt ??= now
     const mayContinue = this.isDue ? need === 'soon' : 'entry' in phase && phase.entry === handedOver.entry
-    const dueAt = Math.max(this.#retryAt, mayContinue ? this.#attemptEndedAt + NEXT_ATTEMPT_MS : 0)
+    const dueAt = Math.max(this.#retryAt, mayContinue ? this.#attemptEndedAt + shortened(NEXT_ATTEMPT_MS) : 0)
     if (now < dueAt) return dueAt
     this.#isRunning = this.#hasHook(handedOver)
     if (this.#isRunning)
@@ -128,7 +129,7 @@ export class ServerReversal {
 
   onDone({ ok, declined, reason }: Done, now: number): void {
     this.#isRunning = false
-    this.#retryAt = now + (declined === true ? NOT_YET_MS : BROKEN_MS)
+    this.#retryAt = now + (declined === true ? NOT_YET_MS : shortened(BROKEN_MS))
     this.#failure = ok || declined === true ? undefined : reason
     if (ok) this.#clear()
   }

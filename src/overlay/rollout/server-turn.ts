@@ -11,6 +11,7 @@ import { peersInReason } from '../../format.ts'
 import type { ServerConstraint } from '../../schedule/schedule.ts'
 import { earlier, type Wait, wait } from '../../schedule/verdict.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { Done } from '../protocol/events.ts'
 import { HandOver, type HandOverHook } from './hand-over.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
@@ -67,7 +68,7 @@ export class ServerTurn {
     this.#deferringSince ??= now
     const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
     const sentence = `${role}, so it upgrades after ${peersInReason(...peers)}`
-    const patienceMs = this.#deferringSince + PATIENCE_MS - now
+    const patienceMs = this.#deferringSince + shortened(PATIENCE_MS) - now
     const inMs = earlier(dueMs > 0 ? dueMs : undefined, patienceMs > 0 ? patienceMs : undefined)
     const deferred = wait('leader', {}, sentence, inMs)
     return { ...deferred, reason: { ...deferred.reason, peers } }
@@ -80,7 +81,7 @@ export class ServerTurn {
   #awaitPreparations(now: number): Wait | undefined {
     const { host, object, version, blocksOthers } = this.#init
     this.#preparedSince ??= now
-    const leftMs = this.#preparedSince + PATIENCE_MS - now
+    const leftMs = this.#preparedSince + shortened(PATIENCE_MS) - now
     if (leftMs <= 0 || blocksOthers()) return undefined
     const members = host.fellowMembers(object)
     if (members.some(({ record }) => (record?.objects[object]?.version ?? 0) >= version)) return undefined
@@ -134,7 +135,7 @@ export class ServerTurn {
     const { host, object, server, blocksOthers } = this.#init
     // A member must not wait for the members that it blocks.
     if (server.leader !== true || blocksOthers()) return []
-    const isPatient = now < (this.#deferringSince ?? now) + PATIENCE_MS
+    const isPatient = now < (this.#deferringSince ?? now) + shortened(PATIENCE_MS)
     return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
   }
 

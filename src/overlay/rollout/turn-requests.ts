@@ -4,6 +4,7 @@
  * the driver reports a local request again after each start.
  */
 import { decodeRestartOrder, isOrderFor } from '../../statements/restart-order.ts'
+import { shortened } from '../../waiting-times.ts'
 import {
   type LocalRequest,
   MAX_RESTART_RESULTS,
@@ -113,7 +114,13 @@ export class TurnRequests {
       }
       const request: TurnRequest = {
         ...{ id: hash, purpose: isReload ? 'reload' : 'restart', note: body.note, order },
-        ...{ unlessLeader, onlyIfDown, isForced: false, since: this.#unixSeconds(), lapsesAt: now + LAPSE_MS }
+        ...{
+          unlessLeader,
+          onlyIfDown,
+          isForced: false,
+          since: this.#unixSeconds(),
+          lapsesAt: now + shortened(LAPSE_MS)
+        }
       }
       this.#orders = [...this.#orders.filter((one) => one.order!.object !== object), request]
     }
