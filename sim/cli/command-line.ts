@@ -2,6 +2,7 @@
 import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { formatCommand, upstart } from '../../src/remedy.ts'
 import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { formatBriefing } from '../runs/briefing.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
@@ -105,7 +106,7 @@ function describeFailure(error: unknown): { name: string; message: string } {
     .replace(/\s*\n\s*/g, ' ')
     .replace(/\.$/, '')
   if (error instanceof CommanderError || (error instanceof Refusal && error.code === 'Usage'))
-    return { name: 'Usage', message: `${text}; see "upstart sim --help"` }
+    return { name: 'Usage', message: `${text}; see "${formatCommand(upstart`sim --help`)}"` }
   if (error instanceof Refusal) return { name, message: text }
   const { code, path } = error as NodeJS.ErrnoException
   // This is an operating system error, such as a full disk or too many open files.

@@ -7,6 +7,7 @@ import { z } from 'zod'
 import { nearest } from '../../src/did-you-mean.ts'
 import type { Refusal } from '../../src/errors.ts'
 import { MAX_GROUP_MEMBERS } from '../../src/names.ts'
+import { formatCommand, upstart } from '../../src/remedy.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import type { ListedPeer } from '../environment.ts'
 import { translated } from './foreign-columns.ts'
@@ -399,7 +400,7 @@ const statusSchema = z.object({
 })
 
 function parseStatus(name: string, text: string): PeerList {
-  const fix = 'specify a CSV file, or a file with the output of "upstart status --json"'
+  const fix = `specify a CSV file, or a file with the output of "${formatCommand(upstart`status --json`)}"`
   const parsed = statusSchema.safeParse(parseJson(name, text, fix))
   if (!parsed.success) {
     const [issue] = parsed.error.issues

@@ -5,6 +5,7 @@
  */
 
 import type { Refusal } from '../errors.ts'
+import { formatCommand, upstart } from '../remedy.ts'
 import type { Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
@@ -115,7 +116,7 @@ export class Peer {
   /** The progress of the departure if this peer has been told to leave the fleet, and undefined otherwise. */
   get leaving(): string | undefined {
     const { departure } = this.#host
-    if (departure.isAway) return 'it has left the fleet; to rejoin, run "upstart return" on its host'
+    if (departure.isAway) return `it has left the fleet; to rejoin, run "${formatCommand(upstart`return`)}" on its host`
     return departure.isRequested ? (this.#components.obstacleToLeaving() ?? 'sends its last record') : undefined
   }
   get neighbours(): Neighbours {

@@ -6,6 +6,7 @@
  * blame. A correctly signed entry that breaks a rule of the upgrade log raises an alarm.
  */
 import { attempt, Refusal } from '../../errors.ts'
+import { advise, option, step, upstart } from '../../remedy.ts'
 import type { Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Entry, Manifest } from '../../upgrade/manifest.ts'
@@ -117,7 +118,16 @@ export class Ingest {
       return new Refusal(
         'Expired',
         `either the entry for version ${entry.version} or root ${this.#roots.head.version} has expired`,
-        { fix: 'sign it again with a later expiry, or create the next root with "upstart root rotate"' }
+        {
+          fix: [
+            option('repair', 'if the entry has expired', step('sign it again with a later expiry')),
+            option(
+              'repair',
+              'if the root has expired',
+              step('create the next root', upstart`root rotate --sign ROOTKEY`)
+            )
+          ]
+        }
       )
     }
     const leads = attempt(() => this.#context.log.wouldBecomeHead(entry))
@@ -195,7 +205,7 @@ export class Ingest {
     }
     if (body.what === 'resume' && this.#context.statements.get(body.lifts)?.body.what !== 'pause') {
       return new Refusal('Malformed', `no pause ${body.lifts.slice(0, 12)} is known here`, {
-        fix: 'specify the hash of a pause that "upstart status" shows'
+        fix: advise('inspect', 'look up the hash of the pause', upstart`status --verbose`)
       })
     }
     const added = this.#addStatement(statement)

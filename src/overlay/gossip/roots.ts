@@ -6,6 +6,7 @@
  * alarm two weeks before the newest root expires, and again at the expiry.
  */
 import { attempt, Refusal } from '../../errors.ts'
+import { advise, formatRemedy, upstart } from '../../remedy.ts'
 import { SmallMap, SmallSet } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
@@ -181,9 +182,10 @@ export class Roots {
     this.#warned = warning
     const text =
       time >= expires
-        ? `root ${version} has expired, so peers accept no new upgrades, although objects keep serving; have the key holders sign the next root with "upstart root rotate"`
-        : `root ${version} expires at ${new Date(expires).toISOString()}, and peers will then accept no new upgrades; have the key holders sign the next root with "upstart root rotate"`
-    this.#context.outbox.alarm(time >= expires ? 'RootExpired' : 'RootExpires', text)
+        ? `root ${version} has expired, so peers accept no new upgrades, although objects keep serving`
+        : `root ${version} expires at ${new Date(expires).toISOString()}, and peers will then accept no new upgrades`
+    const fix = advise('repair', 'have the key holders sign the next root', upstart`root rotate --sign ROOTKEY`)
+    this.#context.outbox.alarm(time >= expires ? 'RootExpired' : 'RootExpires', `${text}; ${formatRemedy(fix)}`)
     return next
   }
 

@@ -6,6 +6,7 @@
  * holder is disconnected and the holder's record is dropped.
  */
 import { attempt, Refusal } from '../../errors.ts'
+import { option, step, upstart } from '../../remedy.ts'
 import { SmallMap } from '../../small-map.ts'
 import { checkTicket, isLater, type PeerClaims, TICKET_WARNING_MS, type Ticket } from '../../trust/ticket.ts'
 import type { Head } from '../../upgrade/log.ts'
@@ -167,7 +168,9 @@ export class TicketAdmission implements Admission {
     const { init } = this.#context
     const objects = Object.keys(this.#gossip.ownRecord.objects)
     if (text === undefined) {
-      const fix = `create a ticket with "upstart admit ${init.peer}", and pass it with --ticket`
+      const fix = [
+        option('repair', null, step('create a ticket', upstart`admit ${init.peer}`), step('pass it with --ticket'))
+      ]
       throw new Refusal('NotAdmitted', `this fleet is private, and peer ${init.peer} has no ticket`, { fix })
     }
     const ticket = this.#open(text, { peer: init.peer, labels: init.labels, objects })
