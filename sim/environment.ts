@@ -169,8 +169,8 @@ export interface ServerOptions {
   catchUpMs: Range
   /** The mean time between spontaneous changes of leader. @default the leader never changes spontaneously */
   leaderMovesMs?: number
-  /** The probabilities that a hook responds "not yet", fails or hangs. @default 0 */
-  hooks?: { notYet?: number; fails?: number; hangs?: number }
+  /** The probability that a hook responds "not yet". @default 0 */
+  notYet?: number
 }
 
 /** The CPUs that the peers share, and the CPU time of each operation in milliseconds. */

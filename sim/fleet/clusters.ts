@@ -23,8 +23,6 @@ const ELECTION_MS: Range = [100, 3000]
 const EXIT_MS: Range = [100, 8000]
 /** If a server has not been ready for this long, the host reports a fault. */
 const OVERDUE_MS = 60_000
-/** The time after which the host kills a hung hook. */
-const HOOK_TIMEOUT_MS = 60_000
 
 /** A server process, from its start until it stops. */
 interface Member {
@@ -120,17 +118,11 @@ export class Clusters implements HostClusters {
     for (const cluster of this.#clusters.values()) this.#update(cluster)
   }
 
-  beginHook(): number | undefined {
-    return this.#random.chance(this.#options.hooks?.hangs ?? 0) ? HOOK_TIMEOUT_MS : undefined
-  }
-
   endHook(node: number, { command, object }: HookCommand): HookOutcome {
     const machine = this.#fleet.machines[node]!
     const cluster = this.#clusterOf(machine, object)
-    const { fails = 0, notYet = 0 } = this.#options.hooks ?? {}
     if (command !== 'check' && machine.host.servedVersion(object) === 0)
       return { reason: 'the server is not running', declined: false }
-    if (this.#random.chance(fails)) return { reason: 'the hook failed at random', declined: false }
     if (command === 'check' || command === 'reload') return SUCCESS
     if (command === 'probe') {
       const member = cluster.running.get(machine)
@@ -140,7 +132,7 @@ export class Clusters implements HostClusters {
     }
     const isLeader = cluster.leader?.machine === machine
     if (command === 'leader') return isLeader ? SUCCESS : { reason: 'it is not the leader', declined: true }
-    if (this.#random.chance(notYet)) return { reason: 'not yet', declined: true }
+    if (this.#random.chance(this.#options.notYet ?? 0)) return { reason: 'not yet', declined: true }
     if (command === 'hand-over' && isLeader) this.#moveLeader(cluster)
     return SUCCESS
   }

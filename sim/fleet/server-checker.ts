@@ -46,7 +46,7 @@ interface History {
 /** Returns whether nothing in the scenario could legitimately make a leader upgrade before another member. */
 function isUndisturbed({ faults, actions, servers, network, host, lateShare, powerCuts }: Scenario): boolean {
   const isHarmless = (what: string): boolean => ['upgrade', 'roster', 'finish', 'retry', 'stop'].includes(what)
-  const rates = [...Object.values(servers?.hooks ?? {}), ...Object.values(host.failures), network.loss, lateShare]
+  const rates = [servers?.notYet, ...Object.values(host.failures), network.loss, lateShare]
   return [...faults, ...actions].every(({ what }) => isHarmless(what)) && !rates.some(Boolean) && !powerCuts
 }
 

@@ -8,7 +8,7 @@ export interface HookOutcome {
   declined: boolean
 }
 
-/** How a server changes the course of a command other than a hook. A `reason` makes the command fail. */
+/** How a server changes the course of a command. A `reason` makes the command fail. */
 export type Course = { durationMs?: number } & Partial<Pick<Done, 'reason' | 'again' | 'killed'>>
 
 export interface HostClusters {
@@ -18,8 +18,6 @@ export interface HostClusters {
   /** @param object the object that stopped, or undefined if the peer stopped */
   onStopped(node: number, object: string | undefined): void
   beginCommand?(node: number, command: HostCommand): Course | undefined
-  /** Called when a hook starts. If the hook is going to hang, returns the milliseconds until the host kills it. */
-  beginHook(node: number, hook: HookCommand): number | undefined
   /** Called when a hook that did not hang exits. Returns its outcome. */
   endHook(node: number, hook: HookCommand): HookOutcome
 }

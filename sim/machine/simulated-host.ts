@@ -216,8 +216,6 @@ export class SimulatedHost {
     const { clusters, index } = this.#context
     const course = clusters?.beginCommand?.(index, command)
     if (course !== undefined) inFlight.course = course
-    const timeoutMs = isHook(command) ? clusters?.beginHook(index, command) : undefined
-    if (timeoutMs !== undefined) inFlight.hangs = true
     const empty = command.command === 'transform' && (command.from === null || isInPlace(command))
     const curve = empty ? undefined : this.#context.durationOf(command.command, versionOf(command))
     // Data that stays in place is neither copied nor converted.
@@ -225,7 +223,7 @@ export class SimulatedHost {
     const [least, most] = this.#context.hostOptions.durationsMs[isInstant ? 'serve' : timedAs(command.command)]
     const point = this.#context.random.fraction()
     const baseMs = curve === undefined ? least + point * (most - least) : quantile(curve, point)
-    const durationMs = timeoutMs ?? course?.durationMs ?? baseMs * this.#context.slowFactor
+    const durationMs = course?.durationMs ?? baseMs * this.#context.slowFactor
     this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
   }
 
@@ -248,10 +246,10 @@ export class SimulatedHost {
     this.#objects.share(command.object)
   }
 
-  #finishHook(hook: HookCommand, { cancelled, hangs }: InFlight): void {
+  #finishHook(hook: HookCommand, { cancelled, course }: InFlight): void {
     const { clusters, index } = this.#context
-    const failure = { reason: cancelled ? 'abandoned' : 'the hook did not exit in time', declined: false }
-    const outcome = cancelled || hangs === true ? failure : clusters!.endHook(index, hook)
+    const reason = cancelled ? 'abandoned' : course?.reason
+    const outcome = reason === undefined ? clusters!.endHook(index, hook) : { reason, declined: false }
     this.#context.onEvent({ type: 'done', ...hook, ...outcome, ok: outcome.reason === '' })
   }
 

@@ -25,8 +25,6 @@ export interface InFlight {
   cancelled: boolean
   /** Whether the command's process was killed externally. */
   killed: boolean
-  /** Set for a hook that hangs until the host kills it. */
-  hangs?: true
   course?: Course
 }
 

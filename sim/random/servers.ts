@@ -137,10 +137,13 @@ function drawOptions(random: Generator, isCalm: boolean): ServerOptions {
     [2000, 30_000]
   ])
   if (isCalm) return { catchUpMs }
-  const rate = (): number => random.pick([0, 0, 0.1, 0.4])
+  const notYet = random.pick([0, 0, 0.1, 0.4])
+  // Two numbers are skipped, so that the seeds of regression tests keep their scenarios.
+  random.bits()
+  random.bits()
   return {
     catchUpMs,
-    hooks: { notYet: rate(), fails: rate() / 2, hangs: rate() / 4 },
+    notYet,
     ...(random.chance(0.6) ? { leaderMovesMs: random.pick([500, 5000, 30_000]) } : {})
   }
 }

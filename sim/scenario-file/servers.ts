@@ -15,7 +15,7 @@ export function serversOf({ servers, start }: Document): Pick<Scenario, 'servers
       'servers have to elect a leader first, so the fleet cannot start as "formed"; use a duration such as 1s'
     )
   const { catchUp: catchUpMs, leaderMoves: leaderMovesMs, notYet } = servers
-  return { servers: { catchUpMs, hooks: { notYet }, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
+  return { servers: { catchUpMs, notYet, ...(leaderMovesMs === undefined ? {} : { leaderMovesMs }) } }
 }
 
 /** Returns the fields that make an upgrade a server. A server has no adapters. @throws FieldError */

@@ -3,7 +3,7 @@
  * commands into starts, stops and hooks, and reports probes and exits. A server under a unit outlives its peer, starts with its
  * host, and is started by the peer only if the peer has stopped it.
  */
-import type { EventOf, HookCommand, HostCommand } from '../../src/overlay/protocol/events.ts'
+import { type EventOf, type HookCommand, type HostCommand, isHook } from '../../src/overlay/protocol/events.ts'
 import type { Fleet } from '../fleet/fleet.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Course, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
@@ -102,6 +102,7 @@ export class ToyRunner implements HostClusters {
 
   beginCommand(node: number, command: HostCommand): Course | undefined {
     const host = this.#hosts[node]!
+    if (isHook(command)) return this.#beginHook(node, command)
     if (command.command === 'drain') return this.#stop(node, command.restarts ? 'restart' : 'upgrade')
     if (command.command !== 'copy' && command.command !== 'warm' && command.command !== 'prove') return undefined
     if (this.isUnitStopped(node)) return LEFT_STOPPED
@@ -115,10 +116,11 @@ export class ToyRunner implements HostClusters {
     return { reason: `the "check" hook ${outcome}`, ...(outcome === 'hangs' && { durationMs: HOOK_LIMIT_MS }) }
   }
 
-  beginHook(node: number, { command, version }: HookCommand): number | undefined {
+  #beginHook(node: number, { command, version }: HookCommand): Course | undefined {
     if (command === 'reload' || this.#cluster.predict(node, HOOK_OF[command], version).outcome !== 'hangs')
       return undefined
-    return command === 'probe' || command === 'leader' ? PROBE_LIMIT_MS : HOOK_LIMIT_MS
+    const durationMs = command === 'probe' || command === 'leader' ? PROBE_LIMIT_MS : HOOK_LIMIT_MS
+    return { durationMs, reason: `the "${HOOK_OF[command]}" hook did not exit in time` }
   }
 
   endHook(node: number, { command, version }: HookCommand): HookOutcome {

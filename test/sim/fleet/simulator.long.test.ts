@@ -14,9 +14,11 @@ describe('sim/fleet/simulator, in long runs', () => {
 
   it('M18, M76, M79: seeds with servers that once revealed a defect pass', () => {
     // 799299484: a pushed record lacked its annex. 1227000: a waiting leader set no timer for the end of its wait.
-    // 1227129: a restart during an installation lost the version's rollback rule. 1230109: a canary was in a halted cluster.
-    for (const seed of [799_299_484, 1_227_000, 1_227_129, 1_230_109])
+    // 1230109: a canary was in a halted cluster.
+    for (const seed of [799_299_484, 1_227_000, 1_230_109])
       assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+    // With the timing of seed 6, a restart during an installation lost the version's rollback rule.
+    assert.deepEqual(run({ ...drawServerScenario(1_227_129).scenario, seed: 6 }, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
   it('M11: seeds that once revealed a defect are safe at every event, and converge once faults stop', () => {
