@@ -235,7 +235,7 @@ describe('the effects of operator commands', function () {
     })
 
     // A ticket is not sent to the fleet, and a hold of another peer does not concern the unreachable one.
-    for (const order of ORDERS.filter(({ line }) => !/^(admit|hold other|undo)/.test(line)))
+    for (const order of ORDERS.filter(({ line }) => !/^(admit|hold other)/.test(line)))
       it(`${order.line} names a peer that it cannot reach`, async () => {
         const { core, other } = await begin(order, 'open')
         const { objects } = core.status().peers.find(({ peer }) => peer === other)!
@@ -254,6 +254,7 @@ describe('the effects of operator commands', function () {
       ['pause 1 && approve 2', [], 2],
       ['pause --class Other --force && approve 2', [], 2],
       ['pause && approve 2', ['pause'], 2],
+      ['pause && undo', ['pause'], 3],
       ['pause && approve 2 && approve 2', ['pause'], 2],
       ['pause && approve 2 --out approval.json && inject approval.json', ['pause'], 2],
       ['hold region=eu && hasten 2', ['hold'], 2],

@@ -78,7 +78,7 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
     await fleet.peers.pop()!.close()
     await cluster.until('the host is missed', () => fleet.peers[0]!.status().peers.some(({ missed }) => missed))
     assert.deepEqual(fleet.peers[0]!.status().concerns, [])
-    assert.match(await toy.upstart('status', '--verbose'), /reboot \(kernel\): .* holds the permit of group g0 since/)
+    assert.match(await toy.upstart('status --verbose'), /reboot \(kernel\): .* holds the permit of group g0 since/)
     await fleet.embed('p2', 'g0', { hosted: 'in processes' })
     await cluster.until('its server is ready', () => fleet.peers[2]!.status().objects['Toy']?.serving === true)
     const refused = await maintain(0, '--for', '2s', '--', 'true')
