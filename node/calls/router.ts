@@ -1,5 +1,5 @@
 /**
- * Routes a call to a peer that can serve it (SPEC N12 to N14, N27). The target may be this peer, any peer that hosts the class,
+ * Routes a call to a peer that can serve it (SPEC N12 to N14, N27 to N30). The target may be this peer, any peer that hosts the class,
  * or a member of a group. A call that was definitely not executed is retried elsewhere with the same id until its deadline.
  */
 
@@ -9,6 +9,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { PHRASES } from '../../src/earlier-releases.ts'
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { hash53 } from '../../src/overlay/protocol/record-signing.ts'
+import { formatOption, option, step, upstart } from '../../src/remedy.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Roster } from '../../src/statements/statement-set.ts'
 import type { CallRequest, GroupTarget, Value } from '../../src/versions/author-api.ts'
@@ -50,6 +51,10 @@ export interface RouterInit {
    * all peers that host the class, including this peer.
    */
   candidates(className: string, version: number, to: Target): Candidate[]
+  /** Replaces `candidates` for a call that a gateway has received without a target. */
+  gatewayCandidates?(className: string, version: number): Candidate[]
+  /** Returns a warning if it is risky to send a call without a target to this peer. */
+  warnAbout?(call: Call, peer: string): string | undefined
   /** Returns a group's roster by number, even if it has been superseded. Returns undefined if the roster is not known yet. */
   roster(group: string, number: number): Pick<Roster, 'members' | 'disputed'> | undefined
   /** Whether the method is declared idempotent. By default, no method is. */
@@ -64,8 +69,8 @@ export interface RouterInit {
 }
 
 export interface RoutedRequest extends CallRequest {
-  /** Called before each attempt, with the peer that the attempt is sent to. */
-  onAttempt?: ((peer: string) => void) | undefined
+  /** Called before each attempt, with the peer that the attempt is sent to, and the result of `warnAbout`. */
+  onAttempt?: ((peer: string, warning?: string) => void) | undefined
 }
 
 export interface CallCount {
@@ -137,6 +142,15 @@ export class Router {
 
   /** Encodes the arguments, routes the call and decodes the result. Rejects with CallError. */
   call(request: RoutedRequest): Promise<Value> {
+    return this.#call(request, false, request.onAttempt)
+  }
+
+  /** Like `call`, for a client of this peer's gateway. */
+  callFromGateway(request: CallRequest, onAttempt: RoutedRequest['onAttempt']): Promise<Value> {
+    return this.#call(request, true, onAttempt)
+  }
+
+  #call(request: CallRequest, isFromGateway: boolean, onAttempt: RoutedRequest['onAttempt']): Promise<Value> {
     const { class: className, version, method, to = 'any', id, timeoutMs = DEFAULT_TIMEOUT_MS, signal } = request
     let args: Encoded
     try {
@@ -155,9 +169,10 @@ export class Router {
       timeoutMs,
       held: false,
       observersOnly: false,
+      isFromGateway: isFromGateway && to === 'any',
       signal
     }
-    return this.#route(call, to, id !== undefined, request.onAttempt).then(decoded)
+    return this.#route(call, to, id !== undefined, onAttempt).then(decoded)
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
@@ -187,7 +202,9 @@ export class Router {
         for (let index = 0; index < candidates.length; ) {
           const timeoutMs = Math.ceil(attempts.deadline - performance.now())
           if (timeoutMs <= 0) throw expired(attempts)
-          onAttempt?.(candidates[index]!.peer)
+          const { peer } = candidates[index]!
+          const warning = to === 'any' ? this.#init.warnAbout?.(call, peer) : undefined
+          onAttempt?.(peer, warning)
           try {
             const attempted = timeoutMs === call.timeoutMs ? call : { ...call, timeoutMs }
             const value = await this.#attempt(candidates[index]!, attempted)
@@ -274,7 +291,8 @@ export class Router {
     const { self, reachable, calls } = this.#init
     const to = this.#destination(attempts)
     if (to === undefined) return []
-    const found = this.#init.candidates(call.class, call.version, to)
+    const { candidates, gatewayCandidates = candidates } = this.#init
+    const found = (call.isFromGateway === true ? gatewayCandidates : candidates)(call.class, call.version, to)
     const key = typeof to === 'object' && 'group' in to ? to.key : undefined
     const rotation = this.#rotation++
     if (!found.some((one) => isServing(one, call.version))) this.#checkPresence(attempts)
@@ -303,9 +321,10 @@ export class Router {
     const known = this.#init.roster(group, roster)
     attempts.hasMember = known?.disputed === false
     if (known?.disputed === false) return { peer: memberOf(key, known.members) }
+    const publish = step('publish it', upstart`roster --group ${group} --number ${roster}`)
     const reason =
       known === undefined
-        ? `is not known here; if "upstart history" does not list the roster, publish it with "upstart roster --group ${group} --number ${roster}"`
+        ? `is not known here; ${formatOption(option('repair', "if the fleet's history does not list the roster", publish))}`
         : 'is disputed because two signed commands list different members for it; use another roster'
     attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: roster ${roster} of group ${group} ${reason}`)
     return undefined

@@ -14,6 +14,7 @@ import type { ClassCounters } from '../http/class-counters.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
+import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
 import { type IsFailure, ServedCalls } from './calls/served-calls.ts'
 import {
@@ -53,6 +54,7 @@ export interface ObjectsAndCalls {
   readonly incomingCalls: IncomingCalls
   readonly callerSideCalls: CallerSideCalls
   readonly router: Router
+  readonly locality: Locality
   readonly rehearsals: Pick<RehearsalService, 'details'>
   /** Starts accepting calls from other peers and from clients. */
   serveCalls(): Promise<void>
@@ -71,7 +73,8 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
-  const objects: ObjectSupervisor = createSupervisor(below, {
+  const locality = createLocality(below, (object) => objects.hasDied(object))
+  const objects: ObjectSupervisor = createSupervisor(below, locality, {
     post: (event) => {
       post(event)
       if (event.type === 'died') annex.onDied(event)
@@ -105,7 +108,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   }
   const calls = createPeerCalls(below)
   const callerSideCalls = createCallerSideCalls(below, calls, objects)
-  const router: Router = createRouter(below, calls, callerSideCalls, serve, isFailure)
+  const router: Router = createRouter(below, calls, callerSideCalls, locality, serve, isFailure)
 
   let stopped: Promise<unknown> | undefined
   return {
@@ -119,6 +122,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     incomingCalls,
     callerSideCalls,
     router,
+    locality,
     rehearsals,
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
     stopObjects: () => {
@@ -129,8 +133,16 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   }
 }
 
+function createLocality(
+  { core, options, bundles, changes, logs }: Below,
+  hasDied: (object: string) => boolean
+): Locality {
+  return new Locality({ core, group: options.group, bundles, changes, hasDied, log: logs.objects })
+}
+
 function createSupervisor(
   { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
+  locality: Locality,
   handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops' | 'outward'>
 ): ObjectSupervisor {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
@@ -159,7 +171,9 @@ function createSupervisor(
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),
     replaced: () => release.replaced(),
     mustEnd: (reason) => upcalls.emit('replaced', reason),
-    isServedElsewhere: (object) => isServedElsewhere(core, object, (peer) => network.reachable(peer)),
+    isServedElsewhere: (object, { isFromGateway }) =>
+      (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
+      isServedElsewhere(core, object, (peer) => network.reachable(peer)),
     cut: (object, calls) =>
       logs.objects.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
   })
@@ -236,6 +250,7 @@ function createRouter(
   { network, core }: Below,
   calls: Calls,
   callerSideCalls: CallerSideCalls,
+  locality: Locality,
   local: Serve,
   isFailure: IsFailure
 ): Router {
@@ -250,6 +265,8 @@ function createRouter(
     },
     reachable: (peer) => network.reachable(peer),
     candidates: (className, version, to) => candidates(core, className, version, to),
+    gatewayCandidates: (className, version) => locality.gatewayCandidates(className, version),
+    warnAbout: (call, peer) => locality.warnAbout(call, peer),
     roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
     absence: (className, version) => absenceOf(core, className, version),

@@ -94,8 +94,8 @@ export class OperatorEndpoints {
 
   status(): Status {
     const { options, sandbox, bundles, network, core, loop, problems, joining, dials, listeners } = this.#below
-    const { objects, progress, authorization, incomingCalls, callerSideCalls, router } = this.#below
-    return statusOf({
+    const { objects, progress, authorization, incomingCalls, callerSideCalls, router, locality } = this.#below
+    const status = statusOf({
       tally: this.#rollout.of(core),
       peer: core,
       now: loop.time(),
@@ -128,6 +128,8 @@ export class OperatorEndpoints {
       unavailable: (object) => objects.unavailable(object),
       progress: (object) => progress.get(object) ?? 0
     })
+    const separateData = [...core.log.schema.lineages.keys()].filter((object) => locality.hasSeparateData(object))
+    return { ...status, separateData }
   }
 
   /** @param ownHost the identity of the programs that can read this peer's key, which need no ticket */

@@ -40,6 +40,8 @@ export interface Call {
   by?: string | undefined
   /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
+  /** Whether this peer's gateway has received the call without a target (SPEC N29). It is not sent to other peers. */
+  isFromGateway?: boolean | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
   signal?: AbortSignal | undefined
 }

@@ -77,7 +77,10 @@ export interface TransformPlan {
 }
 
 /** The fields of a call that an object's process needs. */
-export type HostCall = Pick<Call, 'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs'> & {
+export type HostCall = Pick<
+  Call,
+  'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs' | 'isFromGateway'
+> & {
   signal?: CallSignal | undefined
   /** The calling peer or client. An object's capacity is shared fairly among its callers. */
   from?: string

@@ -54,6 +54,8 @@ export interface ObjectCommand extends TransformCommand {
   methods?: Record<string, MethodDeclaration['kind'] | MethodDeclaration>
   /** Maps each class that the program calls to the version that the program was written against. */
   calls?: Record<string, number>
+  /** Whether any member of a group can serve any call of `methods`, as with `static interchangeable` in a class. @default false */
+  interchangeable?: boolean
   /** A command that exits with 0 if the object is healthy. @default a GET of `healthPath` must return a status below 500 */
   health?: string[]
   /**

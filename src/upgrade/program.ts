@@ -31,6 +31,7 @@ export const objectProgramSchema = transformProgramSchema
   .extend({
     methods: z.record(nameSchema, z.union([z.enum(['observer', 'mutator']), methodSchema])).default({}),
     calls: z.record(nameSchema, versionSchema).default({}),
+    interchangeable: z.boolean().optional(),
     health: commandSchema.optional(),
     healthPath: z
       .string(HEALTH_PATH)

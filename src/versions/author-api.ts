@@ -9,11 +9,17 @@ export type { Value }
 /** The declaration of a method. `'observer'` (read-only) and `'mutator'` are shorthand for `{ kind }`. */
 export type MethodDeclarationInput = MethodDeclaration['kind'] | MethodDeclaration
 
-/** The static fields of a class. `pack` copies them into the manifest. */
+/** The static fields of a class. `pack` copies them into the upgrade. */
 export interface ObjectStatics {
   methods: Record<string, MethodDeclarationInput>
   /** The classes that this code calls. Each class name maps to the version that this code was written against. */
   calls?: Record<string, number>
+  /**
+   * Declares that any member of a group can serve any call, because the members share their data or have none. A gateway then
+   * sends calls to another member while its own peer is not serving.
+   * @default false
+   */
+  interchangeable?: boolean
   /** Counters for `context.metrics`, by name. @default none */
   metrics?: Record<string, MetricDeclaration>
 }

@@ -47,7 +47,7 @@ export type CallTarget = { peer: string } | { group: string; key?: string; roste
 export interface ClientOptions {
   /** The time limit of each call, including its retries. @default 10000 */
   timeoutMs?: number
-  /** The peer that responds, as in context.object. A function chooses it for each call. @default a peer that hosts the class */
+  /** The peer that responds, as in context.object. A function chooses it for each call. @default the gateway chooses */
   to?: CallTarget | ((method: string, args: readonly unknown[]) => CallTarget | undefined)
   /** Additional headers for each request. */
   headers?: Readonly<Record<string, string>>
@@ -71,6 +71,8 @@ const CBOR = 'application/cbor'
 /** After these errors another attempt may succeed. */
 const TRANSIENT = ['Unavailable', 'OutcomeUnknown', 'DeadlineExceeded']
 const PAUSE_MS = 250
+/** The warnings of the gateway that have been printed. */
+const WARNED = new Set<string>()
 
 function callerOf(url: string, className: string, { timeoutMs = 10_000, to, headers = {} }: ClientOptions) {
   return async <Result,>(method: string, args: readonly unknown[], traits: MethodTraits = {}): Promise<Result> => {
@@ -133,6 +135,11 @@ async function attempt(address: string, call: PreparedCall, traits: MethodTraits
       // The peer responds in time, unless it is down.
       signal: AbortSignal.timeout(leftMs + 1_000)
     })
+    const warning = response.headers.get('upstart-warning')
+    if (warning !== null && !WARNED.has(warning)) {
+      WARNED.add(warning)
+      console.warn('upstart: ' + warning)
+    }
     const bytes = new Uint8Array(await response.arrayBuffer())
     if (response.ok && response.headers.get('content-type')?.startsWith(CBOR)) return { result: decodeCbor(bytes) }
     const text = new TextDecoder().decode(bytes)

@@ -41,6 +41,7 @@ export async function servePage(gateway: string, port: number) {
     const answer = await fetch(gateway + url, { method: 'POST', headers: passed as [string, string][], body })
     return reply
       .code(answer.status)
+      .headers(Object.fromEntries([...answer.headers].filter(([name]) => name.startsWith('upstart-'))))
       .type(answer.headers.get('content-type') ?? 'application/json')
       .send(Buffer.from(await answer.arrayBuffer()))
   })

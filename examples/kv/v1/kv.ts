@@ -48,6 +48,7 @@ const observer: MethodDeclarationInput = { kind: 'observer', concurrent: true, i
 const mutator: MethodDeclarationInput = { kind: 'mutator', concurrent: true, idempotent: true }
 
 export default class KV {
+  static interchangeable = true
   static methods: Record<string, MethodDeclarationInput> = {
     get: observer,
     keys: observer,

@@ -13,6 +13,7 @@ import { StoreCells } from './store-cells.ts'
 const SPACES: readonly Space[] = ['flat', 'named']
 
 export default class KV2 extends Namespaces {
+  static interchangeable = true
   static methods: Record<string, MethodDeclarationInput> = {
     ...clientMethods,
     prepare: 'mutator',

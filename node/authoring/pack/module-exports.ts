@@ -26,6 +26,8 @@ export interface Statics {
   methods: unknown
   calls: unknown
   intercepts: unknown
+  /** The value of `static interchangeable`. */
+  interchangeable?: boolean | 'invalid'
   /** Why `static metrics` is invalid, if it is. The child validates the field, because its value may not be serializable. */
   metricsFault?: string | undefined
   /** The methods that the class implements or inherits. */
@@ -201,13 +203,14 @@ async function inspectModule({ role, path, name }: Inspection): Promise<unknown>
 
 /** Collects the static fields of a class, and other facts about it that `pack` needs. */
 export function staticsOf(exported: any): Statics {
-  const { methods, calls, intercepts, metrics } = exported
+  const { methods, calls, intercepts, metrics, interchangeable = false } = exported
   const implemented = implementedBy(exported.prototype)
   const { form } = exported
   return {
     methods,
     calls,
     intercepts,
+    interchangeable: typeof interchangeable === 'boolean' ? interchangeable : 'invalid',
     metricsFault: metricsFault(metrics),
     implemented,
     forwarded: forwardedBy(exported),

@@ -34,6 +34,7 @@ import { checkClass, forwardingWarnings, interceptionWarnings } from './interfac
 import { newPermissions } from './new-permissions.ts'
 import { buildLog, readParents, toLogEntry } from './parent-files.ts'
 import { addRehearsalSettings } from './rehearsal-settings.ts'
+import { addRoutingFile } from './routing-file.ts'
 import { warnAboutDetour } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
 
@@ -388,6 +389,8 @@ export async function packBuilt(
   })
   const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
+  const restored = classesInForce(options.isDerived === true ? options.parents.slice(0, -1) : [])
+  await addRoutingFile(built, upgrades, restored, options.files ?? [])
   let bundle = await createArchive(modules)
   let manifest: Manifest = {
     format: 1,

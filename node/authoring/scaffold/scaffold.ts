@@ -226,9 +226,16 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
 
 export function formatProgramUpgrade({ name, program, ways, ...permissions }: RunningProgram): string {
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
-  const { early, writesWithin, failureStatuses, healthPath } = program
+  const { early, writesWithin, failureStatuses, healthPath, interchangeable } = program
   const code = { command, files: unlessEmpty(files), directory, exclude, environment }
-  const api = { methods: unlessEmpty(methods), calls: unlessEmpty(calls), health, healthPath, http: http || undefined }
+  const api = {
+    methods: unlessEmpty(methods),
+    calls: unlessEmpty(calls),
+    interchangeable,
+    health,
+    healthPath,
+    http: http || undefined
+  }
   const serving = { listen: listen === 'socket' ? undefined : listen, early: early || undefined }
   const fields = formatFields({ ...code, ...api, ...serving, writesWithin, failureStatuses }, ' '.repeat(8))
   return `    ${name}: {

@@ -5,6 +5,7 @@ import datetime
 import http.client
 import ipaddress
 import json
+import logging
 import math
 import re
 import struct
@@ -256,6 +257,8 @@ _CBOR = 'application/cbor'
 #: After these errors another attempt may succeed.
 _TRANSIENT = {'Unavailable', 'OutcomeUnknown', 'DeadlineExceeded'}
 _PAUSE = 0.25
+#: The warnings of the gateway that have been logged.
+_WARNED: set[str] = set()
 #: The statuses of the errors that a peer reports without having executed the call.
 _NOT_EXECUTED = __NOT_EXECUTED__
 #: The statuses of the other errors of calls.
@@ -267,6 +270,13 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
     def redirect_request(self, *_: Any, **__: Any) -> None:
         return None
+
+
+def _warn(text: str | None) -> None:
+    """Uses logging, because a filter could make warnings.warn raise an error for a call that has been executed."""
+    if text is not None and text not in _WARNED:
+        _WARNED.add(text)
+        logging.getLogger(__name__).warning('upstart: %s', text)
 
 
 def _is_local(url: str) -> bool:
@@ -358,11 +368,13 @@ class _Client:
             try:
                 # The peer responds in time, unless it is down.
                 with self._opener.open(request, timeout=left + 1) as response:
+                    _warn(response.headers.get('upstart-warning'))
                     if response.headers.get_content_type() == _CBOR:
                         return _decode(response.read())
                     result = json.load(response)
             except urllib.error.HTTPError as error:
                 with error:
+                    _warn(error.headers.get('upstart-warning'))
                     raise _failure(error.code, error.read().decode(errors='replace'), headers, needs) from None
         except (OSError, ValueError, http.client.HTTPException) as error:
             refused = isinstance(getattr(error, 'reason', error), ConnectionRefusedError)

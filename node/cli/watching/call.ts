@@ -5,10 +5,11 @@ import { findPhrase } from '../../../src/earlier-releases.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { fromJson, readableJson, withAllDigits } from '../../library/program/json-values.ts'
-import { type Answer, type Terminal, withAction } from '../command-output.ts'
+import { type Answer, printMessage, type Terminal, withAction } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { conflict, durationOption, wholeNumber, withFleet } from '../options.ts'
+import { warnAboutUntargetedWrite } from './untargeted-write.ts'
 
 interface CallOptions extends ConnectionOptions {
   at: number
@@ -102,18 +103,26 @@ async function call(
     timeoutMs: options.timeout,
     ...(options.id === undefined ? {} : { id: options.id })
   }
-  const result = await withConnection(connect, options, async (connection) => {
+  const { result, warning } = await withConnection(connect, options, async (connection) => {
     // Request the status first, because that fails immediately if the peer is down or belongs to another fleet. A call would
     // keep retrying until it timed out.
     const status = await connection.status()
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
-    return await connection.call({ ...request, to: named }).catch((error: unknown) => {
+    const warning = to === 'any' ? await warnAboutUntargetedWrite(connection, status, request, args) : undefined
+    // The warning comes first, because a call that fails may have been executed too.
+    if (warning !== undefined) printMessage(terminal, `warning: ${warning.text}; ${warning.fix}`)
+    const result = await connection.call({ ...request, to: named }).catch((error: unknown) => {
       throw missingVersion(error, request, status.head.version) ?? error
     })
+    return { result, warning }
   })
   const json = toJson(result)
   const text = typeof json === 'string' ? json : JSON.stringify(json, null, 2)
-  return { json: { result: json }, text: result === undefined ? 'done' : text, content: toRawOutput(result) }
+  return {
+    json: { result: json, ...(warning === undefined ? {} : { warning }) },
+    text: result === undefined ? 'done' : text,
+    content: toRawOutput(result)
+  }
 }
 
 function version(text: string): number {

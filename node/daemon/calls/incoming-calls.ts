@@ -7,6 +7,7 @@ import { attempt, CallError, notExecuted, Refusal } from '../../../src/errors.ts
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
+import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../src/upgrade/access-control.ts'
 import { unknownClass } from '../../calls/router.ts'
@@ -251,6 +252,13 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
 /** The maximum number of operators that `status` lists. */
 const MAX_OPERATORS = 64
 
+const PASS_TICKET = [
+  option('repair', null, step('this fleet is private, so pass a ticket with --ticket FILE --identity KEYFILE')),
+  option('repair', 'if you have no ticket', step('create one', upstart`admit KEYFILE.pub --operator`))
+]
+
+const ADMIT_FLAGS: Record<Ticket['as'], string[]> = { member: [], operator: ['--operator'], watcher: ['--watch'] }
+
 /** Checks the tickets of callers and operators in a private fleet (SPEC A7, A8). In an open fleet every client is accepted. */
 export class CallerAuthorization {
   readonly #peer: Peer
@@ -266,7 +274,9 @@ export class CallerAuthorization {
     const ticket = this.#ticket(from, text)
     if (ticket instanceof Refusal) return new CallError('Forbidden', `${ticket.message}; not executed`)
     if (ticket?.as !== 'watcher') return undefined
-    const fix = 'to call objects, use a ticket from "upstart admit --operator"'
+    const fix = formatRemedy(
+      advise('repair', "to call objects, use an operator's ticket", upstart`admit ${from} --operator`)
+    )
     return new CallError('Forbidden', `the ticket of ${from} only allows watching the fleet; ${fix}; not executed`)
   }
 
@@ -305,19 +315,24 @@ export class CallerAuthorization {
   /** Verifies a caller's ticket. Returns undefined if none is needed: in an open fleet, or if the caller is this peer. */
   #ticket(from: string, text: string | undefined): Ticket | Refusal | undefined {
     if (!this.#peer.roots.trust.isPrivate || from === this.#peer.id) return undefined
-    const fix =
-      'this fleet is private, so pass a ticket with --ticket FILE --identity KEYFILE. To create a ticket, run "upstart admit KEYFILE.pub --operator"'
-    if (text === undefined) return new Refusal('NotAdmitted', `${from} has sent no ticket`, { fix })
+    if (text === undefined) return new Refusal('NotAdmitted', `${from} has sent no ticket`, { fix: PASS_TICKET })
     const ticket = attempt(() => this.#peer.roots.trust.openTicket(text))
     if (ticket instanceof Refusal) return ticket
     if (ticket.peer !== from)
-      return new Refusal('NotAdmitted', `the ticket belongs to ${ticket.peer}, not to ${from}`, { fix })
+      return new Refusal('NotAdmitted', `the ticket belongs to ${ticket.peer}, not to ${from}`, { fix: PASS_TICKET })
     if (this.#peer.admission.isGood(ticket)) {
       if (ticket.as !== 'member') this.#noteOperator(ticket)
       return ticket
     }
     return new Refusal('NotAdmitted', `the ticket of ${from} has expired or was revoked`, {
-      fix: 'renew an expired ticket with "upstart renew", or issue a new ticket with "upstart admit"'
+      fix: [
+        option('repair', 'if it has expired', step('renew it', upstart`renew`)),
+        option(
+          'repair',
+          'if it was revoked',
+          step('issue a new ticket', upstart`admit ${from} ${ADMIT_FLAGS[ticket.as]}`)
+        )
+      ]
     })
   }
 }

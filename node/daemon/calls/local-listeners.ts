@@ -227,6 +227,7 @@ async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
   return {
     id: core.id,
     call: (request) => router.call(request),
+    callFromGateway: (request, onAttempt) => router.callFromGateway(request, onAttempt),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
     route: (name, version) => routes.route(name, version),
     settledRoute: (...wanted) => routes.settledRoute(...wanted),

@@ -150,8 +150,8 @@ type ServiceState =
   | { name: 'stopped'; since: number }
 
 export interface ObjectServiceInit {
-  /** Returns true if another member of the group serves the object. @default false */
-  isServedElsewhere?(object: string): boolean
+  /** Returns true if another member of the group serves the object, and the call may go there. @default false */
+  isServedElsewhere?(object: string, call: HostCall): boolean
   /** Counts the calls. @default calls are not counted */
   served?: Pick<ServedCalls, 'counterOf'>
 }
@@ -193,6 +193,11 @@ export class ObjectService {
   /** The process that is currently accepting calls, if any. */
   get running(): Running | undefined {
     return this.#state.name === 'serving' && this.#gate.isOpen ? this.#state.running : undefined
+  }
+
+  /** Whether the process has died, and has been neither replaced nor stopped on purpose since. */
+  get hasDied(): boolean {
+    return this.#state.name === 'down' && this.#last !== undefined
   }
 
   /** How long the server may take to stop, in milliseconds, or 0 if the object is not a server. */
@@ -304,7 +309,7 @@ export class ObjectService {
         throw new CallError('Unavailable', `${object} is not serving now, so calls from its own code are refused too`, {
           retryAfterMs: 100
         })
-      const boundMs = isLate && this.#init.isServedElsewhere?.(object) ? WAIT_WITH_REPLICAS_MS : undefined
+      const boundMs = isLate && this.#init.isServedElsewhere?.(object, call) ? WAIT_WITH_REPLICAS_MS : undefined
       try {
         if (isLate) left = await gate.wait(left, call.signal, from, boundMs)
       } catch (error) {

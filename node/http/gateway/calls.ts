@@ -3,7 +3,7 @@ import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
-import type { RoutedRequest } from '../../calls/router.ts'
+import type { RoutedRequest, Router } from '../../calls/router.ts'
 import type { Pinned } from '../../config/http-address.ts'
 import { decodeForeign } from '../../encoding/cbor.ts'
 import { encodeValue } from '../../encoding/value-codec.ts'
@@ -23,6 +23,8 @@ import type { Route, SettledRoute } from './passthrough.ts'
 /** The peer that a gateway calls through. */
 export interface CallingPeer {
   call(request: RoutedRequest): Promise<Value>
+  /** Like `call`, but keeps a call without a target with this peer's data (SPEC N29). @default `call` */
+  callFromGateway?: Router['callFromGateway']
   interfaceOf(className: string, version: number): Interface | undefined
   readonly id: string
   /** Returns the current route for an HTTP request to the object. */
@@ -33,10 +35,12 @@ export interface CallingPeer {
   countRefusal(className: string, version: number, refusal: CallError): void
 }
 
+const WARNING_HEADER = 'upstart-warning'
+
 export function addCalls(
   app: FastifyInstance,
   { class: className, version }: Pinned,
-  { call, interfaceOf }: Pick<CallingPeer, 'call' | 'interfaceOf'>,
+  { call, callFromGateway = call, interfaceOf }: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf'>,
   budget: MemoryBudget
 ): void {
   app.addHook('onRequest', async (_, reply) => void reply.header('cache-control', 'no-store'))
@@ -52,7 +56,11 @@ export function addCalls(
     // A chunked body has no declared length, so assume the maximum.
     const { 'content-length': length = headers['transfer-encoding'] === undefined ? 0 : MAX_BODY_BYTES } = headers
     const body = await readBody(raw, budget.reserve(reply.raw, Math.min(Number(length), MAX_BODY_BYTES)))
-    const answer = await perform({ class: className, version, method }, call, { headers, body, signal })
+    const onAttempt = (_: string, warning?: string): void => {
+      if (warning !== undefined) reply.header(WARNING_HEADER, warning)
+    }
+    const called = { class: className, version, method }
+    const answer = await perform(called, (request) => callFromGateway(request, onAttempt), { headers, body, signal })
     budget.track(reply.raw)(answer.body.length)
     reply.type(answer.type)
     return answer.body
@@ -88,6 +96,12 @@ function openApi(className: string, version: number, { methods }: Interface): Re
     responses: {
       200: {
         description: 'Result of the method.',
+        headers: {
+          [WARNING_HEADER]: {
+            description: 'Present if a later call may not find this write.',
+            schema: { type: 'string' }
+          }
+        },
         content: { 'application/json': { schema: {} }, 'application/cbor': {} }
       },
       default: { description: 'Error. "title" contains the name of the error.', content: problem }

@@ -18,7 +18,8 @@ interface Codec {
 }
 
 export const CALL_HEADERS = {
-  'upstart-group': 'The group to send the call to. Default: any peer that hosts the class.',
+  'upstart-group':
+    'The group to send the call to. Default: this peer if it runs the class, and otherwise any peer that does.',
   'upstart-key': 'A routing key that selects a member of the group. If that member is down, another one responds.',
   'upstart-encoded-key':
     "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",

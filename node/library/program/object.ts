@@ -67,6 +67,7 @@ export function objectOf(
       await early.launch()
     }
     static methods = { ...program.methods, ...(program.http ? HTTP_METHODS : {}) }
+    static interchangeable = program.interchangeable
     static calls = program.calls;
     [FAILURE_STATUSES] = program.failureStatuses;
     [HEALTH_PATH] = program.healthPath

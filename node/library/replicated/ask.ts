@@ -1,5 +1,6 @@
 /** Sends a message to every member of the group (SPEC E1). */
 import { CallError } from '../../../src/errors.ts'
+import { advise, formatRemedy, upstart } from '../../../src/remedy.ts'
 import type { ObjectContext } from '../../../src/versions/author-api.ts'
 
 /** A member that does not respond to a message within this time is treated as down for that message. */
@@ -10,7 +11,8 @@ export function membersOf({ group, peer, members }: ObjectContext): string[] {
   const known = members().map((member) => member.peer)
   if (known.length > 0) return known
   if (group === null) return [peer]
-  throw new CallError('OutcomeUnknown', `group ${group} has no roster yet; sign a roster with "upstart roster"`)
+  const fix = formatRemedy(advise('repair', 'sign a roster', upstart`roster --group ${group}`))
+  throw new CallError('OutcomeUnknown', `group ${group} has no roster yet; ${fix}`)
 }
 
 /** Calls `ask` for every member and returns the promises, with this member's promise first. */

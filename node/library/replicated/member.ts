@@ -6,6 +6,7 @@
  * Otherwise it votes only if its own state is up to date and a majority of the members have state, or if all members are new.
  */
 import { CallError } from '../../../src/errors.ts'
+import { formatRemedy, option, type RemedyCommand, step, upstart } from '../../../src/remedy.ts'
 import {
   type Acceptor,
   type Cells,
@@ -117,6 +118,7 @@ export interface Expiry<E extends Entry> {
 
 export interface MemberPort<E extends Entry> {
   readonly peer: string
+  readonly group: string | null
   readonly expiry: Expiry<E>
   /** Returns all members of the group. Throws if they are not known yet. */
   members(): string[]
@@ -323,20 +325,20 @@ export class Member<E extends Entry> {
       if (silent.length > 0 && this.#attempts === 1) throw unavailable(`no response from ${silent.join(', ')}`)
       if (copies < majority)
         throw unavailable(
-          `${copies} of ${members.length} members are reachable and have their state, but ${majority} are needed; ${suggestRecovery(silent, withState)}`
+          `${copies} of ${members.length} members are reachable and have their state, but ${majority} are needed; ${suggestRecovery(this.#port, silent, withState)}`
         )
     } else {
       const isNew = stage !== 'joined' && told === NO_BALLOT
       const isFirstStart = isNew && standings.every((one) => one.stage !== 'joined')
       if (isFirstStart && silent.length > 0)
         throw unavailable(
-          `this member has no state and cannot reach ${silent.join(', ')}, which may have state; start the missing members. You can sign a roster without them instead, but only if the group has never had any state (upstart roster --members)`
+          `this member has no state and cannot reach ${silent.join(', ')}, which may have state; ${suggestFirstStart(this.#port, silent)}`
         )
       if (!isNew || silent.length > 0 || !(await this.#foundGroup(standings)))
         throw unavailable(
           isFirstStart
             ? 'all members are new and are still forming the group'
-            : `this member is new, lost its state, or started from an older copy, so it must recover from ${needed} voting members (available: ${helpers.map((one) => one.peer).join(', ') || 'none'}); ${suggestRecovery(silent, withState)}`
+            : `this member is new, lost its state, or started from an older copy, so it must recover from ${needed} voting members (available: ${helpers.map((one) => one.peer).join(', ') || 'none'}); ${suggestRecovery(this.#port, silent, withState)}`
         )
     }
     this.#votes = true
@@ -457,12 +459,31 @@ export class Member<E extends Entry> {
 }
 
 /** Returns advice for the operator when too few members vote. */
-function suggestRecovery(silent: readonly string[], withState: readonly string[]): string {
+function suggestRecovery(port: RosterPort, silent: readonly string[], withState: readonly string[]): string {
   if (silent.length > 0) return `start ${silent.join(', ')}`
   if (withState.length === 0)
     return 'no member has any state, so restore one member from a backup of its data directory'
-  return `sign a roster with only the members that have state (upstart roster --members ${withState.join()}), then add one member at a time`
+  const sign = step('sign a roster with only the members that have state', rosterCommand(port, withState))
+  return formatRemedy([option('remove-peer', null, sign, step('add one member at a time'))])
 }
+
+/** Returns advice for the operator when a new group cannot form because members are missing. */
+function suggestFirstStart(port: RosterPort, silent: readonly string[]): string {
+  const present = port.members().filter((peer) => !silent.includes(peer))
+  return formatRemedy([
+    option('repair', null, step('start the missing members')),
+    option(
+      'remove-peer',
+      'only if the group has never had any state',
+      step('sign a roster without them', rosterCommand(port, present))
+    )
+  ])
+}
+
+type RosterPort = Pick<MemberPort<Entry>, 'group' | 'members'>
+
+const rosterCommand = ({ group }: RosterPort, members: readonly string[]): RemedyCommand | null =>
+  group === null ? null : upstart`roster --group ${group} --members ${members.join()}`
 
 const horizonOf = (bound: Ballot): Ballot => (bound === NO_BALLOT ? NO_BALLOT : atTime(timeOf(bound) - HORIZON_MS))
 

@@ -82,6 +82,7 @@ export abstract class Replicated<State = any> implements HostedObject {
   /** The first entry must be the class's own name, with the oldest version that any member of the group may run. */
   static calls: Record<string, number> = {}
   static form: Form = firstForm
+  static interchangeable = true
 
   protected readonly context: ObjectContext
   readonly #className: string
@@ -257,6 +258,7 @@ export abstract class Replicated<State = any> implements HostedObject {
     const { context } = this
     return {
       peer: context.peer,
+      group: context.group,
       expiry,
       members: () => membersOf(context),
       send: (peer, message) => this.#send(peer, message),

@@ -61,7 +61,13 @@ describe('pack', function () {
     await file.close()
     const target = join(directory, 'unpacked')
     await unpackBundle(bundle, target, first.content.bundle)
-    assert.deepEqual(readdirSync(target), ['IntSet.d.ts', 'int-set.js', 'int-set.js.map', 'package.json'])
+    assert.deepEqual(readdirSync(target), [
+      'IntSet.d.ts',
+      'int-set.js',
+      'int-set.js.map',
+      'package.json',
+      'upstart-routing.json'
+    ])
     const { default: IntSet } = await import(pathToFileURL(join(target, 'int-set.js')).href)
     const state = new Map()
     const set = new IntSet({

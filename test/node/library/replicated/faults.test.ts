@@ -159,7 +159,8 @@ describe('a replicated group', () => {
     a.start()
     b.start()
     await world.run(world.pause(10_000))
-    for (const node of [a, b]) assert.match(node.failure, /no state and cannot reach m2, .*upstart roster --members/)
+    for (const node of [a, b])
+      assert.match(node.failure, /no state and cannot reach m2, .*upstart roster --group g --members m0,m1/)
     c.start()
     await world.run(settled(world))
   })
@@ -181,7 +182,10 @@ describe('a replicated group', () => {
         for (const node of world.nodes) node.roster = ['m0', 'm1', 'm2']
         await world.pause(10_000)
         for (const node of [b, c])
-          assert.match(node.failure, /2 voting members \(available: m0\); .*roster --members m0\).* one member/)
+          assert.match(
+            node.failure,
+            /2 voting members \(available: m0\); .*roster --group g --members m0;.* one member/
+          )
         await assert.rejects(append(a, 'too early'), { name: 'OutcomeUnknown' })
         await state(a)
         await state(a, b)

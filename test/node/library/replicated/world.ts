@@ -201,6 +201,7 @@ export class Node {
     }
     const member: Member<StoredEntry> = new Member(this.cells, new Acceptor(this.cells, clock), clock, {
       peer: this.peer,
+      group: 'g',
       expiry,
       members: () => [...this.roster],
       send: (peer, message) => this.#ask(peer, life, (to) => to.receive(message)),

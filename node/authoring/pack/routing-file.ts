@@ -1,0 +1,64 @@
+/** Records in a bundle which of its classes any member of a group can serve (SPEC N29). */
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { extract } from 'tar-stream'
+import { Refusal } from '../../../src/errors.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
+import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
+import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
+import type { BuiltUpgrade } from './built-upgrade.ts'
+import type { ClassInForce } from './former-code.ts'
+
+/**
+ * @param restored the classes whose code a derived rollback restores. If an earlier release packed that code, the rollback stays
+ * undeclared too, so that it is routed as that version was.
+ * @param files the upgrade files of earlier versions
+ */
+export async function addRoutingFile(
+  built: BuiltUpgrade,
+  upgrades: readonly ClassUpgrade[],
+  restored: ReadonlyMap<string, ClassInForce>,
+  files: readonly string[]
+): Promise<void> {
+  if (built.modules.has(ROUTING_FILE))
+    throw new Refusal('Malformed', `the name ${ROUTING_FILE} is reserved in a bundle`, { fix: 'rename that file' })
+  const classes: RoutingFile['classes'] = {}
+  for (const [at, { to, object }] of built.classes.entries()) {
+    if (findServer(upgrades[at]!) !== undefined) continue
+    const former = restored.get(to)
+    const before = former && readSharing(former.upgrade, await readRoutingFile(former.entry.hash, files))
+    if (before === 'undeclared') continue
+    const { interchangeable } = built.declared.get(object)!.statics
+    // This is only a warning, because classes written for earlier releases may use the name for their own purposes.
+    if (interchangeable === 'invalid')
+      built.warnings.push(`${object}: "static interchangeable" is ignored, because it is neither true nor false`)
+    classes[to] = { interchangeable: interchangeable === true || before === 'replicated' }
+  }
+  if (Object.keys(classes).length > 0) built.modules.set(ROUTING_FILE, Buffer.from(JSON.stringify({ classes })))
+}
+
+/** Returns null if the upgrade has no routing file, and undefined if the upgrade is not among the files. */
+async function readRoutingFile(hash: string, files: readonly string[]): Promise<string | null | undefined> {
+  for (const path of files) {
+    await using file = await openUpgradeFile(path)
+    if (file.envelope.hash === hash) return await extractRoutingFile(file)
+  }
+  return undefined
+}
+
+/** Reads the one file without unpacking the bundle, which may be large. */
+async function extractRoutingFile(file: UpgradeFile): Promise<string | null> {
+  const entries = extract()
+  const find = async (): Promise<string | null> => {
+    let found: string | null = null
+    for await (const entry of entries) {
+      if (entry.header.name === ROUTING_FILE) found = await text(entry)
+      else entry.resume()
+    }
+    return found
+  }
+  const [found] = await Promise.all([find(), pipeline(Readable.from(file.bundle()), entries)])
+  return found
+}
