@@ -6,6 +6,7 @@
 
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
 import type { Problem } from '../config/setting-problems.ts'
 import { type Host, NotStarted } from '../host-protocol/host.ts'
 
@@ -82,7 +83,7 @@ export class ProgramFiles {
     if (!existsSync(process.execPath)) return process.execPath
     for (const [href, known] of this.#files) {
       const file = new URL(href)
-      if (!isUnchanged(file, known)) return file.pathname
+      if (!isUnchanged(file, known)) return fileURLToPath(file)
     }
     return undefined
   }

@@ -2,8 +2,8 @@
  * Predicts whether the kernel can start a program, by following its `#!` line or its ELF interpreter (SPEC X2). Where the
  * outcome is not certain, it reports nothing.
  */
-import { closeSync, openSync, readSync } from 'node:fs'
-import { basename, delimiter, isAbsolute, join, resolve } from 'node:path'
+import { accessSync, closeSync, constants, existsSync, openSync, readSync } from 'node:fs'
+import { basename, delimiter, dirname, isAbsolute, join, resolve } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { isExecutable } from './processes.ts'
 
@@ -37,6 +37,19 @@ export function findObstacle(name: string, lookup: Lookup, depth = 0): string | 
   // A search of PATH goes on to the next directory if a file cannot be started.
   const obstacles = files.map((file) => findObstacleIn(file, lookup, depth))
   return obstacles.includes(undefined) ? undefined : obstacles[0]
+}
+
+/**
+ * Whether a service could create a missing file itself, in its working directory or in /tmp. Software that happens to be installed
+ * under /tmp does not count. The directory of Node.js is on every PATH, so it would otherwise excuse every missing program.
+ */
+export function isCreatable(path: string): boolean {
+  if (!isAbsolute(path)) return true
+  const file = resolve(path)
+  if (!file.startsWith('/tmp/') || dirname(file) === dirname(process.execPath)) return false
+  let directory = dirname(file)
+  while (!existsSync(directory)) directory = dirname(directory)
+  return unlessCode(() => accessSync(directory, constants.W_OK), null, 'EACCES', 'EPERM', 'EROFS') !== null
 }
 
 /** Like `findObstacle`, for a command that is to start now in `cwd`. */

@@ -18,13 +18,16 @@ const ERRORS_AT_ONCE = 50
 const MAX_LINE_TEXT = 200
 /** Matches the directory of an unpacked bundle, which is named after the bundle's hash. */
 const BUNDLE = /^(.*\/)[0-9a-f]{64}\//
-const POSITION = /(?:file:\/\/)?([^\s()]+):(\d+):(\d+)\)?$/
+/** Matches a stack frame. Its file is a URL, or a path that may contain spaces and parentheses. Evaluated code is named last. */
+const POSITION = /^ +at (?:.*\(eval at .*, |(?:.*? \(|async )??)((?:file:)?\/.*|[^\s()]+):(\d+):(\d+)\)?$/
 const SHOWN = { depth: 2, maxArrayLength: 16, maxStringLength: 1024, breakLength: 120, customInspect: false } as const
 const ON_ONE_LINE = { ...SHOWN, breakLength: Number.POSITIVE_INFINITY } as const
 /** The maximum depth of nested causes to show. `inspect` does not print more than this. */
 const MAX_CAUSES = 3
-/** The directories that contain upstart-peer's own code. */
-const OWN = ['src', 'node', 'dist'].map((name) => `${join(import.meta.dirname, '../..', name)}/`)
+/** The directories that contain upstart-peer's own code, both as paths and as URLs. */
+const OWN = ['src', 'node', 'dist']
+  .map((name) => `${join(import.meta.dirname, '../..', name)}/`)
+  .flatMap((path) => [path, pathToFileURL(path).href])
 
 /**
  * Returns whether a stack frame belongs to Node or to upstart-peer, including the parts of upstart-peer that are compiled
@@ -115,7 +118,8 @@ export function formatStack(error: unknown, modules: readonly string[]): string 
   const lines = inspect(redactError(error), SHOWN)
     .split('\n')
     .filter((line) => !/^ +at /.test(line) || !isForeign(line))
-  const at = found === undefined ? -1 : lines.findIndex((line) => line.includes(`${found.file}:${found.line}:`))
+  const names = found === undefined ? [] : [found.file, pathToFileURL(found.file).href]
+  const at = lines.findIndex((line) => names.some((name) => line.includes(`${name}:${found!.line}:`)))
   if (at >= 0 && found!.text !== '') lines[at] += `: ${found!.text}`
   return shortened(lines.join('\n'), modules)
 }
@@ -124,7 +128,7 @@ export function formatStack(error: unknown, modules: readonly string[]): string 
 function shortened(text: string, modules: readonly string[]): string {
   const found = modules.flatMap((module) => [BUNDLE.exec(module) ?? []].filter(({ length }) => length > 0))
   const without = (short: string, [directory, path]: [directory: string, path: string]) =>
-    short.replaceAll(`file://${directory}`, path).replaceAll(directory, path)
+    short.replaceAll(pathToFileURL(directory).href, path).replaceAll(directory, path)
   const inBundles = found.reduce((short, [bundle]) => without(short, [bundle!, '']), text)
   return found.reduce((short, [, above]) => without(short, [above!, '../']), inBundles)
 }
@@ -136,9 +140,9 @@ export function positionOf(
 ): { file: string; line: number; text: string } | undefined {
   const frames = error instanceof Error ? String(error.stack).split('\n') : []
   for (const frame of frames) {
-    const [, path, line, column] = (/^ +at /.test(frame) && POSITION.exec(frame)) || []
+    const [, path, line, column] = POSITION.exec(frame) ?? []
     if (path === undefined || isForeign(frame)) continue
-    const file = frame.includes('file://') ? fileURLToPath(`file://${path}`) : path
+    const file = path.startsWith('file://') ? fileURLToPath(path) : path
     return { file, line: Number(line), text: readSourceLine(file, Number(line), Number(column), modules) }
   }
   return undefined

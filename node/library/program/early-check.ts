@@ -1,7 +1,7 @@
 /** Looks for the program of an object or a migration, and for its interpreter, while the old version is still serving (SPEC Y2). */
 import { isAbsolute, join } from 'node:path'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
-import { findObstacle, findObstacleIn, type Lookup } from '../../os/program-lookup.ts'
+import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../os/program-lookup.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
 import { hostVariables } from './host-variables.ts'
 import { PATH } from './process.ts'
@@ -14,7 +14,7 @@ export function checkEarly({ command, files, environment }: TransformProgram, bu
   const lookup: Lookup = {
     path: hostVariables(environment)['PATH'] ?? PATH,
     locate: (path) => (isAbsolute(path) ? [path] : []),
-    mayAppear: (path) => !isAbsolute(path) || path.startsWith('/tmp/')
+    mayAppear: isCreatable
   }
   for (const { name } of findNeededPrograms(command)) {
     const isBundled = name.includes('/') && files.includes(join(name))

@@ -4,7 +4,7 @@
  */
 import { isAbsolute, join } from 'node:path'
 import type { HookName, ServerProgram } from '../../../src/upgrade/server-recipe.ts'
-import { findObstacle } from '../../os/program-lookup.ts'
+import { findObstacle, isCreatable } from '../../os/program-lookup.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
 import { commandWords } from './hook.ts'
 import type { StagedFiles } from './server-files.ts'
@@ -32,7 +32,7 @@ export function checkPrograms(recipe: ServerProgram, fields: readonly CommandFie
     for (const { name, isInLine, isAfterOthers } of findNeededPrograms(commandWords(command))) {
       // The server may create what a hook's shell line runs, such as a Python environment.
       const isLater = directory === null || isAfterOthers || (isInLine && field !== 'command')
-      const mayAppear = (file: string): boolean => isLater && (!isAbsolute(file) || file.startsWith('/tmp/'))
+      const mayAppear = (file: string): boolean => isLater && isCreatable(file)
       const obstacle = findObstacle(name, { path, locate, mayAppear })
       if (obstacle !== undefined) throw new Error(`"${field}" runs ${name}, ${obstacle}`)
     }

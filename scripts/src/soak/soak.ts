@@ -26,7 +26,7 @@ export interface SoakReport {
   samples: Sample[][]
 }
 
-const SAMPLER = join(import.meta.dirname, 'sampler.ts')
+const SAMPLER = import.meta.resolve('./sampler.ts')
 
 /** Returns the growth per minute, from a least-squares fit. @throws Error if there are fewer than two samples */
 export function slope(samples: readonly Sample[], measure: Measure): number {

@@ -1,9 +1,11 @@
 /** `upstart sim`: arguments, streams and the exit code pass through to the simulator's own process. */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 
-const program = new URL('../../../node/bin/upstart.js', import.meta.url).pathname
+const program = fileURLToPath(new URL('../../../node/bin/upstart.js', import.meta.url))
 
 async function upstart(...args: string[]): Promise<{ code: number; stdout: string; stderr: string }> {
   try {

@@ -1,8 +1,8 @@
 /** Finding out before a start whether a command can run (SPEC X2). */
 import assert from 'node:assert/strict'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { explainUnrunnable } from '../../../node/os/program-lookup.ts'
+import { explainUnrunnable, isCreatable } from '../../../node/os/program-lookup.ts'
 import { findNeededPrograms } from '../../../node/os/shell-line.ts'
 import { Place } from '../host/fixture.ts'
 
@@ -85,4 +85,32 @@ describe('the programs of a shell line (SPEC X2)', () => {
         ['/bin/sh', ...expected]
       )
     })
+})
+
+describe('a missing program that a service may still create (SPEC X2)', () => {
+  const { execPath } = process
+  let directory: string
+  beforeEach(() => {
+    directory = mkdtempSync('/tmp/lookup-')
+  })
+  afterEach(() => {
+    process.execPath = execPath
+    rmdirSync(directory)
+  })
+
+  it('X2 it is in the working directory or in /tmp', () => {
+    const paths = ['venv/bin/python', `${directory}/venv/bin/python`, '/opt/absent', '/tmp/../opt/absent']
+    assert.deepEqual(paths.map(isCreatable), [true, true, false, false])
+  })
+
+  it('X2 it is not next to a Node.js that is installed under /tmp', () => {
+    process.execPath = join(directory, 'node')
+    assert.equal(isCreatable(join(directory, 'absent')), false)
+  })
+
+  it('X2 it is not below a directory that the service cannot write to', () => {
+    chmodSync(directory, 0o555)
+    // Permissions do not bind root.
+    assert.equal(isCreatable(join(directory, 'bin/absent')), process.getuid!() === 0)
+  })
 })

@@ -7,7 +7,7 @@ import { PACKAGE_JSON } from '../../../node/authoring/pack/author-modules.ts'
 import { buildModules } from '../../../node/authoring/pack/build.ts'
 import { logs } from '../../../node/cli/watching/logs.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
-import { formatStack, ThrownErrors } from '../../../node/runtime/thrown-errors.ts'
+import { formatStack, positionOf, ThrownErrors } from '../../../node/runtime/thrown-errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
@@ -173,5 +173,18 @@ describe('errors of hosted code', () => {
     assert.equal(formatStack({ code: 7, token: 'secret' }, []), '{ code: 7 }')
     assert.equal(formatStack('a text', []), "'a text'")
     assert.match(formatStack(new DOMException('too late', 'TimeoutError'), []), /too late/)
+  })
+})
+
+describe('a stack whose paths contain spaces (SPEC H13)', () => {
+  const file = `/srv/my peer (old)/${'a'.repeat(64)}/cart.ts`
+  const url = `file://${encodeURI(file)}`
+
+  it('H13 names the whole file, and shows it relative to its bundle', () => {
+    for (const frame of [file, url].flatMap((one) => [`${one}:3:7`, `async ${one}:3:7`, `Cart.put (${one}:3:7)`])) {
+      const error = Object.assign(new Error('no'), { stack: `Error: no\n    at ${frame}` })
+      assert.deepEqual(positionOf(error, []), { file, line: 3, text: '' })
+      assert.match(formatStack(error, [file]), /[ (]cart\.ts:3:7/)
+    }
   })
 })
