@@ -13,7 +13,7 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { FAR, launchPeer, type Place, peerId, until, upstart } from './programs.ts'
+import { FAR, launchPeer, type Place, peerId, removeCaches, until, upstart } from './programs.ts'
 
 export const LEDGER_DATA = '.upstart/ledger-1'
 /** The entries that the server acknowledged. The last entry is newer than `unready` and older than the backup. */
@@ -110,8 +110,5 @@ export async function storeLedger({ release, directory }: Place, sources: string
     await daemons.end('SIGTERM')
   }
   writeFileSync(file('answers.json'), JSON.stringify(answers))
-  // The compile caches are specific to this version of Node, and the peer recreates its disk reserve.
-  for (const copy of [data, file('unready')])
-    for (const made of ['compiled', 'host/compiled', 'ballast'])
-      rmSync(join(copy, made), { recursive: true, force: true })
+  for (const copy of [data, file('unready')]) removeCaches(copy)
 }

@@ -1,6 +1,7 @@
 /** Runs the programs of a release as an operator would, from either its package or a checkout. */
 
 import { execFile } from 'node:child_process'
+import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Daemon, Daemons } from '../../../test/harness/daemons.ts'
@@ -13,6 +14,8 @@ export interface Place {
   /** The working directory, against which file names are resolved. */
   directory: string
   environment: Record<string, string>
+  /** A prefix for the command of a peer, which runs it in a namespace. @default none */
+  inside?: readonly string[]
 }
 
 /** An expiry date far in the future, so that tests can still use the fixtures in later years. */
@@ -50,10 +53,29 @@ export async function peerId(place: Place, name: string, root = 'root.json'): Pr
 
 /** Starts a peer with exactly these arguments, and waits until it is up. */
 export async function launchPeer(daemons: Daemons, place: Place, name: string, ...args: string[]): Promise<Daemon> {
-  return await daemons.launch([process.execPath, daemon(place), ...args], environmentOf(place), name)
+  return await daemons.launch(
+    [...(place.inside ?? []), process.execPath, daemon(place), ...args],
+    environmentOf(place),
+    name
+  )
 }
 
 /** Starts a peer without a sandbox on the data directory `name`, and waits until it is up. */
 export async function startPeer(daemons: Daemons, place: Place, name: string, ...args: string[]): Promise<Daemon> {
   return await launchPeer(daemons, place, name, '--data', name, '--sandbox', 'none', ...args)
+}
+
+/** Creates an open fleet in a new subdirectory. The key `me` has every role. */
+export async function createOpenFleet({ release, directory }: Place, name: string): Promise<Place> {
+  const place: Place = { release, directory: join(directory, name), environment: {} }
+  mkdirSync(place.directory)
+  await upstart(place, 'keygen', 'me')
+  await upstart(place, 'root', 'new', '--open', '--root', 'me.pub', '--sign', 'me', ...FAR)
+  return { ...place, environment: { UPSTART_ROOT: 'root.json' } }
+}
+
+/** The compile caches are specific to this version of Node, and a peer recreates its disk reserve. Neither compresses well. */
+export function removeCaches(data: string): void {
+  for (const made of ['compiled', 'host/compiled', 'ballast'])
+    rmSync(join(data, made), { recursive: true, force: true })
 }

@@ -6,7 +6,6 @@
  * the output of the `upstart --json` commands.
  */
 
-import { execFileSync } from 'node:child_process'
 import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Client } from '../../../node/client.ts'
@@ -14,9 +13,11 @@ import { hasCode } from '../../../src/error-codes.ts'
 import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
+import { storeJournal } from './journal.ts'
 import { storeLedger } from './ledger.ts'
-import { FAR, type Place, peerId, startPeer, until, upstart } from './programs.ts'
+import { FAR, type Place, peerId, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
+import { storeUnit } from './unit.ts'
 
 const OPERATOR = ['--sign', 'operator', ...FAR]
 
@@ -219,8 +220,9 @@ export async function store(place: Place, sources: string): Promise<void> {
   }
   await storeShop(place, join(sources, 'programs/shop'))
   await storeLedger(place, join(sources, 'programs/ledger'))
+  await storeJournal(place, join(sources, 'programs/journal'))
+  await storeUnit(place, join(sources, 'programs/unit'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
-  // The compile caches are specific to this version of Node, and peers recreate their disk reserve. Neither compresses well.
-  const made = fleet.peers.flatMap(({ name }) => [`${name}/compiled`, `${name}/host/compiled`, `${name}/ballast`])
-  execFileSync('rm', ['-r', 'fetched.upgrade', ...made], { cwd: place.directory })
+  for (const { name } of fleet.peers) removeCaches(join(place.directory, name))
+  rmSync(join(place.directory, 'fetched.upgrade'))
 }

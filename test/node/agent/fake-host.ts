@@ -21,6 +21,12 @@ const IDS: Readonly<Record<string, [uid: number, ...gids: number[]]>> = {
 const ok = (stdout = ''): Result => ({ code: 0, stdout, stderr: '' })
 const failed = (stderr: string, code = 100): Result => ({ code, stdout: '', stderr })
 
+/** The agent and the hook runner, which may be those of an earlier release. */
+export interface AgentCode {
+  serve: typeof serve
+  serveHooks: typeof serveHooks
+}
+
 export class FakeHost {
   readonly root = mkdtempSync(join(tmpdir(), 'agent-'))
   /** Every program that the agent has run, with its arguments. */
@@ -49,7 +55,10 @@ export class FakeHost {
   #runs = 0
   #loadedDropIn = ''
 
-  constructor() {
+  readonly #code: AgentCode
+
+  constructor(code: AgentCode = { serve, serveHooks }) {
+    this.#code = code
     for (const path of ['etc', 'run', 'var/lib/dpkg/updates']) mkdirSync(this.path(path), { recursive: true })
     writeFileSync(this.path('var/lib/dpkg/status'), 'Package: db\nVersion: 1\n')
     this.grant({ [UNIT]: { packages: ['db'] } })
@@ -83,10 +92,10 @@ export class FakeHost {
       follow: () => this.journal.pipe(new PassThrough()),
       becomeHookRunner: (account, id) => {
         this.hookAccounts.push(account)
-        void serveHooks(far.removeAllListeners('data'), id)
+        void this.#code.serveHooks(far.removeAllListeners('data'), id)
       }
     }
-    this.#agents.push(serve(far, system))
+    this.#agents.push(this.#code.serve(far, system))
     return near
   }
 
