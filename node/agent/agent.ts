@@ -127,9 +127,9 @@ class Session {
         this.#examined = undefined
         await this.#check(unit, request, grant)
         await findHookAccount(system, unit, grant)
-        return void (await this.#apt.prepare(request.packages, grant.packages))
+        return void (await this.#apt.prepare(request.packages, { unit, ...grant }))
       case 'prepare-rollback':
-        return await this.#apt.prepareRollback(request.packages, request.after, grant.packages)
+        return await this.#apt.prepareRollback(request.packages, request.after, { unit, ...grant })
       case 'compare':
         return await this.#compare(unit, request)
       case 'install':
@@ -208,7 +208,7 @@ class Session {
       unit,
       formatDropIn(resolveCommand(this.#system, unit, installation))
     )
-    return !(await this.#apt.install(installation.packages, grant.packages)) && isReloaded
+    return !(await this.#apt.install(installation.packages, { unit, ...grant })) && isReloaded
   }
 
   async #openDirectory(unit: string, id: string): Promise<void> {
@@ -240,6 +240,6 @@ function checkListed(packages: Packages, unit: string, grant: Grant): void {
   const unlisted = Object.keys(packages).filter((name) => !grant.packages.includes(name))
   if (unlisted.length === 0) return
   throw new Error(
-    `${GRANTS_FILE} does not list ${unlisted.join(', ')} for ${unit}; list them with "upstart host add --manage ${unit} --package NAME"`
+    `${GRANTS_FILE} does not list ${unlisted.join(', ')} for ${unit}; list them with "upstart host add --manage ${unit} --package ${unlisted.join(' --package ')}"`
   )
 }

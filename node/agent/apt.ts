@@ -37,6 +37,12 @@ const INSTALL = [
 /** Returns the option that makes dpkg print a line with these fields for each package. */
 const formatOf = (...fields: string[]): string => `--showformat=${fields.map((field) => `\${${field}}`).join(' ')}\\n`
 
+/** The packages that root has listed for a unit. */
+interface Listed {
+  unit: string
+  packages: readonly string[]
+}
+
 /** Manages the packages of one unit for one connection. */
 export class Apt {
   readonly #system: System
@@ -109,10 +115,9 @@ export class Apt {
 
   /**
    * Downloads what an installation needs, and simulates it. Nothing is installed.
-   * @param listed the packages that root has listed
    * @returns the files to install
    */
-  async prepare(packages: Packages, listed: readonly string[]): Promise<string[]> {
+  async prepare(packages: Packages, listed: Listed): Promise<string[]> {
     const differing = await this.compare(packages)
     const changed = Object.fromEntries(Object.entries(packages).filter(([name]) => differing.has(name)))
     if (differing.size === 0) return []
@@ -133,7 +138,7 @@ export class Apt {
   }
 
   /** Downloads the packages of a rollback, and simulates their installation on a host that has the packages `after`. */
-  async prepareRollback(packages: Packages, after: Packages, listed: readonly string[]): Promise<void> {
+  async prepareRollback(packages: Packages, after: Packages, listed: Listed): Promise<void> {
     const system = this.#system
     const changed = Object.entries(packages).filter(([name, version]) => (after[name] ?? version) !== version)
     if (changed.length === 0) return
@@ -161,7 +166,7 @@ export class Apt {
   }
 
   /** Installs the packages, and completes an installation that was interrupted. Returns whether apt had anything to install. */
-  async install(packages: Packages, listed: readonly string[]): Promise<boolean> {
+  async install(packages: Packages, listed: Listed): Promise<boolean> {
     const system = this.#system
     const journal = join(system.root, JOURNAL)
     // apt refuses to work after an interrupted dpkg. The repair fails if a package is half unpacked, which the installation mends.
@@ -184,7 +189,7 @@ export class Apt {
   }
 
   /** @throws Error if the installation would remove a package, or would change a package that it must not change */
-  async #simulate(files: string[], packages: Packages, listed: readonly string[], options: string[]): Promise<void> {
+  async #simulate(files: string[], packages: Packages, listed: Listed, options: string[]): Promise<void> {
     const plan = await output(this.#system, [...INSTALL, ...options, '--simulate', '--', ...files])
     const steps = [...plan.matchAll(/^(Inst|Remv|Purg) (\S+)(?: \[(\S+)\])?(?: \((\S+))?/gm)].map(
       ([, action, name = '', before, version]) => ({ isRemoval: action !== 'Inst', name, before, version })
@@ -193,10 +198,10 @@ export class Apt {
     const removed = steps.filter(({ isRemoval }) => isRemoval)
     if (removed.length > 0)
       throw new Error(`the installation would remove ${names(removed)}; name matching versions in "packages"`)
-    const unlisted = steps.filter(({ name, before }) => before !== undefined && !listed.includes(name))
+    const unlisted = steps.filter(({ name, before }) => before !== undefined && !listed.packages.includes(name))
     if (unlisted.length > 0)
       throw new Error(
-        `the installation would change ${names(unlisted)}, which ${GRANTS_FILE} does not list; upgrade them yourself, or list them with "upstart host add --manage UNIT --package NAME"`
+        `the installation would change ${names(unlisted)}, which ${GRANTS_FILE} does not list; upgrade them yourself, or list them with "upstart host add --manage ${listed.unit} ${unlisted.map(({ name }) => `--package ${name}`).join(' ')}"`
       )
     const moved = steps.filter(({ name, version }) => Object.hasOwn(packages, name) && packages[name] !== version)
     if (moved.length > 0)

@@ -12,6 +12,7 @@ import { extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { isSystemError } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import { advise, upstart } from '../../src/remedy.ts'
 import { type Envelope, parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
@@ -93,7 +94,7 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
   }
   const cause = await feeding
   throw new Refusal('Malformed', 'upgrade file: it must contain entry.json followed by bundle.tar', {
-    fix: 'create the file with "upstart pack"',
+    fix: advise('repair', 'create the file', upstart`pack DIR`),
     cause
   })
 }

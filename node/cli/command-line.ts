@@ -2,6 +2,7 @@
 
 import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { option, step, upstart } from '../../src/remedy.ts'
 import type { Credentials } from '../client.ts'
 import { applyTestSpeed } from '../config/test-speed.ts'
 import { checkCommands, initCommands, packCommands } from './authoring/authoring-commands.ts'
@@ -187,7 +188,10 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   // A new user has never seen a root file, because the context file normally supplies it.
   if (missing === rootOption().flags)
     return new Refusal('Usage', `${text} (or set ${variable})`, {
-      fix: `run this command in a directory with ${CONTEXT_FILE}, which "upstart fleet new NAME" creates, or ${help}`,
+      fix: [
+        option('repair', null, step(`run this command in a directory with ${CONTEXT_FILE}, or ${help}`)),
+        option('repair', 'if you have no fleet yet', step('create one', upstart`fleet new NAME`))
+      ],
       cause: error
     })
   const fix = variable !== undefined ? ` (or set ${variable})` : isPeer ? '; this command uses --peer ADDRESS' : ''

@@ -3,11 +3,13 @@
  * over the context file. If a flag or a variable selects the root of a different fleet, the context file is ignored entirely,
  * so that the keys in the context file never sign for the other fleet.
  */
+
 import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
+import { advise, upstart } from '../../src/remedy.ts'
 import { encodeRoots } from '../../src/trust/trust.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
@@ -177,7 +179,7 @@ export class FleetSelection {
     if (given.data !== undefined && given.export === undefined) return
     if (command.name() === 'leave' && command.args.length === 0 && (given.peer ?? given.data) === undefined)
       throw new Refusal('Usage', 'the command does not specify which peer should leave', {
-        fix: 'specify the peer by name: upstart leave NAME'
+        fix: advise('repair', 'specify the peer by name', upstart`leave NAME`)
       })
     if (hasOption(command, '--peer')) fill(command, 'peer', context.addresses)
     const role = roleOf(command)

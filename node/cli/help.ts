@@ -468,7 +468,12 @@ const MEMBERS: Record<string, Entry> = {
       'return --data /var/lib/upstart-peer/data --from /srv/shop':
         'also import the data that its services have written since the export'
     },
-    answer: { data, state: '`joined`, or `stopped` if the peer is not running', notes }
+    answer: {
+      data,
+      state: '`joined`, or `stopped` if the peer is not running',
+      notes,
+      remedy: 'the command that signs the next roster'
+    }
   },
   ready: {
     summary: 'wait until the servers on this host are ready',

@@ -21,6 +21,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
+import { formatCommand, option, step, upstart } from '../../src/remedy.ts'
 import { openTrust } from '../../src/trust/trust.ts'
 import type { CallRequest, Value } from '../../src/versions/author-api.ts'
 import { CALL_PROTOCOL } from '../calls/connections.ts'
@@ -71,7 +72,10 @@ export async function startConfigured(
 ): Promise<StartedPeer> {
   const name = `--root ${configuration.root}`
   const rootBytes = await readFile(configuration.root).catch(
-    unreadable(name, 'create a root file with "upstart root new"')
+    unreadable(name, [
+      option('repair', null, step('specify the root.json of the fleet')),
+      option('repair', 'for a new fleet', step('create a root file', upstart`root new --root PUBLICKEY --sign KEYFILE`))
+    ])
   )
   ofFile(name, () => openTrust(rootBytes))
   return await startPeer({ ...configuration, rootBytes, awaitsPorts: true, ...options })
@@ -253,7 +257,10 @@ class Daemon implements StartedPeer {
   async #watchReturn(): Promise<void> {
     const { options, listeners } = this.#parts
     const { log, data } = options
-    log.warn({ data }, `this peer has left its fleet. To rejoin, run "upstart return --data ${data}"`)
+    log.warn(
+      { data },
+      `this peer has left its fleet. To rejoin, run "${formatCommand(upstart`return --data ${data}`)}"`
+    )
     const { watchReturn } = await import('./joining/return-request.ts')
     const rejoin = (): void => {
       log.info('this peer has rejoined its fleet')
@@ -291,7 +298,7 @@ class Daemon implements StartedPeer {
     const { log, data, left } = this.#parts.options
     log.info(
       { peer: this.id, data },
-      `this peer has left the fleet but has kept its data. To rejoin, run "upstart return --data ${data}"`
+      `this peer has left the fleet but has kept its data. To rejoin, run "${formatCommand(upstart`return --data ${data}`)}"`
     )
     this.#closeInBackground()
     left?.()

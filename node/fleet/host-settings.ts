@@ -2,10 +2,12 @@
  * Turns the `--set` options of the `host` commands into edits of a host's configuration file, and decides which edits need a
  * restart of the peer (SPEC C78). Settings are checked here, on the operator's machine, so that a mistake changes no host.
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import { isNode, type Node } from 'yaml'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
+import { advise, upstart } from '../../src/remedy.ts'
 import { parseFile } from '../config/configuration-file.ts'
 import { readConfiguration } from '../config/configuration-loader.ts'
 import { pinnedOf } from '../config/http-address.ts'
@@ -100,7 +102,7 @@ export class RequestedSettings {
         throw new Refusal('Usage', `--set ${flag}: this path cannot be changed on ${host}`, { fix: fixed.fix })
       if (present !== undefined && !(name in present) && value !== undefined)
         throw new Refusal('Usage', `--set ${flag}: the release on ${host} does not have this setting`, {
-          fix: 'run "upstart host update" first'
+          fix: advise('repair', 'update the host first', upstart`host update ${host}`)
         })
       changes[name] = this.#additions.has(name) ? merge(present?.[name], value) : value
     }

@@ -1,6 +1,8 @@
 /** Reads the systemd units of a host over ssh, and writes root's list of the units that its peer may manage (SPEC X37). */
+
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
+import { advise, option, step, upstart } from '../../src/remedy.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { GRANTS_FILE, type Grant, isGrant } from '../agent/grants.ts'
 import { ACCOUNT_NAME, isRecord, PACKAGE_NAME, UNIT_NAME } from '../agent/requests.ts'
@@ -20,7 +22,9 @@ export function parseUnitName(text: string): string {
       fix: 'write it like redis-server.service or postgresql@15-main.service'
     })
   if (/^upstart-(peer|agent)/.test(name))
-    throw new Refusal('Usage', `a peer cannot manage ${name}`, { fix: 'use "upstart host update" for the peer itself' })
+    throw new Refusal('Usage', `a peer cannot manage ${name}`, {
+      fix: advise('repair', 'to update the peer itself, run', upstart`host update`)
+    })
   return name
 }
 
@@ -77,7 +81,9 @@ export async function writeGrants(remote: RemoteHost, host: string, added: Reado
   const facts = await remote.inspectAgent()
   if (!facts.hasAgent)
     throw new Refusal('Usage', `the release of upstart-peer on ${host} cannot manage units`, {
-      fix: `run "upstart host update ${host}", and then this command again`
+      fix: [
+        option('repair', null, step('update the host', upstart`host update ${host}`), step('run this command again'))
+      ]
     })
   const present = parseGrants(facts, host)
   const grants = { ...present, ...Object.fromEntries(added) }

@@ -6,12 +6,14 @@
  * a constant that all shells read alike, and the script is sent on stdin. Its startup files may print anything, so the script's
  * output is enclosed in a random marker, and everything outside the markers is discarded.
  */
+
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import type { Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { Refusal } from '../../src/errors.ts'
+import { type RemedyCommand, system } from '../../src/remedy.ts'
 import { quoteWords } from '../../src/shell-words.ts'
 import { MarkedOutput } from './marked-output.ts'
 
@@ -97,9 +99,9 @@ export class Ssh {
   }
 
   /** Returns a command line with which the user can run a short script as root on the host. @param script It must not contain quotes. */
-  formatCommand(script: string): string {
+  commandFor(script: string): RemedyCommand {
     const remote = /^(ssh:\/\/)?root@/.test(this.destination) ? script : `sudo sh -c "${script}"`
-    return quoteWords(['ssh', this.destination, remote])
+    return system`ssh ${this.destination} ${remote}`
   }
 
   /** Returns the host name or IP address that ssh connects to after applying the user's configuration. */

@@ -3,11 +3,13 @@
  * key is never overwritten, and only its owner can read it. The public key is stored next to the private key as `NAME.pub`, and
  * is the key that the root lists.
  */
+
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { open, readFile, stat } from 'node:fs/promises'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { formatCommand, system } from '../../src/remedy.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, publicKeyOf, type Signer, signerOf } from '../../src/trust/keys.ts'
 import { unreadable, unwritable } from '../os/system-errors.ts'
 import { isSealed, openKey, sealedPublic, sealKey } from './encrypted-key.ts'
@@ -83,7 +85,7 @@ export async function describeExposure(path: string): Promise<string | undefined
   if ((mode & OTHERS_READ) === 0) return undefined
   const text = await readText(path)
   if (!text.includes('BEGIN PRIVATE KEY')) return undefined
-  return `${path}: other users of this host can read this private key; run: chmod 600 ${path}`
+  return `${path}: other users of this host can read this private key; run: ${formatCommand(system`chmod 600 ${path}`)}`
 }
 
 export async function readSigner(path: string): Promise<Signer> {

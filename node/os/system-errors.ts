@@ -4,6 +4,7 @@ import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage, hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import type { Remedy } from '../../src/remedy.ts'
 
 const WORDS: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file or directory',
@@ -82,7 +83,7 @@ export function namingFullDisk(cause: unknown): never {
 }
 
 /** Returns a `catch` handler that throws a Refusal for a file that cannot be read. */
-export function unreadable(path: string, remedy: string): (cause: unknown) => never {
+export function unreadable(path: string, remedy: string | Remedy): (cause: unknown) => never {
   return (cause) => {
     const usual = hasCode(cause, 'EACCES', 'EPERM') ? 'make it readable by the user that runs this program' : remedy
     const fix = path.startsWith('~/')
@@ -111,6 +112,6 @@ export function ofFile<Result>(path: string, read: () => Result): Result {
     if (!(error instanceof Refusal)) throw error
     // If the message starts with the kind of document, replace that prefix with the path.
     const problem = error.problem.replace(/^(root\.json|entry|statement): /, '')
-    throw new Refusal(error.code, `${path}: ${problem}`, { fix: error.fix, cause: error })
+    throw new Refusal(error.code, `${path}: ${problem}`, { fix: error.remedy ?? error.fix, cause: error })
   }
 }

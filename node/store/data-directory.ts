@@ -7,6 +7,7 @@ import { existsSync, lchownSync, mkdirSync, readdirSync, readFileSync, statSync,
 import { dirname, join, resolve } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { Refusal } from '../../src/errors.ts'
+import { advise, system } from '../../src/remedy.ts'
 import { move, moveDurably, refuseLink } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { canReach, type Owner, withRightsOf } from '../files/owner-rights.ts'
@@ -88,7 +89,7 @@ export function ownDirectory(directory: string, user = process.geteuid?.()): voi
   if ((mode & 0o077) !== 0) {
     const shown = (mode & 0o777).toString(8)
     throw new Refusal('Usage', `${directory} is accessible to other users (mode ${shown})`, {
-      fix: `run: chmod 700 ${directory}`
+      fix: advise('repair', 'run', system`chmod 700 ${directory}`)
     })
   }
   finishRestore(directory)

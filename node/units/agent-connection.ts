@@ -1,6 +1,8 @@
 /** The peer's end of a connection to the agent, or to the hook runner that an agent has turned into (SPEC X31). */
+
 import { createConnection } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { formatCommand, upstart } from '../../src/remedy.ts'
 import { readMessages, SOCKET, writeMessage } from '../agent/requests.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 
@@ -37,7 +39,7 @@ export class AgentConnection {
     stream.on('error', ({ code, message }: NodeJS.ErrnoException) =>
       this.#lose(
         code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES'
-          ? `the peer cannot reach the agent that manages ${unit} (${code}); run "upstart host add --manage ${unit}" for this host`
+          ? `the peer cannot reach the agent that manages ${unit} (${code}); run "${formatCommand(upstart`host add --manage ${unit}`)}" for this host`
           : `the connection to the agent was lost: ${message}`
       )
     )

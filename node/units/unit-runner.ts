@@ -7,8 +7,10 @@
  * - Nothing is installed before the commit, because the scripts of a package start the unit.
  * - Ending the runner leaves the unit as it is.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
+import { formatCommand, upstart } from '../../src/remedy.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { NotStarted } from '../host-protocol/host.ts'
@@ -111,7 +113,7 @@ export class UnitRunner implements ServerRunner {
     if (record !== undefined) await this.#keep(record.packages)
     await unit.request('prepare', installation).catch((error: Error) => {
       if (error instanceof AgentLost) throw error
-      const hint = `if the recipe is wrong, run "upstart abort ${this.#version.version}"`
+      const hint = `if the recipe is wrong, run "${formatCommand(upstart`abort ${this.#version.version}`)}"`
       throw new NotStarted(`${error.message}; ${hint}`, { cause: error })
     })
     if (record !== undefined) await this.#prepareRollback(record)

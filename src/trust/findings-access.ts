@@ -34,7 +34,7 @@ export function checkFindingsAccess(root: Uint8Array, access: FindingsAccess, pr
   const { content, metadata } = parseStatement(proof)
   if (content.what !== 'approve' || content.target !== targetOf(access))
     throw new Refusal('WrongSignature', 'the request for the findings was signed for another connection', {
-      fix: 'run "upstart findings" again'
+      fix: 'run this command again'
     })
   checkThreshold(parseRoot(root), 'operator', metadata, 'the request for the findings')
 }

@@ -2,11 +2,13 @@
  * Converts Ed25519 keys to and from their two representations: TUF keys for people, and libp2p ids for peers (SPEC T1, T11).
  * Generating a key needs randomness, so that is done in `node/keys/operator-keys.ts`.
  */
+
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto'
 import { fromString } from 'uint8arrays/from-string'
 import { toString as encodeString } from 'uint8arrays/to-string'
 import { canonicalHash } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
+import { advise, upstart } from '../remedy.ts'
 
 /** A TUF key as `root.json` lists it. */
 export interface PublicKey {
@@ -44,7 +46,7 @@ export function privateKeyFromSeed(seed: Uint8Array): KeyObject {
 export function rawPublicKey(key: KeyObject): Uint8Array {
   if (key.asymmetricKeyType !== 'ed25519') {
     throw new Refusal('Malformed', `the key is ${key.asymmetricKeyType}, but only Ed25519 keys are supported`, {
-      fix: 'create an Ed25519 key with "upstart keygen"'
+      fix: advise('repair', 'create an Ed25519 key', upstart`keygen NAME`)
     })
   }
   return fromString(key.export({ format: 'jwk' }).x as string, 'base64url')

@@ -5,11 +5,13 @@
  * and `admission` signs tickets. Roots form a chain: every root after the first names its parent, and must meet the signature
  * thresholds of both itself and its parent.
  */
+
 import { Metadata, MetadataKind, type Root } from '@tufjs/models'
 import { z } from 'zod'
 import { canonicalHash, decode, encode, parseAs } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
+import { advise, option, step, upstart } from '../remedy.ts'
 import { keyIdOf, type PublicKey, type Signer } from './keys.ts'
 import {
   byKeyId,
@@ -164,10 +166,10 @@ export function checkSignatures(
     const key = root?.metadata.signed.keys[keyid]
     if (key === undefined) {
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
-      const newer = isKnown ? '' : ', or provide the newer roots of the fleet, which "upstart root show --out" exports'
+      const newer = isKnown ? [] : [option('repair', 'if the fleet has newer roots', ...EXPORT_ROOTS)]
       const text = `${what}: key ${short} does not have the role "${role}" in ${formatRoots(roots)}`
       throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, {
-        fix: `sign with a key that has this role${newer}`
+        fix: [...advise('repair', 'sign with a key that has this role'), ...newer]
       })
     }
     try {
@@ -178,6 +180,9 @@ export function checkSignatures(
     }
   }
 }
+
+const SIGN = upstart`sign FILE --key KEYFILE`
+const EXPORT_ROOTS = [step('export them', upstart`root show --out roots.json`), step('pass that file with --root')]
 
 const formatRoots = (roots: readonly ParsedRoot[]): string => `root ${roots.map((one) => one.version).join(' or ')}`
 
@@ -202,7 +207,7 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
   const { threshold } = countSignatures(root, role, metadata)
   if (found === 0)
     throw new Refusal('Unsigned', `${what}: it has no signatures, but needs ${threshold}`, {
-      fix: 'sign it with "upstart sign"'
+      fix: advise('repair', 'sign it', SIGN)
     })
   try {
     root.metadata.verifyDelegate(role, metadata)
@@ -216,7 +221,10 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {
   const { present, threshold } = countSignatures(root, role, metadata)
   const text = `${what}: it has ${present} of the ${threshold} signatures that the role "${role}" requires in root ${root.version}`
-  return new Refusal('UnderThreshold', text, { fix: 'have the other key holders sign it with "upstart sign"', cause })
+  return new Refusal('UnderThreshold', text, {
+    fix: advise('repair', 'have the other key holders sign it', SIGN),
+    cause
+  })
 }
 
 /** Parses the first root of a fleet, and verifies that it meets its own signature threshold. */
@@ -244,7 +252,7 @@ export function checkNext(before: ParsedRoot, next: ParsedRoot): void {
     throw new Refusal(
       'Unsigned',
       `${what}: it has no signature, and must be signed with both its own root keys and the root keys of root ${before.version}`,
-      { fix: 'sign it with "upstart sign"' }
+      { fix: advise('repair', 'sign it', SIGN) }
     )
   checkSignatures([before, next], 'root', metadata, what)
   for (const root of [before, next]) {

@@ -2,9 +2,11 @@
  * Tickets say which peers may join a private fleet, and in what role (SPEC A2, A3, A5). A ticket is not a secret: it names a
  * peer id, and whoever connects has to prove that they hold the key for that id.
  */
+
 import { z } from 'zod'
 import { Refusal } from '../errors.ts'
 import { hashSchema, MAX_LABELS, nameSchema, peerIdSchema } from '../names.ts'
+import { advise, upstart } from '../remedy.ts'
 
 export const MAX_TICKET_BYTES = 4 * 1024
 /** Peers start to warn about a ticket this long before it expires. */
@@ -64,7 +66,9 @@ export interface PeerClaims {
 /** @throws Refusal NotAdmitted if the ticket does not allow the peer's claims. */
 export function checkTicket(ticket: Ticket, { peer, labels, objects }: PeerClaims): void {
   const refuse = (text: string): never => {
-    throw new Refusal('NotAdmitted', `peer ${peer}: ${text}`, { fix: 'create a new ticket with "upstart admit"' })
+    throw new Refusal('NotAdmitted', `peer ${peer}: ${text}`, {
+      fix: advise('repair', 'create a new ticket', upstart`admit ${peer}`)
+    })
   }
   if (ticket.peer !== peer) refuse(`its ticket is for peer ${ticket.peer}`)
   if (ticket.as !== 'member')

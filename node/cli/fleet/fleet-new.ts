@@ -2,12 +2,14 @@
  * Implements `fleet new` and `fleet stop` (SPEC C62). `fleet new` skips every step whose result already exists. It therefore
  * never replaces a key or a root, and running it again resumes where it stopped.
  */
+
 import { createPublicKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
+import { advise, formatCommand, system, upstart } from '../../../src/remedy.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { FLEET_DIRECTORY, FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import { LocalPeer } from '../../fleet/local-peer.ts'
@@ -35,7 +37,7 @@ export async function createFleet(invocation: Invocation, name: string, options:
     throw new Refusal('Usage', `${name} is not a valid fleet name`, { fix: 'use letters, digits and dashes' })
   if (local !== undefined && local > MAX_LOCAL_PEERS)
     throw new Refusal('Usage', `--local ${local}: a practice fleet has at most ${MAX_LOCAL_PEERS} peers`, {
-      fix: 'to try a larger fleet, use "upstart sim"'
+      fix: advise('repair', 'simulate a larger fleet', upstart`sim lan-30 --peers ${local}`)
     })
   const file = options.context && options.context !== 'none' ? options.context : CONTEXT_FILE
   const context = existsSync(file) ? await FleetContext.read(file) : await writeFleet(invocation, name, file)
@@ -61,8 +63,8 @@ export async function createFleet(invocation: Invocation, name: string, options:
     local === undefined ? '' : `, and ${peers.length} ${peers.length === 1 ? 'peer runs' : 'peers run'} on this machine`
   const next =
     local === undefined
-      ? ['next: upstart host add root@HOST']
-      : [`next: upstart init ${name}`, 'to stop the peers: upstart fleet stop']
+      ? [`next: ${formatCommand(upstart`host add root@HOST`)}`]
+      : [`next: ${formatCommand(upstart`init ${name}`)}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}${state}`
   return {
     json: { name, fleet, path: file, peers, notes },
@@ -162,8 +164,8 @@ export async function stopPracticeFleet(context: FleetContext): Promise<Answer> 
   const stopped = names.filter((_, index) => wereRunning[index])
   const lines = [
     `fleet ${context.name}: ${stopped.length === 0 ? 'no peer was running' : `stopped ${stopped.join(', ')}`}`,
-    `to start it again with its data: upstart fleet new ${context.name} --local ${Math.max(1, context.hosts.length)}`,
-    `to delete it: rm -r ${context.pathOf('')} ${relative('.', context.file)}`
+    `to start it again with its data: ${formatCommand(upstart`fleet new ${context.name} --local ${Math.max(1, context.hosts.length)}`)}`,
+    `to delete it: ${formatCommand(system`rm -r ${context.pathOf('')} ${relative('.', context.file)}`)}`
   ]
   return { json: { name: context.name, stopped }, text: lines.join('\n') }
 }

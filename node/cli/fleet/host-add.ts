@@ -1,5 +1,7 @@
 /** `host add` (SPEC C65): installs, admits and starts peers over ssh, and adds them to the roster of their group. */
+
 import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import type { Grant } from '../../agent/grants.ts'
 import { isReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
@@ -16,7 +18,8 @@ export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
 }
 
-export const NEXT_ROSTER = 'the log of every member shows "the next roster may come" (upstart logs CLASS --data DIR)'
+export const describeNextRoster = (className: string): string =>
+  `the log of every member shows "the next roster may come" (${formatCommand(upstart`logs ${className} --host MEMBER`)})`
 
 interface Candidate {
   remote: RemoteHost
@@ -74,7 +77,7 @@ export async function addHosts(
     setup.checkSandbox(host, state, await setup.awaitPeer(host, false))
     if (!state.isActive) await awaitListeners(setup, host)
   }
-  const waiting: FleetHost[] = []
+  const waiting: WaitingHost[] = []
   for (const members of Map.groupBy(hosts, ({ group }) => group).values())
     waiting.push(...(await signRoster(setup, members)))
   for (const host of hosts) await setup.startBackups(host)
@@ -84,7 +87,7 @@ export async function addHosts(
   const json = { hosts, waiting: waiting.map(({ name }) => name), restarted, notes: setup.notes }
   const done = `fleet ${context.name}: peers run on ${names(hosts)}, with nightly backups`
   if (waiting.length === 0) return { json, text: setup.withNotes([done]) }
-  const next = `the roster does not list ${names(waiting)} yet, because a replicated class accepts only one new member at a time; run this command again when ${NEXT_ROSTER}`
+  const next = `the roster does not list ${names(waiting)} yet, because a replicated class accepts only one new member at a time; run this command again when ${describeNextRoster(waiting[0]!.replicated)}`
   return { json, text: setup.withNotes([done, next]), code: EXIT_CODES['waits for you'] }
 }
 
@@ -115,7 +118,19 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
       'Usage',
       `the fleet already has a host named ${other.name}, but its peer is not on ${destination}`,
       {
-        fix: `restore that peer with "upstart host replace ${other.name} ${destination} --backup DIR", remove it with "upstart host remove ${other.name} --failed", or choose another name with --set name=NAME`
+        fix: [
+          option(
+            'repair',
+            'if you have a backup',
+            step('restore that peer', upstart`host replace ${other.name} ${destination} --backup DIR`)
+          ),
+          option(
+            'remove-peer',
+            'if that peer is gone for good',
+            step('remove it', upstart`host remove ${other.name} --failed`)
+          ),
+          option('repair', 'if this is another host', step('choose another name with --set name=NAME'))
+        ]
       }
     )
   setup.settings.changesFor(name, hasStore ? configuration : undefined)
@@ -176,11 +191,14 @@ async function start(setup: HostSetup, host: FleetHost, state: HostState): Promi
   await remote.start()
 }
 
+/** A host that has to wait for a later roster, with the replicated class that makes it wait. */
+type WaitingHost = FleetHost & { replicated: string }
+
 /**
  * Adds the hosts to the roster of their group. A group with a replicated class accepts only one new member at a time.
  * @returns The hosts that have to wait for a later roster.
  */
-async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<FleetHost[]> {
+async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<WaitingHost[]> {
   const { steps, context } = setup
   const { group } = hosts[0]!
   // A new peer may not have received the newest roster yet, so the older hosts are asked first.
@@ -195,8 +213,8 @@ async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promis
   const staying = members?.filter((member) => !excluded.includes(member))
   const added = hosts.filter((host) => staying?.includes(peerOfHost(host)) !== true)
   if (added.length === 0) return []
-  const isReplicatedGroup = members !== undefined && (await hasReplicatedClass(setup, peer, status))
-  const now = isReplicatedGroup ? added.slice(0, 1) : added
+  const replicated = members === undefined ? undefined : await findReplicatedClass(setup, peer, status)
+  const now = replicated === undefined ? added : added.slice(0, 1)
   const earlier =
     staying ?? status.peers.filter((one) => one.group === group && !one.left && !one.gone).map((one) => one.peer)
   const ids = [...new Set([...earlier, ...now.map(peerOfHost)])].sort()
@@ -204,17 +222,25 @@ async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promis
   const args = ['roster', '--group', group, '--members', ids.join(',')]
   const { text } = await steps.runSilently(args, { peer, ...steps.signingFor('operator') })
   steps.say(`  ${text.split('\n')[0]}`)
-  if (isReplicatedGroup && now.length === added.length)
-    setup.notes.push(`the group has a replicated class, so do not add or remove another member until ${NEXT_ROSTER}`)
-  return added.slice(now.length)
+  if (replicated === undefined) return []
+  if (now.length === added.length)
+    setup.notes.push(
+      `the group has a replicated class, so do not add or remove another member until ${describeNextRoster(replicated)}`
+    )
+  return added.slice(now.length).map((host) => ({ ...host, replicated }))
 }
 
-export function hasReplicatedClass({ steps }: HostSetup, peers: readonly string[], { log }: Status): Promise<boolean> {
+export function findReplicatedClass(
+  { steps }: HostSetup,
+  peers: readonly string[],
+  { log }: Status
+): Promise<string | undefined> {
   return steps.connected(peers, async (connection) => {
     for (const { hash } of log.toReversed()) {
       const { classes } = (await connection.upgrade(hash)).envelope.content
-      if (classes.some((one) => isReplicated(one.interface))) return true
+      const found = classes.find((one) => isReplicated(one.interface))
+      if (found !== undefined) return found.to
     }
-    return false
+    return undefined
   })
 }

@@ -1,8 +1,10 @@
 /** Issues the tickets of `host add` (SPEC C65). */
+
 import { readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { TicketBody } from '../../../src/trust/ticket.ts'
 import { openWires } from '../../client.ts'
 import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
@@ -56,12 +58,21 @@ export class HostAdmission {
         'NotAdmitted',
         `the ticket of ${name} was revoked, so the peer is not readmitted automatically`,
         {
-          fix: `if you trust the host, run "upstart host remove ${name} --failed" and add it again`
+          fix: [
+            option(
+              'remove-peer',
+              'if you trust the host',
+              step('remove its peer', upstart`host remove ${name} --failed`),
+              step('add it again', upstart`host add ${applicant.remote.ssh.destination}`)
+            )
+          ]
         }
       )
     if (isCovered && ticket.expires > Date.now()) return
     if (isCovered)
-      throw new Refusal('NotAdmitted', `the ticket of ${name} has expired`, { fix: 'run "upstart renew" first' })
+      throw new Refusal('NotAdmitted', `the ticket of ${name} has expired`, {
+        fix: advise('repair', 'renew it first', upstart`renew`)
+      })
     this.#checkWitnesses(applicant, found)
     await issueTicket(this.#setup, applicant, ticket)
   }
@@ -135,7 +146,15 @@ async function issueTicket(
         'UnderThreshold',
         `a ticket needs ${threshold} signatures, but the keys on this machine provide only ${signatures}`,
         {
-          fix: `create the ticket with "upstart admit ${state.peer}" and "upstart sign", copy it to ${state.ticketFile} on ${name}, and run this command again`
+          fix: [
+            option(
+              'repair',
+              null,
+              step('create the ticket', upstart`admit ${state.peer!} ${limits} -o ${name}.ticket`),
+              step('have the other key holders sign it', upstart`sign ${name}.ticket --key KEYFILE`),
+              step(`copy it to ${state.ticketFile} on ${name}, and run this command again`)
+            )
+          ]
         }
       )
     await remote.writeFile(state.ticketFile, await readFile(out))

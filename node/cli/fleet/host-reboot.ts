@@ -1,5 +1,7 @@
 /** Implements `host reboot` (SPEC C79), which reboots one host at a time, each in its group's turn, and stops at the first failure. */
+
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
 import type { Answer } from '../command-output.ts'
@@ -24,7 +26,10 @@ export async function rebootHosts(
         'Usage',
         `${host.name} runs an earlier release that cannot take turns, so no host was rebooted`,
         {
-          fix: 'run "upstart host update" first, or pass --force to reboot without turns'
+          fix: [
+            option('repair', null, step('update it first', upstart`host update ${host.name}`)),
+            option('force', 'to reboot without turns', step('pass --force'))
+          ]
         }
       )
     states.set(host, state)
@@ -47,9 +52,9 @@ export async function rebootHosts(
     if (!(error instanceof Refusal)) throw error
     const rest = hosts.filter((host) => !rebooted.includes(host)).map(({ name }) => name)
     // The usual advice to run the command again would reboot the other hosts a second time.
-    const next = rest.length === 0 ? '' : `, and then continue with "upstart host reboot ${rest.join(' ')}"`
+    const next = rest.length === 0 ? [] : [step('continue', upstart`host reboot ${rest}`)]
     throw new Refusal(error.code, `${rebooted.length} of ${hosts.length} hosts were rebooted: ${error.problem}`, {
-      fix: `find the cause with "upstart status"${next}`,
+      fix: [option(rest.length === 0 ? 'inspect' : 'repair', null, step('find the cause', upstart`status`), ...next)],
       cause: error
     })
   }

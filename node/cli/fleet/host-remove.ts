@@ -2,13 +2,15 @@
  * Implements `host remove` (SPEC C66), which removes a peer from its group and fleet, revokes its ticket, and disables it. Its
  * data is kept.
  */
+
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 import { readTrust } from '../options.ts'
-import { hasReplicatedClass, NEXT_ROSTER } from './host-add.ts'
+import { describeNextRoster, findReplicatedClass } from './host-add.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { awaitGroup } from './host-turns.ts'
 import type { Invocation } from './steps.ts'
@@ -27,7 +29,17 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const peer = setup.addressesWithout(id)
   if (peer.length === 0)
     throw new Refusal('StillNeeded', `${host.name} is the last host in the fleet`, {
-      fix: 'to shut the fleet down, export its data with "upstart leave --export"; see docs/deciding.md'
+      fix: [
+        option(
+          'remove-peer',
+          'to shut the fleet down',
+          step('export its data (see docs/deciding.md)', upstart`leave --export DIR`, {
+            at: 'host',
+            peer: id,
+            name: host.name
+          })
+        )
+      ]
     })
   const { isPrivate } = await readTrust(options.root)
   const admission = isPrivate ? steps.signingFor('admission') : undefined
@@ -42,8 +54,11 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const refusal = await remoteOf(host).disable().catch(toRefusal)
   if (refusal !== undefined && options.failed !== true) throw refusal
   if (refusal !== undefined) notes.push(`the peer was not disabled on its host: ${refusal.problem}`)
-  if (await hasReplicatedClass(setup, peer, status))
-    notes.push(`the fleet has a replicated class, so do not add or remove another member until ${NEXT_ROSTER}`)
+  const replicated = await findReplicatedClass(setup, peer, status)
+  if (replicated !== undefined)
+    notes.push(
+      `the fleet has a replicated class, so do not add or remove another member until ${describeNextRoster(replicated)}`
+    )
   await context.saveHosts({ ...host, removed: true })
   await setup.updateBootstrap([])
   return {
@@ -64,7 +79,10 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
       'NotAdmitted',
       `${host.name} is running, but it cannot be told to leave, because the other peers do not know it`,
       {
-        fix: 'renew its ticket with "upstart renew", or pass --failed'
+        fix: [
+          option('repair', null, step('renew its ticket', upstart`renew`)),
+          option('remove-peer', 'if that fails', step('exclude it', upstart`host remove ${host.name} --failed`))
+        ]
       }
     )
   if (record.leaving !== true) {

@@ -6,9 +6,11 @@
  * removed from the old host before the peer starts on the new host, so the two hosts never serve at the same time. If a step
  * fails before the key is removed, the old peer is started again. After that, the only way is forward.
  */
+
 import { spawn } from 'node:child_process'
 import { isIP } from 'node:net'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { placeOf } from '../../config/http-address.ts'
 import { type Configuration, FIELDS } from '../../config/settings.ts'
 import { addressOf } from '../../daemon/reports/listener-use.ts'
@@ -47,7 +49,7 @@ export async function replaceHost(
       'Usage',
       `${named.name} was ${old === undefined ? 'removed from the fleet' : `replaced by ${old.name}`}`,
       {
-        fix: 'add a new host with "upstart host add"'
+        fix: advise('repair', 'add a new host', upstart`host add ${destination}`)
       }
     )
   const remote = new RemoteHost(destination)
@@ -208,7 +210,7 @@ async function restore(setup: HostSetup, old: FleetHost, target: Target, backup:
  * @returns A description of the state of the old host.
  */
 async function resume(setup: HostSetup, old: FleetHost, before: HostState): Promise<string> {
-  const byHand = `its data is intact, and you can start it with "upstart host add ${old.ssh}"`
+  const byHand = `its data is intact, and you can start it with "${formatCommand(upstart`host add ${old.ssh!}`)}"`
   if (!before.isActive) return `the peer on ${old.name} is stopped, as it was before; ${byHand}`
   setup.say(old, 'starting the peer again')
   const refusal = await remoteOf(old).enable().catch(toRefusal)
@@ -300,7 +302,7 @@ async function checkTicket(setup: HostSetup, host: FleetHost, state: HostState):
   throw new Refusal('NotAdmitted', 'the data is restored, but the backup has no valid ticket', {
     fix:
       ticket === undefined
-        ? `run "upstart host add ${host.ssh}"`
-        : 'run "upstart renew", and then run this command again'
+        ? advise('repair', 'admit the peer again', upstart`host add ${host.ssh!}`)
+        : [option('repair', null, step('renew the ticket', upstart`renew`), step('run this command again'))]
   })
 }

@@ -1,5 +1,7 @@
 /** Changes the settings of running peers (SPEC C78). This is all that `host add --set` does if it is given no destinations. */
+
 import { Refusal } from '../../../src/errors.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import { addressOf } from '../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
@@ -90,7 +92,10 @@ export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise
     }
     return wanted.every(isReported) ? undefined : `${host.name} has not opened its listeners yet`
   })
-  if (obstacle !== undefined) throw new Refusal('HostFailed', obstacle, { fix: `see "upstart explain ${host.name}"` })
+  if (obstacle !== undefined)
+    throw new Refusal('HostFailed', obstacle, {
+      fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`)
+    })
   for (const { value, grade, cause, fix } of (status as Status).problems ?? []) {
     if (!wanted.includes(value)) continue
     if (grade === 'bad') throw new Refusal('HostFailed', `${host.name}: the listener ${value}: ${cause}`, { fix })

@@ -1,10 +1,12 @@
 /** The steps that the `host` commands share (SPEC C64). `host-turns.ts` has the steps that stop a running peer. */
+
 import { lookup } from 'node:dns/promises'
 import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { isLater } from '../../../src/trust/ticket.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -99,12 +101,15 @@ export class HostSetup {
       throw new Refusal('Usage', `${text} is not a host in the fleet ${name}`, {
         fix:
           hosts.length === 0
-            ? 'add a host with "upstart host add"'
+            ? advise('repair', 'add a host', upstart`host add root@HOST`)
             : `its hosts are ${hosts.map((host) => host.name).join(', ')}`
       })
     if (found.ssh === undefined)
       throw new Refusal('Usage', `${found.name} belongs to a practice fleet, so it has no host of its own`, {
-        fix: 'use "upstart leave" or "upstart fleet stop"'
+        fix: [
+          option('remove-peer', 'to remove this peer', step('run', upstart`leave ${found.name}`)),
+          option('repair', 'to stop all peers', step('run', upstart`fleet stop`))
+        ]
       })
     return found
   }
@@ -116,7 +121,12 @@ export class HostSetup {
     const removed = hosts.find((host) => host.removed === true)
     if (removed === undefined && hosts.length > 0) return hosts
     const problem = removed === undefined ? 'the fleet has no hosts' : `${removed.name} was removed from the fleet`
-    throw new Refusal('Usage', problem, { fix: 'add hosts with "upstart host add"' })
+    throw new Refusal('Usage', problem, {
+      fix:
+        removed === undefined
+          ? advise('repair', 'add a host', upstart`host add root@HOST`)
+          : advise('repair', 'add it again', upstart`host add ${removed.ssh!}`)
+    })
   }
 
   /** Returns the addresses of every peer in the fleet except the given one. */
@@ -176,7 +186,7 @@ export class HostSetup {
     const state = await this.inspect(remoteOf(host))
     if (state.peer === peerOfHost(host)) return state
     throw new Refusal('Usage', `${host.ssh} no longer has the peer ${host.name}`, {
-      fix: `restore it with "upstart host replace ${host.name} ${host.ssh} --backup DIR"`
+      fix: advise('repair', 'restore it', upstart`host replace ${host.name} ${host.ssh!} --backup DIR`)
     })
   }
 

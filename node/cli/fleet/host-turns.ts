@@ -5,8 +5,10 @@
  * A peer of an earlier release cannot take turns. It is stopped when its status shows that all other members are serving and no
  * member is upgrading. That check does not keep another member from stopping at the same moment.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState, TurnAction, TurnResult } from '../../fleet/remote-host.ts'
@@ -116,7 +118,7 @@ export async function takeTurn(
     })
   if (action === 'wait')
     throw new Refusal('NotJoined', `${host.name} is not ready again, and keeps its turn until it is: ${cause}`, {
-      fix: `see "upstart explain ${host.name}"`
+      fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`)
     })
   throw notStopped(host, `its turn did not come: ${cause}`)
 }
@@ -138,7 +140,10 @@ async function withProgress<Result>(setup: HostSetup, host: FleetHost, work: Pro
 
 const notStopped = ({ name }: FleetHost, obstacle: string): Refusal =>
   new Refusal('StillNeeded', `${name} was not stopped, because ${obstacle}`, {
-    fix: 'see "upstart status" and run this command again, or pass --force to continue anyway'
+    fix: [
+      option('repair', null, step('find the cause', upstart`status`), step('run this command again')),
+      option('force', 'to continue anyway', step('pass --force'))
+    ]
   })
 
 /**

@@ -1,5 +1,7 @@
 /** Implements `host update` (SPEC C68), which installs a release of upstart-peer on one host at a time and stops at the first failure. */
+
 import { Refusal } from '../../../src/errors.ts'
+import { advise, option, step } from '../../../src/remedy.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import { INSTALLER } from '../../fleet/remote-host.ts'
 import type { Answer } from '../command-output.ts'
@@ -57,9 +59,12 @@ async function updateHost(setup: HostSetup, host: FleetHost, mayPostpone: boolea
   } catch (error) {
     // If the peer was not stopped, it still runs the previous release, and there is nothing to undo.
     if (!(error instanceof Refusal) || error.code === 'StillNeeded') throw error
-    const back = remote.ssh.formatCommand(`sh ${INSTALLER} --back && systemctl restart upstart-peer`)
+    const back = remote.ssh.commandFor(`sh ${INSTALLER} --back && systemctl restart upstart-peer`)
     throw new Refusal(error.code, `the update stopped at ${host.name}: ${error.problem}`, {
-      fix: `${error.fix ?? 'run this command again'}; to return that host to the previous release, run: ${back}`,
+      fix: [
+        ...(error.remedy ?? advise('repair', error.fix ?? 'run this command again')),
+        option('repair', 'to return that host to the previous release', step('run', back))
+      ],
       cause: error
     })
   }

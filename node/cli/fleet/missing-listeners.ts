@@ -1,5 +1,7 @@
 /** Finds the services of an upgrade that no client outside the fleet can reach, for the result of `deploy` (SPEC C63). */
+
 import { HTTP_METHOD } from '../../../src/http-method.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
@@ -49,7 +51,7 @@ export function adviseOnListeners(
       ? `The next command opens port ${port} to everyone who can reach the hosts`
       : `Start a peer with --${flag} ${pinned}=127.0.0.1:${port}`
     advice.notes.push(`${name} has no listener, so ${effect}. ${fix}`)
-    if (hasHosts) advice.next.push(`upstart host add --set ${flag}+=${pinned}=0.0.0.0:${port}`)
+    if (hasHosts) advice.next.push(formatCommand(upstart`host add --set ${flag}+=${pinned}=0.0.0.0:${port}`))
   }
   return advice
 }

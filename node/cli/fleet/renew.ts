@@ -5,8 +5,10 @@
  * covers all numbers up to the time at which it was made. Revoking the old ticket therefore also revokes the renewed ticket,
  * even if the revocation is known only to peers that this command cannot reach.
  */
+
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { openReceipt } from '../../../src/overlay/protocol/ticket-receipt.ts'
+import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { parseTicket, signTicket } from '../../../src/trust/signed-metadata.ts'
 import { isLater, MAX_TICKET_BYTES, type Ticket } from '../../../src/trust/ticket.ts'
@@ -169,9 +171,11 @@ class Renewal {
         : contact instanceof Refusal
           ? contact.problem
           : 'no peer has a valid ticket for it'
-    const fix = this.#init.hosts.has(peer)
-      ? 'its host has no ticket that is valid under the newest root; admit it again with "upstart host add"'
-      : 'specify its host with --ssh root@HOST'
+    const host = this.#init.hosts.get(peer)
+    const fix =
+      host !== undefined
+        ? `its host has no ticket that is valid under the newest root; admit it again with "${formatCommand(upstart`host add ${host.ssh.destination}`)}"`
+        : 'specify its host with --ssh root@HOST'
     return `${cause}; ${fix}`
   }
 
@@ -251,7 +255,7 @@ async function findHosts(invocation: Invocation, survey: TicketSurvey, destinati
       !tickets.some((text) => parseTicket(Buffer.from(text)).content.fleet === survey.trust.fleet)
     )
       throw new Refusal('WrongFleet', `${destination} has no peer that belongs to this fleet`, {
-        fix: 'add it with "upstart host add"'
+        fix: advise('repair', 'add it', upstart`host add ${destination}`)
       })
     survey.find(peer).name ??= configuration?.name ?? host.ssh.alias
     hosts.set(peer, host)

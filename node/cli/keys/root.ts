@@ -4,9 +4,11 @@
  * When a rotation replaces keys, the upgrades and statements that those keys signed lapse unless the new root vouches for them.
  * `rotate` vouches for all of them, except for those that the operator drops with `--lapse` or `--lapse-all`.
  */
+
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import { keyIdOf } from '../../../src/trust/keys.ts'
 import {
   checkSignatures,
@@ -93,7 +95,7 @@ async function newRoot(options: NewOptions): Promise<Answer> {
   await writeWhole(options.out, bytes)
   const state = signed
     ? `fleet ${fleet}`
-    : `it has ${signers.length} of ${root.threshold} signatures; add the others with "upstart sign ${options.out} --key KEYFILE"`
+    : `it has ${signers.length} of ${root.threshold} signatures; add the others with "${formatCommand(upstart`sign ${options.out} --key KEYFILE`)}"`
   return {
     json: { path: options.out, fleet, signatures: signers.length, threshold: root.threshold },
     text: `${options.out} written; ${state}`
@@ -162,8 +164,8 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   const revoke = trust.isPrivate && next.isPrivate ? newlyReplaced(trust.roots, next) : []
   const more = left === 0 ? '' : `, and leaves ${left} to the next root`
   const then = complete
-    ? `send it to a peer with "upstart inject ${out}"`
-    : `add the missing signatures with "upstart sign ${out} --key KEYFILE"`
+    ? `send it to a peer with "${formatCommand(upstart`inject ${out}`)}"`
+    : `add the missing signatures with "${formatCommand(upstart`sign ${out} --key KEYFILE`)}"`
   return {
     json: {
       path: out,
@@ -181,7 +183,7 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
       `${out} written: root ${next.version} vouches for ${entries.length} entries and ${statements.length} statements${more}; signatures: ${signaturesText(needs)}; ${then}`,
       ...revoke.map(
         (id) =>
-          `if the replaced key has a ticket, the ticket stays valid; after injecting the root, revoke it with: upstart revoke ${id}`
+          `if the replaced key has a ticket, the ticket stays valid; after injecting the root, revoke it with: ${formatCommand(upstart`revoke ${id}`)}`
       )
     ].join('\n')
   }
@@ -228,7 +230,7 @@ function selectLapsing(
   for (const hash of but)
     if (!items.some((item) => item.hash.startsWith(hash)))
       throw new Refusal('Usage', `--lapse ${hash}: the peer has no entry or statement with this hash`, {
-        fix: 'see "upstart history" for the hashes'
+        fix: advise('inspect', 'look up the hashes', upstart`history`)
       })
   if (lapseAll === true) return { lapsing: [], marks: [LAPSE_ALL] }
   const vouched = new Set(trust.roots.flatMap(vouchedIn))
@@ -263,7 +265,14 @@ function limitVouched(
     const roots = Math.max(1, Math.ceil(most / MAX_VOUCHED) - 1)
     throw new Refusal(
       'Oversize',
-      `${items.length} entries and statements would lapse, but one root vouches for at most ${MAX_VOUCHED} of each: first create ${roots === 1 ? 'one root' : `${roots} roots`} with "upstart root rotate --vouch" and without new keys`
+      `${items.length} entries and statements would lapse, but one root vouches for at most ${MAX_VOUCHED} of each`,
+      {
+        fix: advise(
+          'repair',
+          `first create ${roots === 1 ? 'one root' : `${roots} roots`} without new keys`,
+          upstart`root rotate --vouch --sign KEYFILE`
+        )
+      }
     )
   }
   const vouched = { entries: entries.slice(0, MAX_VOUCHED), statements: statements.slice(0, room) }
@@ -369,7 +378,10 @@ async function verify(connect: Connect, path: string, options: Partial<Connectio
   )
   const trust = await openVerified(connect, path, bytes, options)
   const { version, hash, expires } = trust.root
-  const late = expires <= Date.now() ? '; it has expired: create the next root with "upstart root rotate"' : ''
+  const late =
+    expires <= Date.now()
+      ? `; it has expired: create the next root with "${formatCommand(upstart`root rotate --sign KEYFILE`)}"`
+      : ''
   return {
     json: { path, fleet: trust.fleet, version, hash, expires: new Date(expires).toISOString() },
     text: `${path}: root ${version} of fleet ${trust.fleet} is signed correctly${late}`

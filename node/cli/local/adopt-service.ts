@@ -5,6 +5,7 @@ import { relative, sep } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import { pinnedOf } from '../../config/http-address.ts'
@@ -488,8 +489,7 @@ function probeLines({ addresses = [], server }: Outcome): string[] {
 function keptAnswer(run: Run): Answer {
   const { isReady, reason = '' } = run.view.server ?? {}
   const server = isReady === undefined ? undefined : { ready: isReady, reason: isReady ? '' : reason }
-  const untried =
-    'the old addresses were not tried, because the peer already had the data; to check the service, run "upstart status"'
+  const untried = `the old addresses were not tried, because the peer already had the data; to check the service, run "${formatCommand(upstart`status`)}"`
   const lines = [untried, `${run.name} has the data of the service`, ...readinessLines(run, server)]
   return buildAnswer(run, 'adopted', lines.join('\n'), server === undefined ? {} : { server })
 }
@@ -499,7 +499,7 @@ function readinessLines({ name, options }: Run, server: Outcome['server']): stri
   if (server.ready) return [`${name} is ready`]
   return [
     `${name} is not ready yet${server.reason === '' ? '' : ` (${server.reason})`}`,
-    `if the other members are running, wait before you adopt the next one: upstart ready --data ${quoted(options.data)}`
+    `if the other members are running, wait before you adopt the next one: ${formatCommand(upstart`ready --data ${options.data}`)}`
   ]
 }
 

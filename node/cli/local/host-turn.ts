@@ -1,8 +1,10 @@
 /** Takes the local peer's turn for a command on its host, and gives it back (SPEC X24). `maintain` and `backup` use it. */
+
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { type LocalRequest, MAX_TURN_TEXT, type TurnBasis } from '../../../src/overlay/protocol/turn.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import {
   hasReportFile,
   type RequestFile,
@@ -129,7 +131,8 @@ async function awaitLock(wish: TurnWish, isOver: () => boolean): Promise<{ close
     const isReplaceable = work?.purpose === 'backup' || (work?.purpose === 'maintenance' && purpose !== 'backup')
     if (lock !== undefined && (work === undefined || isReplaceable)) return lock
     lock?.close()
-    const remedy = lock === undefined ? '' : `; if it will not happen, run: upstart maintain --end --data ${data}`
+    const remedy =
+      lock === undefined ? '' : `; if it will not happen, run: ${formatCommand(upstart`maintain --end --data ${data}`)}`
     const reason = `waits until the ${(work ?? readRequest(data))?.purpose ?? 'maintenance'} on this host is over${remedy}`
     if (isOver()) return { outcome: 'time is over', reason }
     waiting(reason)
@@ -151,7 +154,7 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
     const { seen, held, refused, reason = '', isAway } = readTurnReport(data) ?? {}
     const [now, isSeen] = [performance.now(), seen === request.id]
     if (held?.id === request.id) {
-      const why = 'the peer does not see it as a ready member, and has asked for no permit; see "upstart status"'
+      const why = `the peer does not see it as a ready member, and has asked for no permit; see "${formatCommand(upstart`status`)}"`
       return (held.basis === 'down' ? refuseActiveUnit(wish, why) : undefined) ?? held.basis
     }
     if (refused?.id === request.id)

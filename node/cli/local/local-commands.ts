@@ -2,11 +2,13 @@
  * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock` (SPEC
  * S26), `return`, `logs`, `ready`, and `backup` and `restore` (D34, D35).
  */
+
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { MAX_LOCK_MS } from '../../../src/overlay/rollout/upgrade-locks.ts'
+import { formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { combinedCondition, conditionsOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import { type Answer, noteLines, printMessage, type Terminal, withAction, withNotes } from '../command-output.ts'
@@ -83,7 +85,7 @@ async function listUnstoppableUpgrades(connection: Connection, peer: string): Pr
       const schedule = classes[one.classes.findIndex(({ object }) => object === name)]?.schedule
       if (schedule === undefined || respectsLocks(schedule)) continue
       notes.push(
-        `version ${one.version} of ${name} does not respect locks, because its schedule has no lock(); to keep this peer from installing it, run: upstart hold ${peer.slice(-8)}`
+        `version ${one.version} of ${name} does not respect locks, because its schedule has no lock(); to keep this peer from installing it, run: ${formatCommand(upstart`hold ${peer.slice(-8)}`)}`
       )
     }
   }
@@ -135,9 +137,14 @@ async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnO
   }
   const { returnPeer } = await import('../../daemon/joining/return-request.ts')
   const state = await returnPeer(data, from === undefined && discardChanges !== true)
-  const next = 'to make it a member of its group again, sign a roster: upstart roster --group NAME'
-  const lines = [RETURN_TEXTS[state], ...noteLines(notes), next]
-  return { json: { data, state, notes }, text: lines.join('\n') }
+  const { readStoredPeer } = await import('../../store/stored-peer.ts')
+  // The peer has returned, so a store that is too busy to be copied must not fail the command.
+  const stored = await readStoredPeer(data).catch(toRefusal)
+  const group = stored instanceof Refusal ? '' : stored.group
+  const roster = group === '' ? upstart`roster --group NAME` : upstart`roster --group ${group}`
+  const remedy = [option('repair', 'to make it a member of its group again', step('sign a roster', roster))]
+  const lines = [RETURN_TEXTS[state], ...noteLines(notes), formatRemedy(remedy)]
+  return { json: { data, state, notes, remedy }, text: lines.join('\n') }
 }
 
 export function localPeerCommands(program: Command, terminal: Terminal, connect: Connect): void {

@@ -2,10 +2,12 @@
  * Implements `maintain` (SPEC X24). It waits for this host's turn, runs a command or reboots, and waits until the host's services
  * are ready again. The command runs with the caller's permissions, and never in the peer.
  */
+
 import { spawn } from 'node:child_process'
 import { constants } from 'node:os'
 import { basename, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { removeRequest } from '../../daemon/turns/turn-files.ts'
 import { findProgram } from '../../os/processes.ts'
@@ -183,7 +185,7 @@ async function finish(waits: Waits, id: string | undefined, facts: object, optio
   return {
     json: { outcome: 'time is over', ...facts, reason },
     text: `time is over: the turn of this host has not ended after ${formatDuration(options.for)} (${reason}). The host keeps it until its services are ready`,
-    next: [`upstart doctor --data ${waits.data}`],
+    next: [formatCommand(upstart`doctor --data ${waits.data}`)],
     code: EXIT_CODES['time is over']
   }
 }

@@ -3,9 +3,11 @@
  * a peer keeps after a migration. Both concern users' data, so they need access to the peer's data directory. `findings`
  * accepts the operator key instead.
  */
+
 import { access } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { readFindings } from '../../daemon/rehearsal/findings-socket.ts'
 import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
@@ -20,8 +22,7 @@ export interface FindingsOptions extends Partial<ConnectionOptions>, SigningOpti
 }
 
 const FIX = "specify a peer's data directory, and run the command as root or as the account that the peer runs as"
-const NONE =
-  'the peer is not running, or has not rehearsed since it started; "upstart retry VERSION" repeats a rehearsal that has halted a version'
+const NONE = `the peer is not running, or has not rehearsed since it started; "${formatCommand(upstart`retry VERSION`)}" repeats a rehearsal that has halted a version`
 
 const checkDirectory = (data: string): Promise<void> => access(storeFile(data)).catch(unreadable(storeFile(data), FIX))
 

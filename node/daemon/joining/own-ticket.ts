@@ -1,8 +1,10 @@
 /** The ticket that admits this peer to a private fleet (SPEC A9): the configured file, or a ticket that was delivered through the fleet. */
+
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, MAX_TICKET_BYTES, type Ticket } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
@@ -18,7 +20,7 @@ const POLL_MS = 30_000
 const FIX = 'specify the ticket file that "upstart admit" created'
 
 /** @throws Refusal */
-export async function readTicket(path: string, fix = FIX): Promise<string> {
+export async function readTicket(path: string, fix: string | Remedy = FIX): Promise<string> {
   const { size } = await stat(path).catch(unreadable(`--ticket ${path}`, fix))
   if (size > MAX_TICKET_BYTES)
     throw new Refusal(
@@ -35,13 +37,15 @@ export type Entitlement = Pick<Configuration, 'labels' | 'classes'> & { ticket?:
 /** Returns the entitlement of a peer in a private fleet. @throws Refusal NotAdmitted if the peer has no ticket */
 export async function loadEntitlement(configuration: Configuration, trust: Trust, peer: string): Promise<Entitlement> {
   const { labels, classes, ticket: path } = configuration
-  const fix = `ask an operator to issue a ticket ("upstart admit ${peer}")`
+  const admit = step('ask an operator to issue a ticket', upstart`admit ${peer}`)
   if (path === null) {
     const why = `this fleet is private, and peer ${peer} has no ticket`
-    throw new Refusal('NotAdmitted', why, { fix: `${fix}, then pass the ticket with --ticket FILE` })
+    throw new Refusal('NotAdmitted', why, {
+      fix: [option('repair', null, admit, step('pass the ticket with --ticket FILE'))]
+    })
   }
   // The fix includes the peer id, because this is the only message that tells an operator the id of a new peer.
-  const ticket = await chooseTicket(path, configuration.data, fix, (text) => {
+  const ticket = await chooseTicket(path, configuration.data, [option('repair', null, admit)], (text) => {
     const opened = trust.openTicket(text)
     checkTicket(opened, { peer, labels, objects: classes ?? [] })
     return opened
@@ -63,7 +67,12 @@ export async function readNewestTicket(path: string, data: string): Promise<stri
  * newest.
  * @throws Refusal the configured ticket's error, if neither ticket is valid
  */
-async function chooseTicket(path: string, data: string, fix: string, open: (text: string) => Ticket): Promise<Ticket> {
+async function chooseTicket(
+  path: string,
+  data: string,
+  fix: string | Remedy,
+  open: (text: string) => Ticket
+): Promise<Ticket> {
   const paths = [path, ...[deliveredTicketFile(data)].filter((file) => existsSync(file))]
   const read = async (file: string): Promise<Ticket | Refusal> => {
     const text = await readTicket(file, fix).catch(toRefusal)

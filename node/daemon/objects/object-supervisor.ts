@@ -2,6 +2,7 @@
  * Executes the core's commands for objects by starting and stopping hosted processes (SPEC D22). Each object has an
  * `ObjectService`, which dispatches its calls. During an upgrade it also has an attempt, which works in a separate directory.
  */
+
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -9,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
+import { advise, formatRemedy, ITS_HOST, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
@@ -519,7 +521,8 @@ export class ObjectSupervisor {
   async #adopt(object: string, attempt: number): Promise<void> {
     const copy = await this.#findAdopted(object)
     if (moveDirectory(copy, this.filesOf(object, attempt))) return
-    throw new Error(`${copy} is missing; run "upstart adopt ${object}" again`)
+    const remedy = advise('repair', 'adopt the service again', upstart`adopt ${object}`, ITS_HOST)
+    throw new Error(`${copy} is missing; ${formatRemedy(remedy)}`)
   }
 
   async #simulate(hosted: Hosted, version: number): Promise<void> {

@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { errorMessage, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
 import type { CopyInit, Mirrored } from '../../files/copy-pass.ts'
@@ -216,7 +217,12 @@ export class ServiceAdoption {
       this.#copied = undefined
       if (failure === undefined) return
       if (changedBytes === 0 || trials === MAX_TRIALS) {
-        const fix = `"upstart logs ${name}" may have details${isServer ? '' : '; if the program needs the network to start, add --trial network'}`
+        const fix = [
+          this.#offerLogs(),
+          ...(isServer
+            ? []
+            : [option('repair', 'if the program needs the network to start', step('add --trial network'))])
+        ]
         const problem = `${name} ${isServer ? 'fails its check' : 'does not start'} on a copy of the data: ${failure}`
         throw new Refusal('Usage', `${problem}; nothing was stopped`, { fix })
       }
@@ -250,8 +256,22 @@ export class ServiceAdoption {
     const failed = addresses.filter(({ reached }) => !reached)
     if (failed.length === 0) return { ...outcome, addresses }
     throw new Refusal('Usage', `${name} has the data, but does not respond at ${describeProbes(failed)}`, {
-      fix: 'run "upstart status" to see the cause, or return the data to the service with --undo'
+      fix: [option('inspect', null, step('find the cause', upstart`status`)), this.#offerUndo()]
     })
+  }
+
+  #offerLogs(): RemedyOption {
+    const { name, data } = this.#init
+    return option('inspect', null, step('look for the cause', upstart`logs ${name} --data ${data} --no-follow`))
+  }
+
+  #offerUndo(): RemedyOption {
+    const { name, data } = this.#init
+    return option(
+      'roll-back',
+      'if you cannot fix the cause',
+      step('return the data to the service', upstart`adopt ${name} --data ${data} --undo`)
+    )
   }
 
   /**
@@ -266,7 +286,7 @@ export class ServiceAdoption {
     const server = (await this.#askUntil('look', isDecided, WATCH_MS)).server!
     if (server.hasCrashed && !server.isReady)
       throw new Refusal('Usage', `${name} has the data, but is not running: ${server.reason}`, {
-        fix: `fix the cause ("upstart logs ${name}" may have details), or return the data to the service with --undo`
+        fix: [this.#offerLogs(), this.#offerUndo()]
       })
     await this.checkNotRecreated()
     const [opened] = openFilesBelow(this.#paths, true)

@@ -1,7 +1,9 @@
 /** Reads and writes the metadata of an export, and the marker by which the peer remembers the export (SPEC Z12, Z15). */
+
 import { join } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { lacksSpace, obstacle } from '../../os/system-errors.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
@@ -87,7 +89,7 @@ export function checkWhole(data: string): void {
   const found = readMark(data)
   if (found?.isHalfReturned !== true) return
   throw new Refusal('Usage', `${data} has only part of the data from ${found.to}, because the copy was interrupted`, {
-    fix: `run "upstart return --data ${data} --from ${found.to}" to complete the copy`
+    fix: advise('repair', 'complete the copy', upstart`return --data ${data} --from ${found.to}`)
   })
 }
 

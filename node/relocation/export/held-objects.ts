@@ -2,9 +2,10 @@
  * Reads the objects of a peer from its store (SPEC Z12): their versions, their state directories and their code. It reads a
  * copy of the store, so the peer may be running.
  */
+
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { quoted } from '../../../src/shell-words.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { type InstalledObject, readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
 
@@ -45,7 +46,7 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
   const { object, current } = installed
   if (stored.adoptions.get(object)?.step === 'returned')
     throw new Refusal('Usage', `the data of ${object} is being returned to its original service`, {
-      fix: `first run "upstart adopt ${object} --data ${quoted(data)} --undo" to finish returning the data`
+      fix: advise('repair', 'first finish returning the data', upstart`adopt ${object} --data ${data} --undo`)
     })
   const found = stored.findClass(installed)
   if (found === undefined) throw lacksEntry(object, current.version)

@@ -8,6 +8,7 @@ import { existsSync, mkdirSync, readdirSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import { isWithin } from '../../files/byte-paths.ts'
 import { checkSources, copyInto, mirror, type Pair } from '../../files/mirror.ts'
@@ -159,11 +160,21 @@ function otherPairs(
   const exported = join(from, one.class)
   if (one.server === true)
     return new Refusal('Usage', `${one.class} is a server, and its export belongs to another peer`, {
-      fix: `start ${one.unit}, then import the running server with "upstart init --server" and "upstart adopt"`
+      fix: [
+        option(
+          'repair',
+          null,
+          step(`start ${one.unit}`),
+          step(
+            'import the running server, and follow the steps that this prints',
+            upstart`init --server --unit ${one.unit!}`
+          )
+        )
+      ]
     })
   if (one.unit !== null)
     return new Refusal('Usage', `${one.class} is a program, and its export belongs to another peer`, {
-      fix: `import it as a service with "upstart init NAME --service ${exported}"`
+      fix: advise('repair', 'import it as a service', upstart`init --service ${exported}`)
     })
   if (!existsSync(join(exported, STATE_FILE)))
     throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, so nothing was copied`, {

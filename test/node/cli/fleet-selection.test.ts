@@ -70,7 +70,7 @@ describe('the context file', function () {
     for (const command of ['deploy', 'status']) {
       const { code, error } = await upstart(`${command} --context none`)
       assert.equal(code, 2)
-      assert.match(error, /--root.*UPSTART_ROOT.*upstart-fleet\.yaml.*"upstart fleet new NAME"/s)
+      assert.match(error, /--root.*UPSTART_ROOT.*upstart-fleet\.yaml.*upstart fleet new NAME/s)
     }
   })
 

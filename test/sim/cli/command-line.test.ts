@@ -273,7 +273,7 @@ describe('sim/cli/command-line', () => {
     assert.match(error.message, /^--rehearsal: upgrades\.0\.transform: .*rehearsal failed/)
     assert.match(
       (await say(['--upgrade', rehearsal])).error,
-      /Malformed: --upgrade .*upgrades\.0\.file: .*"upstart pack"/
+      /Malformed: --upgrade .*upgrades\.0\.file: .*upstart pack/
     )
   })
 
