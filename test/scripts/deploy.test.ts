@@ -117,7 +117,7 @@ describe('the deployment files (SPEC J6)', () => {
       if (spawnSync('systemd-analyze', ['--version']).status !== 0) return this.skip() // lacks: systemd-analyze
       // systemd checks that the program exists.
       const path = join(directory, 'upstart-peer.service')
-      writeFileSync(path, textOf('upstart-peer.service').replace('/usr/local/bin/upstart-peer', process.execPath))
+      writeFileSync(path, textOf('upstart-peer.service').replace('/usr/local/bin/upstart-peer', '/bin/true'))
       const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', path], { encoding: 'utf8' })
       assert.deepEqual([status, stderr], [0, ''])
     })

@@ -265,7 +265,7 @@ describe('upstart init of an existing service', function () {
     assert.doesNotMatch(text, /hunter2|t0ps3cret|a b/)
     const [shell, flag, line] = Function(`return ${await commandIn()}`)()
     assert.deepEqual([shell, flag], ['sh', '-c'])
-    const run = line.replace('exec node', `exec ${process.execPath} -p 'process.argv.slice(1).join("|")'`)
+    const run = line.replace('exec node', `exec '${process.execPath}' -p 'process.argv.slice(1).join("|")'`)
     const { stdout, stderr } = spawnSync('sh', ['-c', run], {
       env: { PORT: '7', DB_PASSWORD: 'it is' },
       encoding: 'utf8'

@@ -35,8 +35,8 @@ for (const name of releasesSince('0.1.0-a511d902')) {
       client = await createClient({ root, peers: peer.addresses() })
     }
 
-    async function run(line: string): Promise<void> {
-      const { code, out, error } = await inProcess(release.old.directory, line.split(' '), 'upstart')
+    async function run(line: string, ...paths: string[]): Promise<void> {
+      const { code, out, error } = await inProcess(release.old.directory, [...line.split(' '), ...paths], 'upstart')
       assert.equal(code, 0, `${line}: ${out}${error}`)
     }
     const fleet = () => `--root shop.root.json --peer ${peer.addresses()[0]}`
@@ -59,7 +59,8 @@ for (const name of releasesSince('0.1.0-a511d902')) {
       await assertWholeAt(3)
       const parents = '--parent shop1.upgrade --parent shop2.upgrade --parent undone.upgrade'
       await run(
-        `pack ${join(release.programs, 'shop/v4')} --sign alice -o again.upgrade --root shop.root.json ${parents}`
+        `pack --sign alice -o again.upgrade --root shop.root.json ${parents}`,
+        join(release.programs, 'shop/v4')
       )
       await run(`inject again.upgrade ${fleet()}`)
       await assertWholeAt(4)

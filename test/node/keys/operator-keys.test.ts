@@ -104,7 +104,7 @@ describe('encrypted keys and external signers', () => {
   it('C22: a command may write its signature in any supported encoding, and the signature is verified', async () => {
     const key = await readPublicKey(at('plain.pub'))
     const signing = (file: string, form: string): string =>
-      `${process.execPath} -e "const c=require('crypto'),f=require('fs');const s=c.sign(null,f.readFileSync(0),f.readFileSync('${at(file)}'));process.stdout.write(${form})"`
+      `'${process.execPath}' -e "const c=require('crypto'),f=require('fs');const s=c.sign(null,f.readFileSync(0),f.readFileSync('${at(file)}'));process.stdout.write(${form})"`
     const message = new TextEncoder().encode('what is signed')
     for (const form of ['s', "s.toString('hex')+'\\n'", "s.toString('base64')"]) {
       const signature = commandSigner(signing('plain', form), key).sign(message)

@@ -183,7 +183,7 @@ export default u.defineUpgrade({ version: ${version}, description: '', ${ofUpgra
     const old = this.at('old')
     this.writeService(old, 1)
     const pid = this.at('old.pid')
-    const start = `cd ${old} && { ${process.execPath} server.mjs ${this.outer} ${host} >/dev/null 2>&1 & echo $! > ${pid}; }`
+    const start = `cd ${old} && { '${process.execPath}' server.mjs ${this.outer} ${host} >/dev/null 2>&1 & echo $! > ${pid}; }`
     await once(spawn('sh', ['-c', start], { stdio: 'ignore' }), 'exit')
     await until('the old service runs', () => existsSync(join(old, 'data/events')))
     if (host === '127.0.0.1') await this.untilWritten(1)

@@ -63,7 +63,7 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
   it('X24: hosts take turns, nested commands share a turn, and a reboot keeps the turn until the boot id has changed', async () => {
     await cluster.start(3)
     const work = (member: number) =>
-      `echo in >> work; ${process.execPath} ${UPSTART} maintain --data ${dataOf(member)} -- sleep 1; echo out >> work; exit ${member}`
+      `echo in >> work; '${process.execPath}' '${UPSTART}' maintain --data ${dataOf(member)} -- sleep 1; echo out >> work; exit ${member}`
     const results = await Promise.all([0, 1].map((member) => maintain(member, '--', 'sh', '-c', work(member))))
     assert.deepEqual(
       results.map(({ code, basis }) => [code, basis]),
