@@ -7,11 +7,11 @@ import type * as Shop from '../../fixtures/releases/0.1.0-a511d902/programs/shop
 import type Queue from '../../fixtures/releases/0.1.0-a511d902/programs/shop/v1/queue.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { until } from '../../harness/fleet.ts'
-import { exportSources, FrozenRelease, releasesBefore, releasesSince } from '../../harness/frozen-release.ts'
+import { exportSources, FrozenRelease, releases, releasesBefore, releasesSince } from '../../harness/frozen-release.ts'
 import { inProcess } from '../cli/in-process.ts'
 
 for (const name of releasesSince('0.1.0-a511d902')) {
-  describe(`the shop that release ${name} stored (SPEC J3, D7)`, () => {
+  describe(`the shop that release ${name} stored (SPEC J3, D7)${name === releases.at(-1) ? '' : ' @long'}`, () => {
     let release: FrozenRelease
     let shop: typeof Shop
     let peer: RunningPeer
