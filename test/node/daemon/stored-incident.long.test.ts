@@ -65,7 +65,7 @@ for (const name of releasesSince('0.3.0-300431a7'))
       assert.deepEqual(member(await client.status(), 'b')!.turn, member(read('answers.json').status, 'b')!.turn)
       assert.match((await run('maintain --data a --for 5s true', 6)).reason, /permit/)
       await run('maintain --data b --end')
-      assert.partialDeepStrictEqual(await run('maintain --data a true'), { outcome: 'done', basis: 'turn' })
+      assert.partialDeepStrictEqual(await run('maintain --data a true'), { outcome: 'done', basis: 'permit' })
     })
 
     it('the reboot ends the turn, the history is whole, and the halt stays until its finding is accepted', async () => {
