@@ -41,7 +41,7 @@ export function findObstacle(name: string, lookup: Lookup, depth = 0): string | 
 
 /**
  * Whether a service could create a missing file itself, in its working directory or in /tmp. Software that happens to be installed
- * under /tmp does not count. The directory of Node.js is on every PATH, so it would otherwise excuse every missing program.
+ * under /tmp does not count. The directory of Node is on every PATH, so it would otherwise excuse every missing program.
  */
 export function isCreatable(path: string): boolean {
   if (!isAbsolute(path)) return true
