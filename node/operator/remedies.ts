@@ -8,6 +8,7 @@ import { describeFault, healthOfVersion } from './fleet-health.ts'
 import { hostOf, peerArgument, reviveStep, seeExplanation, seeOutput, signRoster } from './peer-remedies.ts'
 import { isDown, nameIn } from './peer-status.ts'
 import { isHaltedByRehearsal } from './rehearsal-status.ts'
+import { isFinishing } from './server-rollback.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
 
@@ -48,10 +49,14 @@ export function remedyForServer(
   if (kind === 'unfinished')
     return advise('proceed', 'give up the rollback and finish the upgrade', upstart`finish ${version}`)
   if (kind === 'downgrade') return [replaceVersion(status, target || version, 'to keep the newer server')]
+  if (kind === 'finish' && isFinishing(status, peer, object))
+    return [seeOutput(status, object, peer), replaceVersion(status, version, 'if the hook never succeeds')]
   if (kind !== 'hook') return []
+  // `finish` belongs to the running version, and `beforeStop` to the next one.
+  const faulty = isFinishing(status, peer, object) ? version : target || version
   return [
     { ...seeOutput(status, object, peer), when: 'while the peer retries the hook every 30 s' },
-    replaceVersion(status, target || version, 'if the hook is wrong')
+    replaceVersion(status, faulty, 'if the hook is wrong')
   ]
 }
 

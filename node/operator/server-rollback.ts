@@ -11,6 +11,15 @@ type Known = Pick<Status, 'log' | 'peers'>
 export const findMembers = ({ peers }: Pick<Status, 'peers'>, object: string): PeerStatus[] =>
   peers.filter((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
 
+/** Whether a member has been told to finish the version that it runs, and cannot leave that version until its hook has succeeded. */
+export function isFinishing({ log, peers }: Known, peer: string | undefined, object: string): boolean {
+  const member = peers.find((one) => one.peer === peer)
+  const { version, step } = member?.finish?.[object] ?? {}
+  if (step !== 'agreed' || version !== member!.objects[object]?.version) return false
+  const hash = log.find((one) => one.version === version)?.hash ?? ''
+  return !log.some(({ replaces }) => replaces.includes(hash))
+}
+
 /** Returns an upgrade and the upgrades that it replaced. Rolling it back restores the code from before all of them. */
 const listUndone = ({ log }: Known, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
   log.filter(({ hash }) => hash === upgrade.hash || upgrade.replaces.includes(hash))

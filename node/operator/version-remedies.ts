@@ -3,7 +3,7 @@
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
-import { findMembers, forbidRollback, listRefusingGroups } from './server-rollback.ts'
+import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
 
 type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health'>
@@ -48,16 +48,23 @@ export function isRefusedRollback(status: Known, { servers = [], replaces, versi
 
 /**
  * Whether an ordinary version cannot get past a faulty one. A peer that is behind would have to install the faulty version first,
- * and only a replacement gets the permit while other members of a cluster are not ready.
+ * and a server leaves a version that it cannot get ready or finished only for a replacement.
  */
 export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean {
   const { version, aborted, servers = [] } = upgrade
   const isClusterUnready = (status.health ?? []).some(
     ({ object, versions }) =>
       servers.some((one) => one.object === object) &&
-      versions.some((one) => one.version === version && one.run - one.well > 1)
+      versions.some((one) => one.version === version && one.run > one.well)
   )
-  return aborted || isClusterUnready || listRecords(status, upgrade).some((one) => one.version < version)
+  const isUnfinished = servers.some(({ object }) =>
+    findMembers(status, object).some(
+      (one) => one.objects[object]!.version === version && isFinishing(status, one.peer, object)
+    )
+  )
+  return (
+    aborted || isClusterUnready || isUnfinished || listRecords(status, upgrade).some((one) => one.version < version)
+  )
 }
 
 /** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */

@@ -10,7 +10,7 @@ import { waitKindOf } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, signRoster } from '../peer-remedies.ts'
 import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn } from '../peer-status.ts'
 import { remedyForServer } from '../remedies.ts'
-import { findMembers } from '../server-rollback.ts'
+import { findMembers, isFinishing } from '../server-rollback.ts'
 import { endOf } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
@@ -25,6 +25,8 @@ interface Wait extends ObjectRecord {
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
+/** A `finish` hook may run for a day, and may respond "not yet" for ever. After this long, the operator is told. */
+const FINISHING_MS = 30 * 60_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
@@ -48,6 +50,14 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known)
   // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.
   return since !== undefined && Date.parse(at) - since * 1000 >= shortened(ASKING_MS)
 }
+
+/** A member that waits for other members is not at fault itself. */
+const isFinishOverdue = ({ peer, object, kind, why, since }: Wait, status: Known): boolean =>
+  kind === 'finish' &&
+  why!.peers.length === 0 &&
+  since !== undefined &&
+  Date.parse(status.at) - since * 1000 >= FINISHING_MS &&
+  isFinishing(status, peer, object)
 
 /**
  * Builds the fix locally rather than from the reported reason. The reason comes from another peer and cannot be trusted, and
@@ -215,13 +225,13 @@ export const DECISION_KINDS = {
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 
-  /** A member of a cluster needs an operator, because a hook fails or a rollback is refused. */
+  /** A member of a cluster needs an operator, because a hook fails or does not end, or because a rollback is refused. */
   blocked: derivedKind<{ wait: string; running: number }>({
     title: 'the upgrade of a server is blocked',
     concern: 'held',
     find: ({ status }) =>
       waitsIn(status)
-        .filter(({ kind }) => kind === 'hook' || kind === 'downgrade')
+        .filter((one) => one.kind === 'hook' || one.kind === 'downgrade' || isFinishOverdue(one, status))
         .map(({ peer, object, version, target, kind, reason }) => ({
           subject: { peer, object, version: target || version },
           severity: 'poor',

@@ -213,7 +213,7 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
   if (haltOf(status, subject)?.cause === 'no-baseline') return [...search(null), ...otherwise]
   switch (healthOfVersion(status.health, object, version)?.origin ?? 'version') {
     case 'host':
-      return search('since other peers run this version without the fault')
+      return [...search('since other peers run this version without the fault'), ...leaveRecipe(status, subject)]
     case 'unclear':
       return [...search('since only one peer has the fault'), ...otherwise]
     case 'changed':
@@ -221,6 +221,12 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
     case 'version':
       return [...leaveVersion(status, version, null), ...(hasExited ? [seeOutput(status, object, peer)] : [])]
   }
+}
+
+/** The recipe of a server can be wrong for a single member, which then holds up its whole group. */
+function leaveRecipe(status: Known, { object, version }: OfVersion): Remedy {
+  const isServer = status.log.find((one) => one.version === version)?.servers?.some((one) => one.object === object)
+  return isServer ? leaveVersion(status, version, 'if its recipe is wrong for that host') : []
 }
 
 /**
