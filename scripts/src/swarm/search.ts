@@ -1,5 +1,6 @@
 /** Plays many episodes, groups their failures by kind, and shrinks the first failure of each kind (SPEC M81). */
 import { once } from 'node:events'
+import { writeSync } from 'node:fs'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { readCommit } from '../../../sim/runs/git-commit.ts'
 import { delayOptimization } from '../../../sim/runs/optimizing.ts'
@@ -22,7 +23,12 @@ type Failure = Breach & { seed: number }
 const SEEDS_SHOWN = 8
 
 const playAll = (seeds: readonly number[]): Failure[] =>
-  seeds.flatMap((seed) => play(drawEpisode(seed)).breaches.map((one) => ({ ...one, seed })))
+  seeds.flatMap((seed) => {
+    const { breaches } = play(drawEpisode(seed))
+    // A search that is interrupted must not lose its finds, and the console of a busy worker thread prints nothing.
+    for (const { kind } of breaches) writeSync(1, `seed ${seed}: ${kind}\n`)
+    return breaches.map((one) => ({ ...one, seed }))
+  })
 
 async function playInThreads(seeds: readonly number[], jobs: number): Promise<Failure[]> {
   if (jobs <= 1 || seeds.length <= 1) return playAll(seeds)
