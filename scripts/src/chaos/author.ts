@@ -1,0 +1,82 @@
+/** The author of the services, who fills the versions that `upstart init` has begun with code, and remembers that code. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { readDefinition } from '../../../node/authoring/pack/author-modules.ts'
+import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
+import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'
+import type { Code, Service } from './episode.ts'
+import { SOURCES } from './services/sources.ts'
+import type { ToyFiles } from './services/toy-files.ts'
+
+export const SERVICE_DIRECTORY = 'shop'
+export type Codes = Partial<Record<Service, Code>>
+
+/** What `upstart init` has decided about a version. */
+export interface Draft {
+  version: number
+  replaces: number[]
+  again?: number | undefined
+}
+
+const directoryOf = (version: number): string => join(SERVICE_DIRECTORY, `v${version}`)
+
+export class Author {
+  /** The code of each version. Rollbacks are missing, because `upstart undo` makes them. */
+  readonly versions = new Map<number, Codes>()
+  readonly #quirks: ClusterQuirks
+  readonly #toy: ToyFiles
+
+  constructor(quirks: ClusterQuirks, toy: ToyFiles) {
+    this.#quirks = quirks
+    this.#toy = toy
+  }
+
+  async write({ version, replaces, again }: Draft, codes: Codes): Promise<void> {
+    const directory = directoryOf(version)
+    const generated =
+      replaces.length === 0 ? undefined : await readDefinition(join(process.cwd(), directory, 'upgrade.ts'))
+    const classes: Record<string, unknown> = {}
+    const texts: Record<string, string> = {}
+    for (const [service, code] of Object.entries(codes) as [Service, Code][]) {
+      const { fields, files } = SOURCES[service]({
+        build: version,
+        code,
+        quirks: this.#quirks,
+        toyDirectory: this.#toy.directory
+      })
+      // All versions have the same data format, so no way needs a migration.
+      const ways = generated?.classes.find(({ to }) => to === service)?.ways.map(({ from }) => [from, null]) ?? []
+      const schedule = {
+        ...defaultSchedule(true),
+        ...(generated === undefined && { when: canary({ count: 1, soak: '2s' }) })
+      }
+      classes[service] = {
+        ...fields,
+        ...(ways.length > 0 && { ways: Object.fromEntries(ways) }),
+        ...(version > 1 && service !== 'Toy' && { schedule }),
+        // A canary that has joined late does not have the key that the migration drops.
+        ...(code.losesData && { rehearse: 'all' })
+      }
+      Object.assign(texts, files)
+    }
+    const definition = { description: JSON.stringify(codes), replaces: generated && replaces, again, classes }
+    texts['upgrade.ts'] = `import { defineUpgrade } from 'upstart-peer'
+export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definition, null, 2)} })
+`
+    rmSync(directory, { recursive: true, force: true })
+    for (const [name, text] of Object.entries(texts)) {
+      mkdirSync(dirname(join(directory, name)), { recursive: true })
+      writeFileSync(join(directory, name), text)
+    }
+    this.#toy.write(`${version}.code`, codes.Toy ?? {})
+    this.versions.set(version, codes)
+  }
+
+  /** Deletes the versions that have not reached the fleet, because the next version needs their number. */
+  discardAfter(head: number): void {
+    for (const version of this.versions.keys().filter((one) => one > head)) {
+      rmSync(directoryOf(version), { recursive: true })
+      this.versions.delete(version)
+    }
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * Runs the real command line, and holds every command to law 5. Commands run in this process, which saves a second of CPU time
+ * each, unless they must be killed or need the environment of a host.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { run } from '../../../node/cli/command-line.ts'
+import type { Connect } from '../../../node/cli/connection.ts'
+import { createClient } from '../../../node/client.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import { PACKAGE_DIRECTORY, RELEASE } from '../../../node/startup/package.ts'
+import { type CommandResult, judgeCommand } from './command-law.ts'
+import { holdsWithin } from './patience.ts'
+import type { Trace } from './trace.ts'
+
+/** This is far more than the time limits that the operator passes with `--for`. */
+const HANG_MS = 150_000
+
+const connect: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })
+
+export class Commands {
+  readonly #trace: Trace
+
+  constructor(trace: Trace) {
+    this.#trace = trace
+  }
+
+  run(...args: string[]): Promise<CommandResult> {
+    return this.#judge(args, (result) => {
+      const out = (text: string | Uint8Array): void => {
+        result.output += text
+      }
+      const onAnswer = ({ json }: Pick<CommandResult, 'json'>): void => {
+        result.json = json
+      }
+      return run(args, { connect, release: RELEASE, terminal: { out, error: out, onAnswer } })
+    })
+  }
+
+  /** Runs a command that the episode cannot do without. */
+  async require(...args: string[]): Promise<void> {
+    const { code, output } = await this.run(...args)
+    if (code !== 0) throw new Error(`"upstart ${args.join(' ')}" has failed: ${output}`)
+  }
+
+  /** Runs a command as a process of its own. @param lines the number of lines of output after which the command is killed */
+  spawn(args: string[], environment: NodeJS.ProcessEnv, lines = Number.POSITIVE_INFINITY): Promise<CommandResult> {
+    return this.#judge(args, async (result) => {
+      const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart.js')
+      const child = spawn(process.execPath, [program, ...args], {
+        env: { ...process.env, ...environment },
+        stdio: ['ignore', 'pipe', 'pipe']
+      })
+      for (const stream of [child.stdout, child.stderr])
+        stream.on('data', (text) => {
+          result.output += text
+          if (result.output.split('\n').length > lines) child.kill('SIGKILL')
+        })
+      const [code] = await once(child, 'close')
+      return code ?? (child.killed ? 'killed' : 128)
+    })
+  }
+
+  /** Returns undefined if no peer responds. */
+  async status(): Promise<Status | undefined> {
+    const { code, output } = await this.run('status', '--json')
+    return code === 0 ? JSON.parse(output.trim().split('\n').at(-1)!) : undefined
+  }
+
+  async #judge(args: string[], start: (result: CommandResult) => Promise<number | 'killed'>): Promise<CommandResult> {
+    const result: CommandResult = { args, code: 'hangs', output: '' }
+    const isQuiet = args.includes('--json')
+    if (!isQuiet) this.#trace.note(`$ upstart ${args.join(' ')}`)
+    const hang = holdsWithin(HANG_MS, () => result.code !== 'hangs').then(() => 'hangs' as const)
+    result.code = await Promise.race([start(result), hang])
+    if (!isQuiet || result.code !== 0) this.#trace.note(`${args[0]} ends (${result.code}):\n${result.output}`)
+    this.#trace.report(judgeCommand(result))
+    return result
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Defines an episode on real peers, and draws one from a seed. No step refers to another step, so any selection of the steps is
+ * an episode too. The seed determines the steps, but not the timing of the processes.
+ */
+import {
+  type ClusterQuirks,
+  drawClusterQuirks,
+  drawVersionQuirks,
+  drawWrongHook,
+  type VersionQuirks,
+  type WrongHook
+} from '../../../sim/toy/quirks.ts'
+import { Generator } from '../../../src/prng.ts'
+
+/** The factor by which the product's waiting times and the toy server's times are shorter than in the simulator. */
+export const SPEED = 10
+const TICK_MS = 1000 / SPEED
+export const MEMBERS = 3
+
+/** A class, a program and the toy server. */
+export const SERVICES = ['Notes', 'Files', 'Toy'] as const
+export type Service = (typeof SERVICES)[number]
+
+/** The code of one version of a service. */
+export interface Code extends VersionQuirks {
+  /** The migration drops a write that only real clients make, so the check passes. */
+  losesData?: true
+  /** It was written after the faults had stopped, so its hooks work on the hosts as they are now. */
+  isCorrected?: true
+}
+
+/** A command without a version applies to the newest version. A `member` is an index into the current members. */
+export type Deed =
+  /** With `replaces`, the operator first aborts the newest version. */
+  | { what: 'deploy'; service: Service; code: Code; replaces: boolean; undoesOnFailure: boolean }
+  /** The command is killed when it has printed this many lines, and is then run again. */
+  | { what: 'interrupted-deploy'; service: Service; lines: number }
+  | { what: 'undo' | 'abort' | 'retry' | 'accept' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' | 'join' }
+  | { what: 'retire'; movesClients: boolean }
+  | { what: 'restart'; service: Service }
+  /** `exclude` first destroys the host. */
+  | { what: 'hold' | 'backup' | 'restore' | 'leave' | 'exclude' | 'kill-server'; member: number }
+  /** A `member` of null starts the command on all hosts, as cron would. */
+  | { what: 'maintain'; member: number | null; workMs: number; isForced: boolean }
+  /** With a `downMs` of null, only a remedy starts the peer again. */
+  | { what: 'kill-peer'; member: number; signal: 'SIGKILL' | 'SIGTERM'; downMs: number | null }
+  | ({ what: 'break-hook' } & WrongHook)
+
+/** Unless a step is awaited, the next step begins while its roll-out, restart or maintenance is still in progress. */
+export type Step = Deed & { pauseMs: number; isAwaited: boolean }
+
+export interface Episode {
+  seed: number
+  quirks: ClusterQuirks
+  /** The first version of the toy server. */
+  first: Code
+  steps: Step[]
+}
+
+/** How often each kind of step is drawn, relative to the others. */
+export const WEIGHTS: Readonly<Record<Deed['what'], number>> = {
+  ...{ deploy: 6, 'interrupted-deploy': 1, undo: 2, abort: 1, retry: 1, accept: 1, hasten: 1, finish: 1, retire: 1 },
+  ...{ pause: 1, resume: 1, hold: 1, restart: 4, maintain: 5, backup: 1, restore: 1 },
+  ...{ roster: 1, join: 1, leave: 1, exclude: 1, 'kill-server': 1, 'kill-peer': 4, 'break-hook': 4 }
+}
+
+export function drawEpisode(seed: number): Episode {
+  const random = new Generator(seed, 64)
+  const quirks = drawClusterQuirks(random, TICK_MS)
+  // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
+  const kinds = (Object.keys(WEIGHTS) as Deed['what'][])
+    .filter((what) => what === 'deploy' || random.chance(0.7))
+    .flatMap((what) => Array.from({ length: WEIGHTS[what] }, () => what))
+  const steps = Array.from(
+    { length: random.between(6, 12) },
+    (): Step => ({
+      ...drawDeed(random, random.pick(kinds), quirks),
+      pauseMs: random.pick([0, 5, 30]) * TICK_MS,
+      isAwaited: random.chance(0.5)
+    })
+  )
+  return { seed, quirks, first: random.chance(0.4) ? drawCode(random, 'Toy', quirks) : {}, steps }
+}
+
+function drawCode(random: Generator, service: Service, quirks: ClusterQuirks): Code {
+  if (service === 'Toy') return drawVersionQuirks(random, quirks, MEMBERS, TICK_MS)
+  const defect = { kind: 'crashes-late', afterMs: random.pick([3, 30]) * TICK_MS } as const
+  return random.pick<Code>([{}, { losesData: true }, { defect }])
+}
+
+function drawDeed(random: Generator, what: Deed['what'], quirks: ClusterQuirks): Deed {
+  const [member, service] = [random.below(MEMBERS), random.pick([...SERVICES, 'Toy', 'Toy'] as const)]
+  switch (what) {
+    case 'deploy':
+      return {
+        what,
+        service,
+        code: drawCode(random, service, quirks),
+        replaces: random.chance(0.2),
+        undoesOnFailure: random.chance(0.2)
+      }
+    case 'interrupted-deploy':
+      return { what, service, lines: random.between(1, 8) }
+    case 'retire':
+      return { what, movesClients: random.chance(0.5) }
+    case 'restart':
+      return { what, service }
+    case 'maintain':
+      return {
+        what,
+        member: random.chance(0.5) ? null : member,
+        workMs: random.pick([0, 20]) * TICK_MS,
+        isForced: random.chance(0.15)
+      }
+    case 'kill-peer':
+      return {
+        what,
+        member,
+        signal: random.pick(['SIGKILL', 'SIGTERM'] as const),
+        downMs: random.pick([0, 30 * TICK_MS, null])
+      }
+    case 'break-hook':
+      return { what, ...drawWrongHook(random, quirks, MEMBERS) }
+    case 'hold':
+    case 'backup':
+    case 'restore':
+    case 'leave':
+    case 'exclude':
+    case 'kill-server':
+      return { what, member }
+    default:
+      return { what }
+  }
+}

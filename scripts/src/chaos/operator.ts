@@ -1,0 +1,196 @@
+/** The random operator, who takes the steps of an episode. A command may be refused, as long as it obeys law 5. */
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Status } from '../../../node/operator/status.ts'
+import { SERVICE_DIRECTORY } from './author.ts'
+import { type Code, MEMBERS, type Service, type Step } from './episode.ts'
+import { GROUP, type Host, isUp } from './hosts.ts'
+import { FRAGILE_KEY } from './services/sources.ts'
+import type { Site } from './site.ts'
+
+type StepOf<What> = Extract<Step, { what: What }>
+
+/** The operator's time limit for commands that wait. */
+export const LIMIT = ['--for', '10s']
+export const NO_WAIT = ['--for', '1s']
+
+export const newestOf = ({ log }: Pick<Status, 'log'>, service: Service): number =>
+  log.findLast(({ classes }) => classes.some(({ name }) => name === service))?.version ?? 1
+
+export class Operator {
+  readonly #site: Site
+  readonly #background: Promise<unknown>[] = []
+  readonly #backups = new Map<Host, { path: string; beganAtMs: number }>()
+  /** When each stopped peer is due to start again. Peers start between steps, so that no two steps control one peer at once. */
+  readonly #returns = new Map<Host, number>()
+
+  constructor(site: Site) {
+    this.#site = site
+  }
+
+  async take(step: Step): Promise<void> {
+    await delay(step.pauseMs)
+    this.#site.trace.note(`STEP ${JSON.stringify(step)}`)
+    await this.#perform(step)
+    if (step.isAwaited) await Promise.all(this.#background)
+    await this.#startPeers(Date.now())
+  }
+
+  /** Waits for the steps that are still in progress. */
+  async finish(): Promise<void> {
+    await this.#startPeers(Number.POSITIVE_INFINITY)
+    await Promise.all(this.#background)
+  }
+
+  async #startPeers(nowMs: number): Promise<void> {
+    for (const [host, dueMs] of this.#returns)
+      if (dueMs <= nowMs && this.#returns.delete(host)) await this.#site.hosts.start(host)
+  }
+
+  async #perform(step: Step): Promise<unknown> {
+    const { commands, hosts, toy } = this.#site
+    const { members } = hosts
+    const chosen = 'member' in step && step.member !== null ? [members[step.member % members.length]!] : members
+    const host = chosen[0]!
+    switch (step.what) {
+      case 'deploy':
+        return await this.#deploy(step)
+      case 'interrupted-deploy':
+        if (!(await this.#draft(step.service, {}))) return
+        await commands.spawn(['deploy', SERVICE_DIRECTORY, ...NO_WAIT], {}, step.lines)
+        return await this.#site.deploy(SERVICE_DIRECTORY, ...NO_WAIT)
+      case 'undo':
+      case 'finish':
+      case 'pause':
+      case 'resume':
+        return await commands.run(step.what)
+      case 'abort':
+      case 'retry':
+      case 'accept':
+      case 'hasten':
+        return await this.#decide(step.what)
+      case 'retire':
+        return await this.#retire(step)
+      case 'roster':
+        return await this.#signRoster()
+      case 'hold':
+        return await commands.run('hold', host.name)
+      case 'restart':
+        return this.#begin('restart', step.service, ...LIMIT)
+      case 'maintain':
+        return chosen.map((one) => this.#maintain(one, step))
+      case 'backup':
+        return await this.#backUp(host)
+      case 'restore':
+        return await this.#restore(host)
+      case 'join':
+        return await this.#join()
+      case 'leave':
+      case 'exclude':
+        // At least two members remain, because law 2 says nothing about a single member.
+        return members.length >= MEMBERS && (await (step.what === 'leave' ? this.#leave(host) : this.#exclude(host)))
+      case 'kill-peer':
+        await hosts.stop(host, step.signal)
+        return step.downMs === null ? this.#returns.delete(host) : this.#returns.set(host, Date.now() + step.downMs)
+      case 'kill-server':
+        return toy.kill(host.name)
+      case 'break-hook':
+        for (const { name } of chosen) toy.setWrongHooks(name, [...toy.wrongHooksOf(name), { ...step, member: null }])
+        return
+    }
+  }
+
+  #begin(...args: string[]): void {
+    this.#background.push(this.#site.trace.watch(this.#site.commands.run(...args)))
+  }
+
+  async #draft(service: Service, code: Code): Promise<boolean> {
+    const isDrafted = async (...flags: string[]): Promise<boolean> =>
+      (await this.#site.draft([SERVICE_DIRECTORY, '--running', ...flags], { [service]: code })).code === 0
+    // The replacement of an aborted version must also contain the services of that version.
+    return (await isDrafted('--class', service)) || (await isDrafted())
+  }
+
+  async #deploy({ service, code, replaces, undoesOnFailure, isAwaited }: StepOf<'deploy'>): Promise<void> {
+    if (replaces) await this.#decide('abort')
+    const flags = [...(undoesOnFailure ? ['--undo-on-failure'] : []), ...(isAwaited ? LIMIT : NO_WAIT)]
+    if (await this.#draft(service, code)) await this.#site.deploy(SERVICE_DIRECTORY, ...flags)
+  }
+
+  async #decide(command: 'abort' | 'retry' | 'accept' | 'hasten'): Promise<void> {
+    const { commands, author, clients } = this.#site
+    const version = (await commands.status())?.head.version ?? 1
+    // These two commands tell the fleet to install a version whatever its rehearsal finds.
+    if (command === 'accept' || command === 'hasten')
+      for (const client of clients)
+        if (author.versions.get(version)?.[client.service]?.losesData) client.forget((key) => key === FRAGILE_KEY)
+    await commands.run(command, String(version))
+  }
+
+  async #retire({ movesClients }: StepOf<'retire'>): Promise<void> {
+    const { commands, hosts } = this.#site
+    const status = await commands.status()
+    if (status === undefined) return
+    if (movesClients) await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })
+    await commands.run('retire', String(Math.max(1, status.head.version - 1)))
+  }
+
+  #maintain({ name }: Host, { workMs, isForced }: StepOf<'maintain'>): void {
+    const work = [
+      join(import.meta.dirname, 'services/work.sh'),
+      this.#site.toy.journalPort,
+      name,
+      workMs / 1000,
+      isForced
+    ]
+    this.#begin('maintain', '--data', name, ...LIMIT, ...(isForced ? ['--force'] : []), '--', ...work.map(String))
+  }
+
+  async #backUp(host: Host): Promise<void> {
+    const beganAtMs = Date.now()
+    const path = `backup-${host.name}-${beganAtMs}`
+    if ((await this.#site.commands.run('backup', path, '--data', host.name)).code === 0)
+      this.#backups.set(host, { path, beganAtMs })
+  }
+
+  async #restore(host: Host): Promise<void> {
+    const { hosts, commands } = this.#site
+    if (!this.#backups.has(host)) await this.#backUp(host)
+    const backup = this.#backups.get(host)
+    if (backup === undefined) return
+    await hosts.stop(host, 'SIGTERM')
+    const { code } = await commands.run('restore', backup.path, '--data', host.name, '--replace')
+    if (code === 0)
+      for (const client of this.#site.clientsOf(host)) client.forget((_, atMs) => atMs >= backup.beganAtMs)
+    await hosts.start(host)
+  }
+
+  async #signRoster(): Promise<void> {
+    const members = this.#site.hosts.members.map(({ peer }) => peer).join(',')
+    await this.#site.commands.run('roster', '--group', GROUP, '--members', members)
+  }
+
+  async #join(): Promise<void> {
+    const { hosts, commands } = this.#site
+    if (hosts.members.length > MEMBERS || !hosts.members.some(isUp)) return
+    const host = await this.#site.addHost()
+    await hosts.start(host)
+    await commands.run('wait', '--peers', String(hosts.members.filter(isUp).length), ...LIMIT)
+    await this.#signRoster()
+    this.#site.startClients(host)
+  }
+
+  async #leave(host: Host): Promise<void> {
+    const { toy, hosts, commands } = this.#site
+    const endExemption = toy.exempt(host.name)
+    if ((await commands.run('leave', host.name)).code === 0) hosts.remove(host, isUp(host) ? 'leaving' : 'lost')
+    endExemption()
+  }
+
+  async #exclude(host: Host): Promise<void> {
+    const { hosts, commands } = this.#site
+    await hosts.stop(host, 'SIGKILL')
+    hosts.remove(host, 'lost')
+    await commands.run('exclude', host.name, '--group', GROUP)
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
+ * action and its commands, and never by its words. It tries each option before it repeats one, and forces something last.
+ */
+import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
+import { configurationOf, type Host } from './hosts.ts'
+import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
+import type { Site } from './site.ts'
+
+const MAX_TRIES = 2
+/** These commands change nothing. */
+const PASSIVE = new Set(['logs', 'explain', 'findings', 'status', 'wait', 'history'])
+
+export class RemedyFollower {
+  readonly #site: Site
+  readonly #tries = new Map<string, number>()
+
+  constructor(site: Site) {
+    this.#site = site
+  }
+
+  /** Follows one option. Returns false if none is left. */
+  async followOne(problems: readonly DescribedProblem[], status: Status): Promise<boolean> {
+    const triesOf = (key: string): number => this.#tries.get(key) ?? 0
+    const choices = problems.flatMap((problem) =>
+      (problem.remedy ?? []).flatMap((option) => {
+        const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
+        // Every new version brings new problems, so the rank must not depend on the version.
+        const sort = `${problem.kind} ${option.action}`
+        // A peer that is down may be the cause of all other problems.
+        const rank = problem.kind === 'unreachable' ? -1 : triesOf(sort) + (option.action === 'force' ? 0.5 : 0)
+        return triesOf(key) < MAX_TRIES && this.#applies(problem, option)
+          ? [{ problem, option, keys: [key, sort], rank }]
+          : []
+      })
+    )
+    const [choice] = choices.sort((a, b) => a.rank - b.rank)
+    if (choice === undefined) return false
+    const { problem, option, keys } = choice
+    for (const key of keys) this.#tries.set(key, triesOf(key) + 1)
+    this.#site.trace.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
+    for (const step of option.steps) if (!(await this.#take(problem, step, status))) break
+    return true
+  }
+
+  #findHosts(peers: readonly string[]): Host[] {
+    return this.#site.hosts.all.filter(({ peer }) => peers.includes(peer))
+  }
+
+  #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+    // No version loses data on purpose.
+    if (action === 'accept') return false
+    if (action === 'remove-peer') return this.#findHosts(peers).some(({ role }) => role !== 'member')
+    // The hosts have neither systemd nor ssh.
+    const isPossible = steps.every(
+      ({ command }) =>
+        command === null || (command.argv[0] === 'upstart' && command.argv[1] !== 'host' && command.blanks.length === 0)
+    )
+    return isPossible && steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))
+  }
+
+  /** Returns false if the next steps make no sense. */
+  async #take(problem: DescribedProblem, { command, place }: RemedyStep, status: Status): Promise<boolean> {
+    const site = this.#site
+    const hosts = this.#findHosts(place.at === 'host' && place.peer !== null ? [place.peer] : problem.peers)
+    const [, name = '', ...flags] = command?.argv ?? []
+    if (name === 'init') return (await site.draft(flags, {}, { isCorrected: true })).code === 0
+    if (command === null) for (const host of hosts) await this.#workByHand(problem.kind, host, status)
+    else if (name === 'deploy') await site.deploy(...flags, ...NO_WAIT)
+    else if (!PASSIVE.has(name)) await this.#run(name, flags, place.at === 'host' ? hosts : undefined)
+    // The operator corrects what `doctor` finds: peers that are down, and hooks that a change on the host has broken.
+    for (const host of name === 'doctor' ? hosts : []) {
+      site.toy.setWrongHooks(host.name, [])
+      await site.hosts.start(host)
+    }
+    return true
+  }
+
+  async #run(name: string, flags: readonly string[], places: readonly Host[] | undefined): Promise<void> {
+    const { commands, toy, hosts } = this.#site
+    const stops = name === 'restart' || name === 'maintain'
+    const args = [name, ...(stops ? LIMIT : []), ...flags]
+    const forced = stops && flags.includes('--force') ? (places ?? hosts.members) : []
+    const ends = forced.map((host) => toy.exempt(host.name))
+    if (places === undefined) await commands.run(...args)
+    for (const host of places ?? [])
+      await commands.spawn(args, { UPSTART_PEER_CONFIG: configurationOf(host), UPSTART_CONTEXT: 'none' })
+    for (const end of ends) end()
+  }
+
+  /** A step without a command has only words, so the kind of the problem says what the operator does. */
+  async #workByHand(kind: string, host: Host, status: Status): Promise<unknown> {
+    const { hosts, toy } = this.#site
+    if (kind === 'unreversed')
+      return await this.#site
+        .clientsOf(host)
+        .find(({ service }) => service === 'Toy')!
+        .call('undrain')
+    if (kind === 'retired' || kind === 'listener')
+      return await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })
+    if (kind === 'unhealthy' || kind === 'rolled-back') toy.setWrongHooks(host.name, [])
+    // A peer that starts gets the current members as its bootstrap addresses.
+    return await (kind === 'unhealthy' || kind === 'bootstrap' ? hosts.restart(host) : hosts.start(host))
+  }
+}

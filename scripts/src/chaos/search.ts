@@ -1,0 +1,88 @@
+/** Runs episodes on real peers, and shrinks and saves those that fail. */
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { SPEED_VARIABLE } from '../../../node/config/test-speed.ts'
+import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
+import { type Episode, SPEED } from './episode.ts'
+import type { Outcome } from './play.ts'
+import { shrink } from './shrink.ts'
+
+export interface SearchInit {
+  jobs: number
+  /** The number of runs that may be spent on shrinking each failure. */
+  shrinkRuns: number
+  /** The directory for the traces. */
+  out: string
+  say(line: string): void
+}
+
+/** @param keep returns the directory that gets the episode, its trace and the peers' logs, or undefined to discard them */
+export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => string | undefined): Promise<Outcome> {
+  const cwd = mkdtempSync(join(tmpdir(), 'chaos-'))
+  try {
+    writeFileSync(join(cwd, 'episode.json'), JSON.stringify(episode, null, 2))
+    // The user's variables and this host's configuration file may point to a real fleet.
+    const env = {
+      NODE_COMPILE_CACHE: join(PACKAGE_DIRECTORY, 'node_modules/.compiled'),
+      ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_'))),
+      ...{
+        [SPEED_VARIABLE]: String(SPEED),
+        UPSTART_EFFORT: 'short',
+        UPSTART_PEER_CONFIG: join(cwd, 'absent'),
+        TMPDIR: cwd
+      }
+    }
+    const execArgv = ['--import', import.meta.resolve('../../../node/startup/bundled-dependencies.ts')]
+    const [code, signal] = await once(fork(join(import.meta.dirname, 'play.ts'), { cwd, env, execArgv }), 'exit')
+    const path = join(cwd, 'outcome.json')
+    const outcome: Outcome = existsSync(path)
+      ? JSON.parse(readFileSync(path, 'utf8'))
+      : { error: `the episode's process has exited with ${signal ?? code}`, steps: 0, acknowledged: 0 }
+    const kept = keep(outcome)
+    if (kept === undefined) return outcome
+    mkdirSync(kept, { recursive: true })
+    for (const name of globSync(['episode.json', 'trace.txt', '*.log'], { cwd }))
+      copyFileSync(join(cwd, name), join(kept, name))
+    return outcome
+  } finally {
+    // The objects of the killed peers may write for another moment.
+    await rm(cwd, { recursive: true, force: true, maxRetries: 10 })
+  }
+}
+
+/** Returns whether the episode has passed. */
+async function examine(episode: Episode, { out, shrinkRuns, say }: SearchInit): Promise<boolean> {
+  const { seed } = episode
+  const [directory, beganMs] = [join(out, `seed-${seed}`), performance.now()]
+  const { breach, error, steps, acknowledged } = await runEpisode(episode, () => directory)
+  const verdict = breach ? `LAW ${breach.law}: ${breach.text}` : error ? `ERROR: ${error}` : 'passed'
+  say(
+    `seed ${seed} (${steps} steps, ${acknowledged} writes, ${Math.round((performance.now() - beganMs) / 1000)} s): ${verdict}`
+  )
+  if (breach === undefined) return error === undefined
+  const isSame = (other: Outcome): boolean => other.breach?.law === breach.law && other.breach.kind === breach.kind
+  const replay = async (candidate: Episode): Promise<number | undefined> => {
+    const outcome = await runEpisode(candidate, (one) => (isSame(one) ? join(directory, 'shrunk') : undefined))
+    return isSame(outcome) ? outcome.steps : undefined
+  }
+  const shrunk = await shrink({ ...episode, steps: episode.steps.slice(0, steps) }, replay, shrinkRuns)
+  writeFileSync(`${directory}.json`, JSON.stringify(shrunk, null, 2))
+  const lines = [{ ...shrunk, steps: undefined }, ...shrunk.steps].map((one) => `  ${JSON.stringify(one)}`)
+  say([...lines, `  the trace is in ${directory}; to replay: scripts/chaos --replay ${directory}.json`].join('\n'))
+  return false
+}
+
+/** Returns the seeds of the episodes that have failed. */
+export async function search(episodes: readonly Episode[], init: SearchInit): Promise<number[]> {
+  const failed: number[] = []
+  const left = episodes.values()
+  const work = async (): Promise<void> => {
+    for (const episode of left) if (!(await examine(episode, init))) failed.push(episode.seed)
+  }
+  await Promise.all(Array.from({ length: init.jobs }, work))
+  return failed
+}

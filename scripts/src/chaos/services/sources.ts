@@ -1,0 +1,115 @@
+/**
+ * The sources of the three services. Each keeps a set of keys on every member, and tells clients its build, which is the number
+ * of the version that its code was written for.
+ */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { buildSync } from 'esbuild'
+import type { ClusterQuirks } from '../../../../sim/toy/quirks.ts'
+import type { Code, Service } from '../episode.ts'
+
+/** The check never generates a key with this prefix, so only real clients reveal a defect. */
+export const KEY_PREFIX = 'client-'
+/** The key that a faulty migration drops. Clients write it before the first step, so every rehearsal can miss it. */
+export const FRAGILE_KEY = `${KEY_PREFIX}first`
+
+export interface SourcesInit {
+  build: number
+  code: Code
+  quirks: ClusterQuirks
+  toyDirectory: string
+}
+
+export interface Sources {
+  /** The fields of the service in `upgrade.ts`. */
+  fields: Record<string, unknown>
+  files: Record<string, string>
+}
+
+const formatCrash = ({ defect }: Code): string =>
+  defect === undefined
+    ? ''
+    : `if (key.startsWith('${KEY_PREFIX}')) setTimeout(() => process.exit(1), ${defect.afterMs})`
+
+const formatTransform = (condition: string): string => `import type { TransformContext } from 'upstart-peer'
+export default function transform(context: TransformContext): void {
+  for (const [key, value] of context.old.state.entries()) if (${condition}) context.new.state.put(key, value)
+}
+`
+
+function writeClass({ build, code }: SourcesInit): Sources {
+  const notes = `import type { ObjectContext } from 'upstart-peer'
+export default class Notes {
+  static methods = { put: 'mutator', list: 'observer', build: 'observer' } as const
+  readonly context: ObjectContext
+  constructor(context: ObjectContext) { this.context = context }
+  put(key: string): void {
+    this.context.state.put('key/' + key, true)
+    ${formatCrash(code)}
+  }
+  list(): string[] { return [...this.context.state.entries()].map(([key]) => key.slice('key/'.length)) }
+  build(): number { return ${build} }
+}
+`
+  const migration = code.losesData && { transform: './lose.ts', undo: './keep.ts' }
+  return {
+    fields: { object: './notes.ts', ...(build > 1 && { past: 'subtype', changes: ['build'] }), ...migration },
+    files: {
+      'notes.ts': notes,
+      'lose.ts': formatTransform(`key !== 'key/${FRAGILE_KEY}'`),
+      'keep.ts': formatTransform('true')
+    }
+  }
+}
+
+function writeProgram({ build, code }: SourcesInit): Sources {
+  const program = `import { appendFileSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+const path = process.env.UPSTART_STATE + '/writes'
+appendFileSync(path, '')
+createServer((request, response) => {
+  const [, route, key = ''] = request.url.split('/')
+  if (route === 'put') appendFileSync(path, key + '\\n')
+  ${formatCrash(code)}
+  response.setHeader('content-type', 'application/json')
+  response.end(JSON.stringify(route === 'list' ? readFileSync(path, 'utf8').split('\\n') : route === 'build' ? ${build} : null))
+}).listen(process.env.UPSTART_SOCKET)
+`
+  const copyWith = (filter: string) => ({
+    command: ['sh', '-c', `${filter} < "$UPSTART_OLD_STATE/writes" > "$UPSTART_NEW_STATE/writes"`]
+  })
+  const migration = code.losesData && { transform: copyWith(`sed /${FRAGILE_KEY}/d`), undo: copyWith('cat') }
+  const object = { command: ['node', './files.mjs'], http: true }
+  return {
+    fields: { object, ...(build > 1 && { past: 'subtype', changes: ['GET /build'] }), ...migration },
+    files: { 'files.mjs': program }
+  }
+}
+
+let bundledServer: string | undefined
+
+function writeServer({ build, quirks: { hooks }, toyDirectory }: SourcesInit): Sources {
+  const entryPoints = [join(import.meta.dirname, 'toy-server.ts')]
+  bundledServer ??= buildSync({ entryPoints, bundle: true, platform: 'node', format: 'esm', write: false })
+    .outputFiles[0]!.text
+  const server = {
+    directory: './toy',
+    command: ['node', 'server.mjs'],
+    variables: { TOY_DIRECTORY: toyDirectory, TOY_BUILD: String(build) },
+    ...Object.fromEntries(hooks.map((hook) => [hook, ['bash', 'hook.sh', hook]])),
+    timeouts: Object.fromEntries(hooks.map((hook) => [hook, hook === 'check' ? '10s' : '4s'])),
+    minReady: { first: '2s', others: '1s' },
+    start: { within: '10s' }
+  }
+  const hook = readFileSync(join(import.meta.dirname, 'hook.sh'), 'utf8')
+  return {
+    fields: { server, needs: { files: [toyDirectory] } },
+    files: { 'toy/server.mjs': bundledServer, 'toy/hook.sh': hook }
+  }
+}
+
+export const SOURCES: Readonly<Record<Service, (init: SourcesInit) => Sources>> = {
+  Notes: writeClass,
+  Files: writeProgram,
+  Toy: writeServer
+}

@@ -1,0 +1,37 @@
+/** The directory in which the tester tells the members of the toy server about their cluster. Their sandboxes let them only read it. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { ClusterQuirks, WrongHook } from '../../../../sim/toy/quirks.ts'
+import type { Observation } from '../../../../sim/toy/stop-judge.ts'
+
+export interface ToySettings {
+  quirks: ClusterQuirks
+  /** The first member that is listed is the primary. */
+  members: { name: string; peer: string; port: number; isListed: boolean; wrongHooks: WrongHook[] }[]
+  /** The names of the members that have a process. */
+  running: string[]
+  hasStoppedEntirely: boolean
+  /** The loopback port to which processes send their sightings, one per line, once the tester has greeted them. */
+  journalPort: number
+}
+
+/** An entry of the journal. The tester adds `process`, which numbers the senders. */
+export type Sighting = Observation & { process?: number; note?: string }
+
+export class ToyFiles {
+  readonly directory: string
+
+  constructor(directory: string) {
+    this.directory = directory
+  }
+
+  write(name: string, value: unknown): void {
+    const draft = join(this.directory, 'draft')
+    writeFileSync(draft, `${JSON.stringify(value)}\n`)
+    renameSync(draft, join(this.directory, name))
+  }
+
+  read<Value>(name: string): Value {
+    return JSON.parse(readFileSync(join(this.directory, name), 'utf8'))
+  }
+}

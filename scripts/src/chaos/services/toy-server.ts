@@ -1,0 +1,113 @@
+/**
+ * The toy server as a real process. It follows the rules in sim/toy, and sends what happens to it to the tester's journal. With
+ * the argument `check`, it only prints the outcome of that hook, which must work without a running server.
+ */
+import { appendFileSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { Socket } from 'node:net'
+import {
+  acceptsWrites,
+  findExit,
+  isServing,
+  runHook,
+  type Situation,
+  savingMs,
+  type ToyProcess
+} from '../../../../sim/toy/rules.ts'
+import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
+import type { Code } from '../episode.ts'
+import { type Sighting, ToyFiles, type ToySettings } from './toy-files.ts'
+
+const LOOK_MS = 200
+/** The peer restarts a server whose `alive` hook has failed this often, which is not a planned stop. */
+const FAILED_PROBES = 3
+
+const files = new ToyFiles(process.env['TOY_DIRECTORY']!)
+const build = Number(process.env['TOY_BUILD'])
+const readSettings = (): ToySettings => files.read('settings')
+const readCode = (of: number): Code => files.read(`${of}.code`)
+const index = readSettings().members.findIndex(({ peer }) => peer === process.env['UPSTART_PEER'])
+const { name, port } = readSettings().members[index]!
+const own: ToyProcess = { startedAtMs: Date.now(), defect: readCode(build).defect }
+const journal = new Socket().setNoDelay()
+let wasServing = false
+let failedProbes = 0
+
+const record = (what: Sighting['what'], more: { note?: string; isExempt?: boolean } = {}): void =>
+  void journal.write(`${JSON.stringify({ atMs: Date.now(), member: name, what, ...more })}\n`)
+
+function describeSituation(): Situation {
+  const { quirks, members, hasStoppedEntirely, ...cluster } = readSettings()
+  const listed = members.filter((one) => one.isListed).map((one) => one.name)
+  const running = listed.filter((one) => one === name || cluster.running.includes(one))
+  const primary = listed[0] === name ? 'self' : running[0] === listed[0] ? 'other' : 'none'
+  return {
+    quirks,
+    process: own,
+    view: { size: listed.length, running: running.length, primary, hasStoppedEntirely },
+    nowMs: Date.now()
+  }
+}
+
+/** Every response is preceded by this, so nobody learns that the member serves before the journal says so. */
+function look(): Situation {
+  const situation = describeSituation()
+  if (isServing(situation) !== wasServing) record(wasServing ? 'not-serving' : 'serving')
+  wasServing = isServing(situation)
+  return situation
+}
+
+/** @param of the build whose recipe has the hook, which may be newer than this process */
+function respondToHook(hook: HookName, of: number, situation: Situation): string {
+  const { wrongHook, isCorrected } = readCode(of)
+  const wrong = [...(wrongHook ? [wrongHook] : []), ...(isCorrected ? [] : readSettings().members[index]!.wrongHooks)]
+  const { outcome, effect } = runHook(hook, index, wrong, situation)
+  if (hook === 'alive') failedProbes = outcome === 'succeeds' ? 0 : failedProbes + 1
+  if (effect === 'drain') record('drain', { note: `beforeStop of build ${of} ${outcome}` })
+  if (effect !== undefined) setDrain(effect === 'drain' ? situation.nowMs : undefined)
+  return outcome
+}
+
+function setDrain(sinceMs: number | undefined): void {
+  own.drainedAtMs = sinceMs
+  look()
+}
+
+/** Returns undefined if the member cannot serve the request. */
+function respond([route, argument, of]: string[]): unknown {
+  const situation = look()
+  if (route === 'hook') return respondToHook(argument as HookName, Number(of), situation)
+  if (route === 'undrain') setDrain(undefined)
+  if (!isServing(situation)) return undefined
+  if (route === 'build') return build
+  if (route === 'list') return readFileSync('writes', 'utf8').split('\n')
+  if (route !== 'put' || !acceptsWrites(situation)) return undefined
+  appendFileSync('writes', `${argument}\n`)
+  return null
+}
+
+function serve(): void {
+  process.on('SIGTERM', () => {
+    if (own.isStopping) return
+    look()
+    record('stop', { isExempt: failedProbes >= FAILED_PROBES })
+    own.isStopping = true
+    look()
+    setTimeout(() => process.exit(0), savingMs(own.defect))
+  })
+  // The tester cannot signal a process in a sandbox, so it closes the connection instead.
+  journal.on('close', () => process.kill(process.pid, 'SIGKILL'))
+  own.startedAtMs = Date.now()
+  record('started', { note: `build ${build}` })
+  appendFileSync('writes', '')
+  const exit = findExit(readSettings().quirks, own.defect)
+  if (exit !== undefined) setTimeout(() => process.exit(exit.code), exit.afterMs)
+  setInterval(look, LOOK_MS)
+  createServer((request, response) => {
+    const value = respond(request.url!.split('/').slice(1))
+    response.writeHead(value === undefined ? 503 : 200).end(JSON.stringify(value))
+  }).listen(port, '127.0.0.1')
+}
+
+if (process.argv[2] === 'check') console.log(respondToHook('check', build, describeSituation()))
+else journal.connect(readSettings().journalPort, '127.0.0.1').once('data', serve)

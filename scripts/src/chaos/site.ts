@@ -1,0 +1,107 @@
+/** Everything that an episode works with, in the current directory: the hosts, the clients, the author and the command line. */
+import { writeFileSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
+import { isGoodVersion } from '../../../sim/toy/quirks.ts'
+import { Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
+import { ServiceClient } from './clients.ts'
+import type { CommandResult } from './command-law.ts'
+import { Commands } from './commands.ts'
+import { type Code, type Episode, MEMBERS, SERVICES, type Service } from './episode.ts'
+import { GROUP, type Host, Hosts } from './hosts.ts'
+import { holdsWithin, slowdown } from './patience.ts'
+import { FRAGILE_KEY } from './services/sources.ts'
+import { ToyCluster } from './toy-cluster.ts'
+import { Trace } from './trace.ts'
+
+const SETUP_MS = 60_000
+const CLIENT_PAUSE_MS = 700
+
+export class Site {
+  readonly trace = new Trace('trace.txt')
+  readonly commands = new Commands(this.trace)
+  readonly clients: ServiceClient[] = []
+  readonly toy: ToyCluster
+  readonly hosts: Hosts
+  readonly author: Author
+
+  constructor({ quirks }: Episode) {
+    this.toy = new ToyCluster(quirks, this.trace)
+    this.hosts = new Hosts(this.toy, this.trace)
+    this.author = new Author(quirks, this.toy.files)
+  }
+
+  /** Starts a fleet with the first version, and its clients. */
+  async open(first: Code): Promise<void> {
+    const { commands, hosts } = this
+    await this.toy.listen()
+    writeFileSync('package.json', '{ "type": "module" }')
+    await commands.require('keygen', 'key')
+    await commands.require('root', 'new', '--open', '--root', 'key.pub', '--sign', 'key')
+    while (hosts.all.length < MEMBERS) await this.addHost()
+    await this.author.write({ version: 1, replaces: [] }, { Notes: {}, Files: {}, Toy: first })
+    const file = `${SERVICE_DIRECTORY}/v1.upgrade`
+    await Promise.all([
+      ...hosts.all.map((host) => hosts.start(host)),
+      commands.require('pack', `${SERVICE_DIRECTORY}/v1`, '--no-check', '--sign', 'key', '-o', file)
+    ])
+    await commands.require('wait', '--peers', String(MEMBERS), '--for', '2m')
+    await commands.require('roster', '--group', GROUP)
+    await commands.require('inject', file)
+    for (const client of this.clients.filter(({ service }) => service !== 'Toy' || isGoodVersion(first)))
+      if (!(await holdsWithin(SETUP_MS, () => client.write(FRAGILE_KEY))))
+        throw new Error(`${client.service} does not start on ${client.host}: ${client.failure}`)
+    for (const host of hosts.all) this.startClients(host)
+  }
+
+  async addHost(): Promise<Host> {
+    const host = await this.hosts.add()
+    this.clients.push(...SERVICES.map((service) => new ServiceClient(service, host.name, host.ports[service])))
+    return host
+  }
+
+  clientsOf({ name }: Host): ServiceClient[] {
+    return this.clients.filter(({ host }) => host === name)
+  }
+
+  startClients(host: Host): void {
+    const keepCalling = async (client: ServiceClient): Promise<void> => {
+      while (host.role === 'member') {
+        await client.write()
+        await this.audit(client)
+        await delay(CLIENT_PAUSE_MS * Math.sqrt(slowdown()))
+      }
+    }
+    for (const client of this.clientsOf(host)) this.trace.watch(keepCalling(client))
+  }
+
+  /** Returns whether the client has read all of its writes. */
+  async audit(client: ServiceClient): Promise<boolean> {
+    const result = await client.audit()
+    if (typeof result === 'object') this.trace.report(result)
+    return result === 'complete'
+  }
+
+  /**
+   * Runs `upstart init`, and writes the code of the new version.
+   * @param codes the code of some services. Other services in the version get code without a defect.
+   */
+  async draft(flags: readonly string[], codes: Codes, otherwise: Code = {}): Promise<CommandResult> {
+    const result = await this.commands.run('init', ...flags)
+    if (result.code !== 0) return result
+    const { version, replaces, classes } = result.json as unknown as Draft & { classes: Service[] }
+    const again = flags.includes('--again') ? Number(flags[flags.indexOf('--again') + 1]) : undefined
+    await this.author.write(
+      { version, replaces, again },
+      Object.fromEntries(classes.map((service) => [service, codes[service] ?? otherwise]))
+    )
+    return result
+  }
+
+  /** Runs `upstart deploy`, and deletes the draft if the version has not reached the fleet. */
+  async deploy(...flags: string[]): Promise<CommandResult> {
+    const result = await this.commands.run('deploy', ...flags)
+    const status = result.json === undefined ? await this.commands.status() : undefined
+    if (status !== undefined) this.author.discardAfter(status.head.version)
+    return result
+  }
+}

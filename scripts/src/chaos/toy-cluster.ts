@@ -1,0 +1,129 @@
+/** The tester's side of the toy server. It stands in for the members' network, and keeps the journal of what they see. */
+import { once } from 'node:events'
+import { mkdirSync } from 'node:fs'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { resolve } from 'node:path'
+import { createInterface } from 'node:readline'
+import type { ClusterQuirks, WrongHook } from '../../../sim/toy/quirks.ts'
+import { slowdown } from './patience.ts'
+import { type Sighting, ToyFiles, type ToySettings } from './services/toy-files.ts'
+import { type Exemption, judgeStops } from './stop-law.ts'
+import type { Trace } from './trace.ts'
+
+const NOTICE_MS = 5_000
+
+export class ToyCluster {
+  readonly files = new ToyFiles(resolve('toy'))
+  readonly #settings: ToySettings
+  readonly #trace: Trace
+  readonly #journal: Sighting[] = []
+  readonly #exemptions: Exemption[] = []
+  /** The connection of each member's process. */
+  readonly #processes = new Map<string, Socket>()
+  #senders = 0
+  #noticeMs = NOTICE_MS
+  #lookedAtMs = 0
+  #judged = 0
+
+  constructor(quirks: ClusterQuirks, trace: Trace) {
+    this.#settings = { quirks, members: [], running: [], hasStoppedEntirely: false, journalPort: 0 }
+    this.#trace = trace
+    mkdirSync(this.files.directory)
+  }
+
+  get journalPort(): number {
+    return this.#settings.journalPort
+  }
+
+  async listen(): Promise<void> {
+    const server = createServer((socket) => this.#accept(socket)).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    this.#settings.journalPort = (server.address() as AddressInfo).port
+  }
+
+  kill(name: string): void {
+    this.#processes.get(name)?.end()
+  }
+
+  add(name: string, peer: string, port: number): void {
+    this.#settings.members.push({ name, peer, port, isListed: true, wrongHooks: [] })
+    this.files.write(`${peer}.port`, port)
+    this.#publish()
+  }
+
+  remove(name: string): void {
+    this.#record({ atMs: Date.now(), member: name, what: 'removed' })
+    this.#find(name).isListed = false
+    this.#publish()
+  }
+
+  wrongHooksOf(name: string): readonly WrongHook[] {
+    return this.#find(name).wrongHooks
+  }
+
+  setWrongHooks(name: string, wrongHooks: WrongHook[]): void {
+    this.#find(name).wrongHooks = wrongHooks
+    this.#publish()
+  }
+
+  /** Exempts the stops of a member from law 2, until the returned function is called. */
+  exempt(member: string): () => void {
+    const exemption = { member, fromMs: Date.now(), untilMs: Number.POSITIVE_INFINITY }
+    this.#exemptions.push(exemption)
+    return () => {
+      exemption.untilMs = Date.now()
+    }
+  }
+
+  bootstrap(): void {
+    if (!this.#settings.quirks.needsBootstrap || !this.#settings.hasStoppedEntirely) return
+    this.#trace.note('the operator bootstraps the toy server')
+    this.#settings.hasStoppedEntirely = false
+    this.#publish()
+  }
+
+  /** Judges the journal up to the previous look. Later sightings of other members may still be waiting in their sockets. */
+  look(): void {
+    const journal = this.#journal.filter(({ atMs }) => atMs <= this.#lookedAtMs).sort((a, b) => a.atMs - b.atMs)
+    this.#lookedAtMs = Date.now()
+    this.#noticeMs = Math.max(this.#noticeMs, NOTICE_MS * slowdown())
+    if (journal.length === this.#judged) return
+    this.#judged = journal.length
+    const { needsBootstrap } = this.#settings.quirks
+    this.#trace.report(judgeStops({ journal, exemptions: this.#exemptions, noticeMs: this.#noticeMs, needsBootstrap }))
+  }
+
+  #accept(socket: Socket): void {
+    const sender = ++this.#senders
+    const receive = (seen: Sighting): void => {
+      const { member, what } = seen
+      this.#record({ ...seen, process: sender })
+      if (what !== 'started') return
+      this.#processes.set(member, socket)
+      this.#publish()
+      socket.on('close', () => {
+        this.#record({ atMs: Date.now(), member, what: 'exited', process: sender })
+        if (this.#processes.get(member) === socket) this.#processes.delete(member)
+        this.#settings.hasStoppedEntirely ||= this.#processes.size === 0
+        this.#publish()
+      })
+    }
+    createInterface({ input: socket })
+      .on('line', (line) => receive(JSON.parse(line)))
+      .on('error', () => socket.destroy())
+    socket.on('error', ({ message }) => this.#trace.note(`toy: a process has gone: ${message}`)).write('\n')
+  }
+
+  #record(seen: Sighting): void {
+    this.#journal.push(seen)
+    this.#trace.note(`toy: ${seen.member} ${seen.what} ${seen.note ?? ''}`, seen.atMs)
+  }
+
+  #publish(): void {
+    this.files.write('settings', { ...this.#settings, running: [...this.#processes.keys()] })
+  }
+
+  #find(name: string): ToySettings['members'][number] {
+    return this.#settings.members.find((one) => one.name === name)!
+  }
+}

@@ -1,0 +1,122 @@
+/** Shows each judge of `scripts/chaos` a breach of its law, and the nearest case that is none. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
+import { ServiceClient } from '../../../../scripts/src/chaos/clients.ts'
+import { type CommandResult, judgeCommand } from '../../../../scripts/src/chaos/command-law.ts'
+import { heal, type Look } from '../../../../scripts/src/chaos/recovery-law.ts'
+import type { Sighting } from '../../../../scripts/src/chaos/services/toy-files.ts'
+import { judgeStops, type StopEvidence } from '../../../../scripts/src/chaos/stop-law.ts'
+
+describe('law 1 on real peers', () => {
+  it('an acknowledged write must be readable until its loss is announced', async () => {
+    const keys = new Set<string | undefined>()
+    let status = 200
+    await using server = createServer((request, response) => {
+      if (status === 200) keys.add(request.url!.split('/')[2])
+      response.writeHead(status).end(JSON.stringify([...keys]))
+    }).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const client = new ServiceClient('Files', 'p1', (server.address() as AddressInfo).port)
+    assert.ok(await client.write('kept'))
+    assert.ok(await client.write('lost'))
+    status = 503
+    assert.deepEqual([await client.write('refused'), await client.audit()], [false, 'unavailable'])
+    status = 200
+    assert.equal(await client.audit(), 'complete')
+    keys.delete('lost')
+    client.forget((key) => key === 'kept')
+    assert.partialDeepStrictEqual(await client.audit(), { law: 1 })
+    client.forget((key) => key === 'lost')
+    assert.equal(await client.audit(), 'complete')
+  })
+})
+
+describe('law 2 on real peers', () => {
+  /** @param story sightings that are one millisecond apart, each as "MEMBER WHAT [PROCESS]" */
+  function judge(story: string, more: Partial<StopEvidence> = {}): number | undefined {
+    const journal = `a started, b started, a serving, b serving, ${story}`.split(', ').map((line, atMs) => {
+      const [member, what, sender = 1] = line.split(' ')
+      return { atMs, member, what, process: Number(sender) } as Sighting
+    })
+    return judgeStops({ journal, exemptions: [], noticeMs: 1, needsBootstrap: false, ...more })?.law
+  }
+
+  it('a second member may be taken only after the first one serves again', () => {
+    for (const taking of ['drain', 'stop', 'work']) assert.equal(judge(`a ${taking}, b ${taking}`), 2)
+    assert.equal(judge('a stop, a exited, a started 2, a serving 2, b stop'), undefined)
+  })
+
+  it('an exemption covers only its member and its time', () => {
+    const exempting = (member: string, untilMs: number) =>
+      judge('a stop, b stop', { exemptions: [{ member, fromMs: 0, untilMs }] })
+    assert.deepEqual([exempting('b', 9), exempting('a', 9), exempting('b', 1)], [undefined, 2, 2])
+  })
+
+  it('the exit of an earlier process does not make a member count as down', () => {
+    assert.equal(judge('a exited, b stop'), 2)
+    assert.equal(judge('a started 2, a serving 2, a exited, b stop'), undefined)
+  })
+
+  it('a planned stop that makes a bootstrap necessary breaks law 4', () => {
+    const story = 'a exited, b not-serving, b stop'
+    assert.deepEqual([judge(story), judge(story, { needsBootstrap: true })], [undefined, 4])
+  })
+})
+
+describe('laws 3 and 4 on real peers', () => {
+  const HEALTHY: Look = { ailment: undefined, builds: [], current: [], outdated: [], continuesByItself: false }
+  const problems = [{ kind: 'unhealthy' } as DescribedProblem]
+  const ailment = 'p1 does not serve'
+
+  async function judge(state: Partial<Look>, remediesNeeded = Number.POSITIVE_INFINITY): Promise<number | undefined> {
+    let [nowMs, followed] = [0, 0]
+    const look = async (): Promise<Look> => {
+      nowMs += 1000
+      return followed >= remediesNeeded ? HEALTHY : { ...HEALTHY, ...state }
+    }
+    return (await heal({ look, now: () => nowMs, follow: async ({ length }) => length > 0 && ++followed > 0 }))?.law
+  }
+
+  it('a stuck fleet without a problem breaks law 3, even if the status promises progress', async () => {
+    assert.equal(await judge({ ailment, continuesByItself: true }), 3)
+  })
+
+  it('a problem whose cause is over breaks law 3, even if its remedy would end it', async () => {
+    assert.equal(await judge({ outdated: problems }, 1), 3)
+  })
+
+  it('remedies that never help break law 4', async () => {
+    assert.equal(await judge({ ailment, current: problems }), 4)
+    assert.equal(await judge({ ailment, current: problems }, 3), undefined)
+  })
+})
+
+describe('law 5 on real peers', () => {
+  const judge = (code: CommandResult['code'], output: string, json?: CommandResult['json']) =>
+    judgeCommand({ args: ['deploy'], code, output, json })?.law
+
+  it('a hang, a stack trace and an internal error break the law', () => {
+    assert.equal(judge('hangs', ''), 5)
+    assert.equal(judge(1, 'Error: no\n    at run (file:///main.ts:3:9)\n'), 5)
+    assert.equal(judge(1, 'upstart: TypeError: x is not a function\n'), 5)
+  })
+
+  it('the exit code must agree with the text and the outcome', () => {
+    assert.deepEqual(
+      [0, 2].map((code) => judge(code, 'upstart: Usage: no\n')),
+      [5, undefined]
+    )
+    assert.deepEqual(
+      [0, 6].map((code) => judge(code, 'time is over: after 1s\n')),
+      [5, undefined]
+    )
+    assert.deepEqual(
+      [5, 3].map((code) => judge(code, 'version 2\n', { outcome: 'undone' })),
+      [5, undefined]
+    )
+    assert.equal(judge(1, ''), 5)
+  })
+})
