@@ -38,7 +38,8 @@ export function createRunningCore(resources: Resources): RunningCore {
   const nameOf = (peer: string): string | undefined => core.annexOf(peer).name
   const logs = logsOf(options.log, levelsOf(options.logLevel), options.sources && nameOf)
   const host = resources.release.guarded(resources.host)
-  const upcalls = new EventEmitter<Upcalls>()
+  // Each layer subscribes once, so a large number of subscribers is not a leak.
+  const upcalls = new EventEmitter<Upcalls>().setMaxListeners(0)
   const loop: EventLoop = new EventLoop({
     peer: core,
     store,
