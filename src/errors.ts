@@ -86,7 +86,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   ApplicationError: {
     meaning: 'The code of the object threw an error. Its changes to `context.state` were rolled back.',
     retry: 'depends on the application',
-    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, roll it back with `upstart undo`.'
+    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, roll it back with `upstart undo CLASS`.'
   },
   NotStateless: {
     meaning:
@@ -258,7 +258,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   Fork: {
     meaning: 'Two valid upgrades follow the same version, so no peer installs either.',
     retry: 'no',
-    fix: 'Sign an upgrade that replaces both: `upstart pack … --rival FILE`.'
+    fix: 'Generate a version that replaces both with `upstart init --running`, and deploy it.'
   },
   NotJoined: {
     meaning: 'The peer did not join its fleet within `--join-timeout`.',

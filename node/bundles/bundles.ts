@@ -253,7 +253,7 @@ export class Bundles {
 
   /**
    * Returns the contents of a file listed in `texts`. Returns null if the bundle has no such file, and undefined if the bundle
-   * is not unpacked on this peer.
+   * is not unpacked on this peer or the file cannot be read.
    */
   textIn(bundle: string, path: string): string | null | undefined {
     return this.#unpacked.has(bundle) ? this.#texts.get(bundle)?.get(path) : undefined
@@ -265,11 +265,11 @@ export class Bundles {
       const file = join(this.#location(bundle), path)
       // Read only regular files, since reading a FIFO would block forever. Any damage is detected when the bundle is next
       // checked.
-      const isFile = await lstat(file).then(
-        (found) => found.isFile(),
-        () => false
+      const kind = await lstat(file).then(
+        (found) => (found.isFile() ? 'file' : 'damaged'),
+        (error) => (hasCode(error, 'ENOENT') ? 'absent' : 'damaged')
       )
-      texts.set(path, isFile ? await readFile(file, 'utf8') : null)
+      if (kind !== 'damaged') texts.set(path, kind === 'file' ? await readFile(file, 'utf8') : null)
     }
     this.#texts.set(bundle, texts)
   }

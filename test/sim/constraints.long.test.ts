@@ -79,7 +79,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     const tried = outcome.served.size + failedOn(outcome)
     assert.ok(failedOn(outcome) >= 2 && tried <= 15, `${tried} tried it, ${failedOn(outcome)} of them in vain`)
     const waiting = outcome.reasons.filter(
-      (reason, node) => outcome.kinds[node] === 'guard' && /rolled back/.test(reason)
+      (reason, node) => outcome.kinds[node] === 'guard' && /failed to install it/.test(reason)
     )
     assert.equal(waiting.length, PEERS - tried)
     assert.equal(outcome.stuck, 0, 'who is halted is at rest, and M18 names nobody')

@@ -90,7 +90,7 @@ describe('canaries in a simulated fleet of 120 with views of 24', () => {
       const waiting = order.slice(canaries.length).map((one) => Object.values(one.objects)[0]!)
       for (const { why, reason } of waiting) {
         assert.equal(why?.kind, 'canary')
-        assert.match(reason, /\b0 of \d+.*rolled back/)
+        assert.match(reason, /\b0 of \d+.*failed to install it/)
       }
     })
   }
@@ -196,7 +196,9 @@ describe('waves in a simulated fleet of 120 with views of 24', function () {
       third.filter((machine) => begun.has(machine.index)),
       []
     )
-    const told = new RegExp(`^waits for wave 2 of 3: \\d of \\d run version 2; …${failing!.id.slice(-6)} rolled back`)
+    const told = new RegExp(
+      `^waits for wave 2 of 3: \\d of \\d run version 2; …${failing!.id.slice(-6)} failed to install it`
+    )
     for (const { record } of third) assert.match(Object.values(record!.objects)[0]!.reason, told)
   })
 })

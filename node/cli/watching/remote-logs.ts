@@ -45,7 +45,7 @@ function findDestination(context: FleetContext | undefined, name: string, object
   const onHost = option(
     'inspect',
     'otherwise',
-    step('read the log', upstart`logs ${object} --data DIR`, { at: 'host', peer: null, name })
+    step('read the log', upstart`logs ${object}`, { at: 'host', peer: null, name })
   )
   if (context === undefined)
     throw new Refusal('Usage', '--host needs the context file of the fleet', {

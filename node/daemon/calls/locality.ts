@@ -82,11 +82,11 @@ export class Locality {
     const { current, phase } = hosted.state
     if (current === null) return 'this peer'
     const sharing = this.#sharingOf(core.log.schemaOf(current.entry).at(object, current.version))
+    // If the next version has separate data, it would never learn of the writes that other members took during the upgrade.
+    if (hosted.begun && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate') return 'this peer'
     // The author of such a version may rely on fail-over, and had no way to declare that.
     if (sharing === 'undeclared') return hosted.service === 'failing' || hasDied(object) ? 'any peer' : 'this peer'
-    // If the next version has separate data, it would never learn of the writes that other members took during the upgrade.
-    const isSeparating = hosted.begun && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate'
-    return sharesData({ group, sharing }) && !isSeparating ? 'its group' : 'this peer'
+    return sharesData({ group, sharing }) ? 'its group' : 'this peer'
   }
 
   /** Returns true if it matters which of the known peers receives a write to the object. */

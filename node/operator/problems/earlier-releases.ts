@@ -1,6 +1,10 @@
 /** Lets commands show the problems of a fleet although the queried peer runs a release that does not list them (SPEC J3). */
-import { advise, upstart, withFix } from '../../../src/remedy.ts'
+
+import { advise, type Remedy, upstart, withFix } from '../../../src/remedy.ts'
 import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
+import { remedyOf } from '../earlier-releases.ts'
+import { headlineOf } from '../headline.ts'
+import { continuesByItself } from '../outlook.ts'
 import type { Status } from '../status.ts'
 import { assess } from './assessment.ts'
 import { findMissingListeners } from './missing-listeners.ts'
@@ -36,4 +40,37 @@ export function withProblems(status: Status): Status {
   const isExpiring = ticket?.isGood === true && Date.parse(ticket.expires) - Date.parse(at) < TICKET_WARNING_MS
   const { expiring = isExpiring ? [{ peer, as: 'member' as const, expires: ticket.expires }] : [] } = status
   return { ...status, ...assess({ ...status, expiring }, ownProblemsIn(status)) }
+}
+
+/**
+ * Adds the remedies and the outlook that releases up to 0.3.0 do not report. The peer's own list of problems stays, because it has
+ * their times and details. A problem that this release does not derive keeps the peer's sentence as its remedy.
+ */
+export function withRemedies(told: Status): Status {
+  if (told.continuesByItself !== undefined) return told
+  const status = withProblems(told)
+  const derived = assess(status, ownProblemsIn(status))
+  const complete = <One extends { fix: string; remedy?: Remedy }>(one: One, same: One | undefined): One => ({
+    ...one,
+    ...withFix(one.remedy ?? remedyOf(same ?? one))
+  })
+  const fleetProblems = status.fleetProblems!.map((one) =>
+    complete(
+      one,
+      derived.fleetProblems.find(({ key }) => key === one.key)
+    )
+  )
+  const concerns = (told.concerns ?? derived.concerns).map((one) =>
+    complete(
+      one,
+      derived.concerns.find(({ keys }) => keys?.join() === one.keys?.join())
+    )
+  )
+  return {
+    ...status,
+    fleetProblems,
+    concerns,
+    headline: headlineOf(status, concerns),
+    continuesByItself: continuesByItself(status)
+  }
 }

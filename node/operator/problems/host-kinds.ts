@@ -18,7 +18,7 @@ const LASTING_MS = 60_000
 
 export const HOST_KINDS = {
   disk: reportedKind({
-    title: 'the disk is full or nearly full',
+    title: 'the disk is low on space or unreadable',
     concern: 'disk',
     facts: z.object({ full: z.boolean().default(false) }),
     text: ({ facts: { full, directory, freeMib }, detail }) => {

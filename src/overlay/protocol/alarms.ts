@@ -78,7 +78,7 @@ const OWN_ALARMS = {
     meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
     remedy: ({ object }) => [
       ...advise('inspect', 'see its last output', upstart`logs ${object} --no-follow`, ITS_HOST),
-      option('roll-back', 'if the version is faulty', step('roll back', upstart`undo`))
+      option('roll-back', 'if the version is faulty', step('roll back', upstart`undo ${object}`))
     ]
   },
   SimulationFailed: {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
 import { headlineOf } from '../../../node/operator/headline.ts'
 import { continuesByItself } from '../../../node/operator/outlook.ts'
-import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
+import { withProblems, withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { loadPageText } from '../http/page-text.ts'
@@ -73,6 +73,16 @@ describe('the summary of the status', () => {
     )
     const page = (await loadPageText())({ ...status, headline: headlineOf(status, []) })
     assert.match(page, /^Version 2 is not installed yet.*version 2: 0still on version 1: 3/)
+  })
+
+  it('J3: the status of a peer of 0.3.0 gets the remedies and the outlook of this release', () => {
+    const current = withProblems(fleetOf(FAILED, { phase: 'transforming' }))
+    const earlier = JSON.parse(
+      JSON.stringify(current, (key, value) => (key === 'remedy' ? undefined : key === 'fix' ? 'old advice' : value))
+    )
+    const { concerns, fleetProblems } = current
+    assert.ok(concerns!.length > 0)
+    assert.partialDeepStrictEqual(withRemedies(earlier), { concerns, fleetProblems, continuesByItself: true })
   })
 
   it('says that data is being migrated only if the version has a migration', () => {

@@ -65,7 +65,7 @@ describe('canaries (SPEC S7 to S9; real peers)', function () {
     await until('one canary runs v2', () => object(0).version === 2 && object(0).serving, 30_000, say)
     await until(
       'the other one still holds all up',
-      () => /1 of 2 run version 2; \S+ ….{6} rolled back/.test(object(3).reason),
+      () => /1 of 2 run version 2; \S+ ….{6} failed to install it/.test(object(3).reason),
       30_000,
       say
     )

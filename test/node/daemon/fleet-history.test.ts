@@ -197,7 +197,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     assert.deepEqual(sent().sort(), ['disk began', 'disk ended', 'disk worsened', 'unhealthy began', 'unknown began'])
     assert.match(
       received[0]!.text,
-      /^\[upstart f+\] warning: …\w+: the disk is full or nearly full \(seen by …\w+\); fix: on the host of …\w+, free up disk space/
+      /^\[upstart f+\] warning: …\w+: the disk is low on space or unreadable \(seen by …\w+\); fix: on the host of …\w+, free up disk space/
     )
     assert.ok(!(JSON.stringify(received) + readFileSync(join(data, 'history.json'), 'utf8')).includes(USERS_DATA))
   })

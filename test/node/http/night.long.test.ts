@@ -182,7 +182,10 @@ describe('a night of incidents, handled with only the dashboard and the commands
     const disk = join(directory, SMALL)
     const { bavail, bsize } = await statfs(disk)
     await writeFile(join(disk, 'rubbish'), Buffer.alloc(bavail * bsize - 2 ** 20))
-    await shows(/^web-5 …\S+: the disk that holds \S+ is full\s+1 thing needs you/, /To fix[\s\S]+free up disk space/)
+    await shows(
+      /^web-5 …\S+: the disk is low on space or unreadable\s+1 thing needs you · the disk that holds \S+ is full/,
+      /To fix[\s\S]+free up disk space/
+    )
     await alerts('UpstartDisk')
     await rm(join(disk, 'rubbish'))
     await shows(/^All 6 peers run version 3\s+Nothing needs you/)

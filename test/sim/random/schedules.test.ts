@@ -97,7 +97,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     const broken = roll(halves, { idleMs: 2 * MINUTE }, { broken: 0.1 })
     assert.equal(of(broken.begun, 'Thingv1').filter(([node]) => regionOf(node) === 'asia').length, 0)
     assert.ok(broken.served.get('Thingv1')!.size >= 25)
-    const told = broken.reasons.filter((one) => /region=eu\|us.*rolled back/.test(one))
+    const told = broken.reasons.filter((one) => /region=eu\|us.*failed to install it/.test(one))
     assert.equal(told.length, 20)
   })
 

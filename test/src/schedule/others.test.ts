@@ -135,7 +135,7 @@ describe('after a class (SPEC S42)', () => {
     assert.ok(!peer.goes(100 * HOUR_MS))
     assert.ok(peer.seeAll(servers('runs', 'runs', 'runs', 'waits')).goes(0))
     assert.ok(peer.seeAll(servers('runs', 'runs', 'runs', 'failed')).goes(0))
-    assert.match(peer.seeAll(servers('runs', 'runs', 'failed', 'failed')).says(0), /…other2 rolled back$/)
+    assert.match(peer.seeAll(servers('runs', 'runs', 'failed', 'failed')).says(0), /…other2 failed to install it$/)
   })
 
   it('S42: requires all hosts by default, and stays met as a step of a sequence', () => {
