@@ -1,7 +1,7 @@
 /** Defines the interface through which the HTTP server observes its peer, and implements the readiness checks (SPEC W7). */
 import { didYouMean } from '../../src/did-you-mean.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../src/overlay/protocol/traffic-report.ts'
 import { type CallCounts, exceedsLimits, failureRate, mostlyFails } from '../../src/schedule/traffic-comparison.ts'
 import { HttpError } from '../http1/problem.ts'
@@ -58,10 +58,14 @@ export type Readiness = { isReady: true; reason?: string } | { isReady: false; r
 
 type Judged = Pick<ObservedPeer, 'core' | 'outside' | 'isFailing' | 'isUnreachable'>
 
+type HostWork = 'maintenance' | 'reboot'
+
 /** What a peer has published about one service. */
 interface Condition {
   /** Whether clients can reach the service on that peer at all. */
   isUp: boolean
+  /** The work on its host that may take the service away at any moment. */
+  work: HostWork | undefined
   /** This is undefined for peers of earlier releases, which do not publish their calls. */
   recent: CallCounts | undefined
 }
@@ -84,20 +88,20 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
     const detail = `this peer knows no class ${name}${didYouMean(name, known)}`
     throw new HttpError({ status: 404, title: 'Usage', detail })
   }
-  const hosts = core.view
+  const others = core.view
     .all()
     .map(({ record }) => record)
-    .filter((one) => one.peer !== core.id && (one.objects[object]?.version ?? 0) > 0)
-    .filter((one) => !core.isGone(one) && !peer.isUnreachable(one.peer))
+    .filter((one) => one.peer !== core.id && !core.isGone(one) && !peer.isUnreachable(one.peer))
   const hosted = core.objects.get(object)
-  if (hosted === undefined || hosted.isElsewhere) return forwardingReadiness(core, object, hosts.length > 0)
+  if (hosted === undefined || hosted.isElsewhere) return forwardingReadiness(core, object, others)
   const record = hosted.record()
   if (record.version === 0) return { isReady: false, reason: describeDown(object, record) }
 
   const own = conditionOf(core, core.id, object, record)
   const group = core.view.get(core.id)?.group ?? null
   const hasEntrance = hasListener(core, core.id, object) === true
-  const alternatives = hosts
+  const alternatives = others
+    .filter((one) => isHost(one, object))
     // A peer of another group may hold other data, and a peer without a listener cannot be behind the same load balancer.
     .filter(
       (one) =>
@@ -109,7 +113,9 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
     const reason = record.serving ? describeClosed(object) : describeDown(object, record)
     return { isReady: alternatives.length === 0, reason }
   }
-  const { recent } = own
+  const { recent, work } = own
+  if (work !== undefined && alternatives.some((other) => canTakeOver(other, isFaulty(own))))
+    return { isReady: false, reason: describeWork(object, work) }
   if (recent === undefined || !mostlyFails(recent) || !peer.isFailing(object)) return { isReady: true }
   const isBetter = (other: Condition): boolean =>
     other.recent !== undefined && !mostlyFails(other.recent) && exceedsLimits(recent, other.recent)
@@ -117,18 +123,46 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
   return { isReady: !alternatives.some(isBetter), reason }
 }
 
+const isHost = ({ objects }: PeerRecord, object: string): boolean => (objects[object]?.version ?? 0) > 0
+
+const isFaulty = ({ recent }: Condition): boolean => recent !== undefined && mostlyFails(recent)
+
+/** A host whose calls fail may itself step back for a host that is in maintenance, so it relieves only a host that fails too. */
+const canTakeOver = (other: Condition, mayFail: boolean): boolean =>
+  other.isUp && other.work === undefined && (mayFail || !isFaulty(other))
+
+/** The work counts from the first hook, which may drain the server. Once it is over, the state of the service decides again. */
+function findHostWork(core: Peer, peer: string): HostWork | undefined {
+  const { turn } = core.annexOf(peer)
+  if (turn === undefined || turn.stage === 'waiting' || turn.stage === 'recovering') return undefined
+  return turn.purpose === 'maintenance' || turn.purpose === 'reboot' ? turn.purpose : undefined
+}
+
+const describeWork = (object: string, work: HostWork): string => `${object}: the ${work} of this host has begun`
+
 /** A peer that does not host the service passes its requests on, and the router already avoids the peers that fail. */
-function forwardingReadiness(core: Peer, object: string, hasHost: boolean): Readiness {
+function forwardingReadiness(core: Peer, object: string, others: readonly PeerRecord[]): Readiness {
   if (hasListener(core, core.id, object) !== true)
     return { isReady: false, reason: `${object}: this peer neither hosts it nor has a listener for it` }
   if (hasClosedPort(core, core.id, object)) return { isReady: false, reason: describeClosed(object) }
-  return hasHost ? { isReady: true } : { isReady: false, reason: `${object}: no reachable peer hosts it` }
+  if (!others.some((one) => isHost(one, object)))
+    return { isReady: false, reason: `${object}: no reachable peer hosts it` }
+  const work = findHostWork(core, core.id)
+  const isAlternative = (one: PeerRecord): boolean =>
+    hasListener(core, one.peer, object) === true &&
+    (isHost(one, object)
+      ? canTakeOver(conditionOf(core, one.peer, object, one.objects[object]!), false)
+      : !hasClosedPort(core, one.peer, object) && findHostWork(core, one.peer) === undefined)
+  return work !== undefined && others.some(isAlternative)
+    ? { isReady: false, reason: describeWork(object, work) }
+    : { isReady: true }
 }
 
 const describeClosed = (object: string): string => `${object}: the port of a listener cannot be opened`
 
 const conditionOf = (core: Peer, peer: string, object: string, { serving, version }: ObjectRecord): Condition => ({
   isUp: serving && !hasClosedPort(core, peer, object),
+  work: findHostWork(core, peer),
   recent: trafficAt(core.annexOf(peer), object, version)?.recent
 })
 

@@ -1,16 +1,18 @@
 import assert from 'node:assert/strict'
 import { CallMetrics } from '../../../node/daemon/calls/call-metrics.ts'
 import { ServedCalls } from '../../../node/daemon/calls/served-calls.ts'
-import { serviceReadiness } from '../../../node/http/readiness.ts'
+import { serviceReadiness, unreadiness } from '../../../node/http/readiness.ts'
 import { CallError } from '../../../src/errors.ts'
 import { WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
+import type { LocalRequest } from '../../../src/overlay/protocol/turn.ts'
 import { OBJECT } from '../../src/overlay/lone-peer.ts'
 import { PeerNetwork } from '../../src/overlay/peer-network.ts'
 
 const NAMES = ['peerOne', 'peerTwo', 'peerThree']
 const FAILURE = new CallError('ApplicationError', 'it responded with status 500')
 const CALLS_PER_WINDOW = 20
+const LISTENER = { flag: 'proxy', class: OBJECT, version: 1, address: '127.0.0.1:8080', inUse: true } as const
 
 /** Three peers behind a load balancer that sends calls only to the peers that say that they are ready. */
 class BalancedFleet {
@@ -70,6 +72,13 @@ class BalancedFleet {
     const faults = [{ kind: 'port', grade: 'bad' as const, text: 'the port is in use', fields: { object: OBJECT } }]
     this.network.step(name, { type: 'annex', fields: { faults } })
     this.network.run(60_000)
+  }
+
+  /** Begins work on a host, or ends it if the purpose is null. */
+  work(name: string, purpose: LocalRequest['purpose'] | null): void {
+    const request = purpose && { id: purpose, purpose, note: '', unlessLeader: false, isForced: false }
+    this.network.step(name, { type: 'turn', request })
+    this.network.run(3_000)
   }
 
   crash(name: string): void {
@@ -138,6 +147,45 @@ describe('the readiness of one service (SPEC W7)', () => {
     assert.deepEqual(fleet.ready, ['peerThree'])
     for (const name of NAMES) fleet.closePort(name)
     assert.deepEqual(fleet.ready, NAMES)
+  })
+
+  for (const purpose of ['maintenance', 'reboot', 'backup'] as const)
+    it(`W7: a host ${purpose === 'backup' ? 'stays ready' : 'steps back'} during its ${purpose}, and its peer stays ready`, () => {
+      const fleet = new BalancedFleet()
+      fleet.work('peerOne', purpose)
+      assert.deepEqual(fleet.ready, purpose === 'backup' ? NAMES : NAMES.slice(1))
+      assert.equal(unreadiness({ core: fleet.network.peer('peerOne'), outside: () => undefined }), undefined)
+      fleet.work('peerOne', null)
+      assert.deepEqual(fleet.ready, NAMES)
+    })
+
+  it('W7: a host in maintenance stays ready if the others are down, fail or are in maintenance too', () => {
+    const fleet = new BalancedFleet()
+    fleet.work('peerOne', 'maintenance')
+    fleet.closePort('peerTwo')
+    assert.deepEqual(fleet.ready, ['peerThree'])
+    fleet.broken.add('peerThree')
+    const windows = fleet.balance(20)
+    assert.ok(windows.every((ready) => ready.length > 0))
+    assert.ok(windows.some((ready) => ready.includes('peerOne')))
+
+    const all = new BalancedFleet()
+    for (const name of NAMES) all.work(name, 'reboot')
+    assert.deepEqual(all.ready, NAMES)
+  })
+
+  it('W7: a host that only forwards steps back during maintenance if another host has a listener', () => {
+    const fleet = new BalancedFleet()
+    const listen = (name: string): void => {
+      fleet.network.step(name, { type: 'annex', fields: { listeners: [LISTENER] } })
+      fleet.network.run(60_000)
+    }
+    listen('peerOne')
+    fleet.work('peerOne', 'reboot')
+    Object.defineProperty(fleet.network.peer('peerOne').objects.get(OBJECT), 'isElsewhere', { value: true })
+    assert.deepEqual(fleet.ready, NAMES)
+    listen('peerTwo')
+    assert.deepEqual(fleet.ready, NAMES.slice(1))
   })
 
   it('W7: an unknown class is an error', () => {
