@@ -519,7 +519,9 @@ const BACKUPS: Record<string, Entry> = {
       ran: 'whether the command was run',
       'exitCode?': 'exit code of the command',
       'basis?': 'why the host could go ahead: `permit`, `alone`, `down`, `forced` or `nested`',
-      'reason?': 'what the host was still waiting for'
+      'reason?': 'what the host was still waiting for',
+      'remedy?': remedy,
+      'notes?': notes
     }
   },
   discard: {

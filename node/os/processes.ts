@@ -16,6 +16,9 @@ export interface ProcessStatus {
   state: string
   parent: number
   group: number
+  session: number
+  /** Whether the process has a controlling terminal. */
+  hasTerminal: boolean
   /** The kernel's `PF_*` flags. */
   flags: number
   /** The CPU time of the process and its exited children, in clock ticks. */
@@ -32,7 +35,8 @@ export function statusOf(task: number | string): ProcessStatus | null {
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
   const ticks = fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0)
   const [parent, group, flags] = [fields[1], fields[2], fields[6]].map(Number) as [number, number, number]
-  return { state: fields[0]!, parent, group, flags, ticks, started: fields[19]! }
+  const [session, hasTerminal] = [Number(fields[3]), fields[4] !== '0']
+  return { state: fields[0]!, parent, group, session, hasTerminal, flags, ticks, started: fields[19]! }
 }
 
 /** Returns the PIDs of all processes. Linux only. */

@@ -1,11 +1,39 @@
-/** Finds the managed units that keep serving on this host while its peer is down (SPEC X35). */
-import { spawnSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+/** Finds a managed unit that may be serving although its peer is down (SPEC X35). What cannot be read counts as running. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { errorMessage, unlessMissing } from '../../src/error-codes.ts'
 import { GRANTS_FILE } from '../agent/grants.ts'
 import { isRecord, parseJson } from '../agent/requests.ts'
+import { obstacle } from '../os/system-errors.ts'
+import { LOCAL_SYSTEM, type QueriedSystem } from '../os/system-query.ts'
 
-export function listActiveUnits(): string[] {
-  const grants = existsSync(GRANTS_FILE) ? parseJson(readFileSync(GRANTS_FILE, 'utf8')) : undefined
-  const isActive = (unit: string): boolean => spawnSync('systemctl', ['is-active', '--quiet', '--', unit]).status === 0
-  return isRecord(grants) ? Object.keys(grants).filter(isActive) : []
+/** Returns why a unit counts as running, or undefined if every managed unit is known to have no process. */
+export function describeActiveUnit(system = LOCAL_SYSTEM): string | undefined {
+  const unknown = (cause: string): string => `a managed unit may be running (${GRANTS_FILE} ${cause})`
+  let grants: unknown
+  try {
+    grants = parseJson(unlessMissing(() => readFileSync(join(system.root, GRANTS_FILE), 'utf8'), '{}'))
+  } catch (error) {
+    return unknown(`cannot be read: ${obstacle(error)}`)
+  }
+  if (!isRecord(grants)) return unknown('is not a valid JSON object')
+  for (const unit of Object.keys(grants)) {
+    try {
+      if (hasProcess(system, unit)) return `${unit} is running`
+    } catch (error) {
+      return `${unit} may be running (${errorMessage(error)})`
+    }
+  }
+  return undefined
+}
+
+/** With `KillMode=process`, even an inactive unit may have a process. @throws Error if systemd does not tell */
+function hasProcess(system: QueriedSystem, unit: string): boolean {
+  const properties = '--property=ActiveState,SubState,ControlGroup,TasksCurrent'
+  const { output, failure } = system.query(['systemctl', 'show', properties, '--', unit])
+  const read = (name: string): string | undefined => new RegExp(`^${name}=(.*)$`, 'm').exec(output)?.[1]
+  const state = read('ActiveState')
+  if (failure !== undefined || state === undefined) throw new Error(failure ?? 'systemctl did not report its state')
+  const isDown = state === 'inactive' || state === 'failed' || read('SubState')?.startsWith('auto-restart') === true
+  return !(isDown && (read('ControlGroup') === '' || read('TasksCurrent') === '0'))
 }

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { type LocalRequest, MAX_TURN_TEXT, type TurnBasis } from '../../../src/overlay/protocol/turn.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
@@ -17,8 +18,10 @@ import {
 } from '../../daemon/turns/turn-files.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { statusOf } from '../../os/processes.ts'
+import type { QueriedSystem } from '../../os/system-query.ts'
 import { storeFile } from '../../store/data-directory.ts'
-import { listActiveUnits } from '../../units/active-units.ts'
+import { describeActiveUnit } from '../../units/active-units.ts'
+import { describeSurvivor, isStoreLocked } from './peer-presence.ts'
 
 /** Holds the id of the turn for the commands that run within it. */
 export const TURN_VARIABLE = 'UPSTART_TURN'
@@ -39,8 +42,8 @@ export interface TurnWish extends Omit<LocalRequest, 'id'> {
   waiting(reason: string): void
   /** Ends the wait early. */
   signal?: AbortSignal
-  /** Returns the managed units that are active. @default asks systemd */
-  listUnits?(): string[]
+  /** Where the managed units are looked up. @default this host */
+  system?: QueriedSystem
 }
 
 export interface HostTurn {
@@ -49,6 +52,10 @@ export interface HostTurn {
   readonly basis: TurnBasis | 'nested'
   /** Changes the purpose of the turn. The turn for a reboot outlasts its command. */
   setPurpose(purpose: 'maintenance' | 'reboot'): void
+  /** Whether the request still stands, which it does not after `maintain --end`. */
+  stands(): boolean
+  /** Lets this command exit although its work may not be done, so the turn continues. */
+  keep(): void
   /** Declares that the work is done. Returns false if the turn goes on, because a reboot is due or the turn is nested. */
   end(): boolean
 }
@@ -84,6 +91,8 @@ function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { clo
       const request = own()
       if (request !== undefined) writeRequest(data, { ...request, purpose })
     },
+    stands: () => own() !== undefined,
+    keep: () => lock?.close(),
     end: () => {
       const isOver = basis !== 'nested' && own()?.purpose !== 'reboot'
       if (isOver && own() !== undefined) removeRequest(data)
@@ -139,11 +148,31 @@ async function awaitLock(wish: TurnWish, isOver: () => boolean): Promise<{ close
   }
 }
 
-/** A managed unit may be serving although its peer is down or cannot probe it, so it does not count as down (SPEC X35). */
-function refuseActiveUnit(wish: TurnWish, why: string): NoTurn | undefined {
-  const { isForced, isPeerOnly, purpose, listUnits = listActiveUnits } = wish
-  const [unit] = isForced || isPeerOnly === true || purpose === 'backup' ? [] : listUnits()
-  return unit === undefined ? undefined : { outcome: 'failed', reason: `${unit} is running, but ${why}` }
+/** A service may be serving although its peer is down or cannot probe it, so it does not count as down (SPEC X35). */
+async function refuseRunning(wish: TurnWish, why: string, hasPeer: boolean): Promise<NoTurn | undefined> {
+  if (wish.isForced || wish.isPeerOnly === true || wish.purpose === 'backup') return undefined
+  const running = describeActiveUnit(wish.system) ?? (hasPeer ? undefined : await describeSurvivor(wish.data))
+  return running === undefined ? undefined : { outcome: 'failed', reason: `${running}, but ${why}` }
+}
+
+/** Goes ahead without a peer that has left its fleet or cannot be seen. Returns undefined if the latter is running after all. */
+async function goAhead(
+  request: RequestFile,
+  wish: TurnWish,
+  hasLeft: boolean
+): Promise<TurnBasis | NoTurn | undefined> {
+  try {
+    if (!hasLeft && isStoreLocked(wish.data)) return undefined
+  } catch (error) {
+    const reason = `the peer may be running (the lock of ${storeFile(wish.data)} cannot be checked: ${errorMessage(error)})`
+    return wish.isForced ? 'forced' : { outcome: 'failed', reason }
+  }
+  const why = hasLeft ? 'its peer has left the fleet, and cannot ask for a permit' : 'its peer is not; start the peer'
+  const refusal = await refuseRunning(wish, why, hasLeft)
+  if (refusal !== undefined) return refusal
+  // The peer may start during the work. It then has to tell its group that it is still down.
+  writeRequest(wish.data, { ...request, isForced: true })
+  return 'down'
 }
 
 async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boolean): Promise<TurnBasis | NoTurn> {
@@ -155,24 +184,22 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
     const [now, isSeen] = [performance.now(), seen === request.id]
     if (held?.id === request.id) {
       const why = `the peer does not see it as a ready member, and has asked for no permit; see "${formatCommand(upstart`status`)}"`
-      return (held.basis === 'down' ? refuseActiveUnit(wish, why) : undefined) ?? held.basis
+      return (held.basis === 'down' ? await refuseRunning(wish, why, true) : undefined) ?? held.basis
     }
     if (refused?.id === request.id)
       return { outcome: refused.outcome === 'leader' ? 'leader' : 'failed', reason: refused.reason }
     if (now >= lookedAt + PROCESS_POLL_MS) {
-      // The store's lock is not probed, because a probe could prevent the peer from starting.
       const isVisible = openFilesBelow([storeFile(data)]).length > 0
       wasVisible ||= isVisible
       // A peer that responds although its process cannot be seen runs in a container.
       if (isVisible || (isSeen && !wasVisible)) runningAt = now
       lookedAt = now
     }
-    if ((isSeen && isAway === true) || lookedAt - runningAt >= ABSENT_MS) {
-      const refusal = isAway === true ? undefined : refuseActiveUnit(wish, 'its peer is not; start the peer')
-      if (refusal !== undefined) return refusal
-      // The peer may start during the work. It then has to tell its group that it is still down.
-      writeRequest(data, { ...request, isForced: true })
-      return 'down'
+    const hasLeft = isSeen && isAway === true
+    if (hasLeft || lookedAt - runningAt >= ABSENT_MS) {
+      const result = await goAhead(request, wish, hasLeft)
+      if (result !== undefined) return result
+      runningAt = now
     }
     if (request.isForced && now - begun >= ABSENT_MS + PROCESS_POLL_MS) return 'forced'
     if (!isSeen && now - begun >= SILENT_MS && now === runningAt)

@@ -7,13 +7,16 @@ import { spawn } from 'node:child_process'
 import { constants } from 'node:os'
 import { basename, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { removeRequest } from '../../daemon/turns/turn-files.ts'
-import { findProgram } from '../../os/processes.ts'
+import { pollUntil } from '../../os/polling.ts'
+import { findProgram, nameOf } from '../../os/processes.ts'
+import { findShutdown } from '../../os/shutdown.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
-import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
+import { type Answer, EXIT_CODES, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { conflict } from '../options.ts'
+import { CommandProcesses } from './command-processes.ts'
 import {
   awaitTurnEnd,
   type HostTurn,
@@ -41,6 +44,8 @@ export interface MaintainOptions {
 /** EX_TEMPFAIL from sysexits.h, with which a `beforeStop` hook also says "not yet". */
 const LEADER_CODE = 75
 const REBOOT = ['systemctl', 'reboot']
+const PROCESS_POLL_MS = 250
+const MAX_NAMED_PROCESSES = 5
 
 const BEGINNINGS: Readonly<Record<HostTurn['basis'], string>> = {
   permit: "this host has its group's permit",
@@ -67,12 +72,18 @@ export async function maintain(
   }
   const waits = { data, waitMs: options.for, waiting }
   if (words === undefined) {
-    if (options.end === true) removeRequest(data)
+    if (options.end === true) {
+      removeRequest(data)
+      const shutdown = findShutdown()
+      if (shutdown !== undefined) printMessage(terminal, `warning: the turn ends although ${shutdown.text}`)
+    }
     return await finish(waits, undefined, { ran: false }, options)
   }
   const turn = await awaitTurn(waits, words, options)
   if ('outcome' in turn) return describeNoTurn(turn, options)
-  printMessage(terminal, `${BEGINNINGS[turn.basis]}; running ${basename(words[0]!)}`)
+  // With these options, nothing has verified that the services are down.
+  const isUnverified = turn.basis === 'down' && (options.force === true || options.peerOnly === true)
+  printMessage(terminal, `${BEGINNINGS[isUnverified ? 'forced' : turn.basis]}; running ${basename(words[0]!)}`)
   return await work(turn, words, waits, options)
 }
 
@@ -147,34 +158,57 @@ function describeNoTurn({ outcome, reason }: NoTurn, options: MaintainOptions): 
 }
 
 async function work(turn: HostTurn, words: readonly string[], waits: Waits, options: MaintainOptions): Promise<Answer> {
-  const isReboot = options.reboot === true
-  if (isReboot) turn.setPurpose('reboot')
-  const { code, wasKilled } = await runCommand(words, turn.id, options.json === true)
-  // A shutdown kills the command that has asked for it, so only an exit code shows that there will be no reboot.
-  const hasFailed = code !== 0 && !(isReboot && wasKilled)
-  if (isReboot && hasFailed) turn.setPurpose('maintenance')
-  const isOver = turn.end()
+  // The outer command looks for a shutdown when all of its work is done.
+  const look = turn.basis === 'nested' ? () => undefined : findShutdown
+  const earlier = look()
+  if (options.reboot === true) turn.setPurpose('reboot')
+  const { code, hasFailed, unfinished } = await runCommand(words, turn, waits, options)
+  const shutdown = look()
+  // A reboot that somebody else has scheduled may be days away, and would block the group until then.
+  const isDue = shutdown !== undefined && (shutdown.state === 'begun' || shutdown.text !== earlier?.text)
+  if (isDue) turn.setPurpose('reboot')
+  else if (options.reboot === true && hasFailed) turn.setPurpose('maintenance')
   const facts = { ran: true, exitCode: code, basis: turn.basis }
-  // In a broken cluster, a member becomes ready only after other hosts have been repaired too.
-  const isAwaited = isOver && turn.basis !== 'down'
-  const answer = isAwaited
-    ? await finish(waits, turn.id, facts, options)
-    : describeEarlyEnd(facts, !isOver && !hasFailed && (isReboot || turn.basis !== 'nested'))
+  let answer: Answer
+  if (unfinished !== undefined && !isDue) {
+    turn.keep()
+    answer = describeUnfinished(facts, unfinished, waits)
+  } else if (turn.end()) {
+    // In a broken cluster, a member becomes ready only after other hosts have been repaired too.
+    answer =
+      turn.basis === 'down'
+        ? describeDone(facts, 'the peer or its services were down before, so the command did not wait for them')
+        : await finish(waits, turn.id, facts, options)
+    if (shutdown !== undefined) answer = withNotes(answer, [`${shutdown.text}, and this host holds no permit for it`])
+  } else if (turn.basis === 'nested' && (options.reboot !== true || hasFailed))
+    answer = describeDone(facts, 'the turn of this host continues')
+  else answer = describeReboot(facts, isDue ? shutdown.text : 'this host is rebooting', waits)
   if (!hasFailed) return answer
   const text = `${basename(words[0]!)} failed with exit code ${code}; ${answer.text}`
   return { json: { ...answer.json, outcome: 'failed' }, text, code }
 }
 
-function describeEarlyEnd(facts: { basis: HostTurn['basis'] }, isRebooting: boolean): Answer {
-  if (isRebooting) {
-    const text = 'this host is rebooting, and keeps its turn until its services are ready again'
-    return { json: { outcome: 'rebooting', ...facts }, text }
+const describeDone = (facts: object, text: string): Answer => ({ json: { outcome: 'done', ...facts }, text })
+
+const adviseEnd = (when: string, data: string): Remedy => [
+  option('proceed', when, step('end the turn', upstart`maintain --end --data ${data}`))
+]
+
+function describeReboot(facts: object, reason: string, { data }: Waits): Answer {
+  const remedy = adviseEnd('if the host stays up after all', data)
+  return {
+    json: { outcome: 'rebooting', ...facts, reason, remedy },
+    text: `${reason}, so the turn lasts until the host has booted and its services are ready again; ${formatRemedy(remedy)}`
   }
-  const text =
-    facts.basis === 'down'
-      ? 'the services of this host were down before, so the command did not wait for them'
-      : 'the turn of this host continues'
-  return { json: { outcome: 'done', ...facts }, text }
+}
+
+function describeUnfinished(facts: object, reason: string, { data }: Waits): Answer {
+  const remedy = adviseEnd('when the work is over', data)
+  return {
+    json: { outcome: 'time is over', ...facts, reason, remedy },
+    text: `this host keeps its turn, because ${reason}; ${formatRemedy(remedy)}`,
+    code: EXIT_CODES['time is over']
+  }
 }
 
 async function finish(waits: Waits, id: string | undefined, facts: object, options: MaintainOptions): Promise<Answer> {
@@ -191,23 +225,65 @@ async function finish(waits: Waits, id: string | undefined, facts: object, optio
 }
 
 /**
- * Runs the command to its end, whatever happens to this process in the meantime. SIGTERM is passed on. A terminal sends the other
- * signals to the command by itself.
- * @param isQuiet whether stdout is reserved for the result
+ * Runs the command to its end, whatever happens to this process in the meantime. SIGTERM is passed on to the command, but not to
+ * its children, since one may be in the middle of an installation. A terminal sends the other signals by itself.
+ * @returns `unfinished` says why the work may still be going on
  */
 async function runCommand(
   [program, ...args]: readonly string[],
-  turn: string,
-  isQuiet: boolean
-): Promise<{ code: number; wasKilled: boolean }> {
-  const env = { ...process.env, [TURN_VARIABLE]: turn }
-  const child = spawn(program!, args, { env, stdio: [0, isQuiet ? 2 : 1, 2] })
-  using _ = handleSignals((signal) => signal === 'SIGTERM' && child.kill(signal))
-  return await new Promise((resolve) => {
-    // 126 is the code with which a shell reports a program that it cannot execute.
-    child.once('error', () => resolve({ code: 126, wasKilled: false }))
-    child.once('exit', (code, signal) =>
-      resolve({ code: code ?? 128 + constants.signals[signal!], wasKilled: signal !== null })
-    )
+  turn: HostTurn,
+  waits: Waits,
+  options: MaintainOptions
+): Promise<{ code: number; hasFailed: boolean; unfinished?: string | undefined }> {
+  let wasSignalled = false
+  using _ = handleSignals((signal) => {
+    wasSignalled = true
+    // Some processes can be recognized only while their parents are alive.
+    processes?.list()
+    if (signal === 'SIGTERM') child.kill(signal)
   })
+  const env = { ...process.env, [TURN_VARIABLE]: turn.id }
+  const child = spawn(program!, args, { env, stdio: [0, options.json === true ? 2 : 1, 2] })
+  const mark = turn.basis === 'nested' ? undefined : `${TURN_VARIABLE}=${turn.id}`
+  const processes = child.pid === undefined ? undefined : new CommandProcesses(child.pid, mark)
+  const code = await new Promise<number>((resolve) => {
+    child.on('error', (error) => {
+      // 126 is the code with which a shell reports a program that it cannot execute.
+      if (processes === undefined) resolve(126)
+      else waits.waiting(`the command is still running, and cannot be signalled (${error.message})`)
+    })
+    child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal!]))
+  })
+  // A shutdown kills the command that has asked for it, so only an exit code shows that there will be no reboot.
+  if (options.reboot === true && (code === 0 || child.signalCode !== null)) return { code, hasFailed: false }
+  // A shell reports a step that was killed as 128 plus the number of the signal, of which there are 64.
+  const isInterrupted = processes !== undefined && (wasSignalled || (code > 128 && code <= 128 + 64))
+  return {
+    code,
+    hasFailed: code !== 0,
+    unfinished: isInterrupted ? await awaitExits(processes, turn, waits) : undefined
+  }
+}
+
+/** Waits for what an interrupted command has left running. Returns what remains if the time is up or the user presses Ctrl-C. */
+async function awaitExits(processes: CommandProcesses, turn: HostTurn, waits: Waits): Promise<string | undefined> {
+  const interruption = new AbortController()
+  using _ = handleSignals((signal) => signal === 'SIGINT' && interruption.abort())
+  let reason: string | undefined
+  const isOver = (): boolean => {
+    const pids = turn.stands() ? processes.list() : []
+    reason = describeRemaining(pids)
+    if (reason === undefined || pids === undefined || interruption.signal.aborted) return true
+    waits.waiting(reason)
+    return false
+  }
+  await pollUntil(isOver, PROCESS_POLL_MS, waits.waitMs)
+  return reason
+}
+
+function describeRemaining(pids: readonly number[] | undefined): string | undefined {
+  if (pids === undefined) return 'this system does not show whether the interrupted command has left processes running'
+  if (pids.length === 0) return undefined
+  const names = pids.slice(0, MAX_NAMED_PROCESSES).map((pid) => `${pid} (${nameOf(pid)})`)
+  return `the interrupted command has left processes running: ${names.join(', ')}${pids.length > names.length ? ', …' : ''}`
 }
