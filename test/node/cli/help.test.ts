@@ -91,8 +91,10 @@ describe('the help of upstart', function () {
     Object.assign(process.env, { UPSTART_ROOT: 'root.json', UPSTART_PEER: ADDRESS })
     try {
       const args = [...line.split(' ').filter((word) => word !== ''), '--json']
-      const code = await run(args, { connect: fleet.connect, release: '0', terminal: { out: say, error: say } })
-      assert.equal(code, 0, `${line}: ${out}`)
+      const warnings: string[] = []
+      const terminal = { out: say, error: (text: string) => void warnings.push(text) }
+      const code = await run(args, { connect: fleet.connect, release: '0', terminal })
+      assert.equal(code, 0, `${line}: ${out}${warnings.join('')}`)
     } finally {
       process.chdir(before)
       for (const name of ['UPSTART_ROOT', 'UPSTART_PEER']) delete process.env[name]
