@@ -157,7 +157,10 @@ const LOOK: Record<string, Entry> = {
       'call Seats book 12A ann --at 1 --group shop --key 12A --roster 3':
         'call only the member that the key selects in roster 3'
     },
-    answer: { result: 'bytes as `{ base64 }`, large integers as strings' }
+    answer: {
+      result: 'bytes as `{ base64 }`, large integers as strings',
+      'warning?': 'for a write without a target: `text`, `fix` and `remedy`'
+    }
   }
 }
 
