@@ -8,6 +8,7 @@ import { readFile } from 'node:fs/promises'
 import { z } from 'zod'
 import { CallError, Refusal } from '../src/errors.ts'
 import { hashSchema, peerIdSchema } from '../src/names.ts'
+import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../src/trust/trust.ts'
@@ -131,6 +132,11 @@ export async function openWires(fleet: string, seed?: Uint8Array): Promise<{ wir
   return { wires: wiresOf(fleet, transport), close: () => transport.close() }
 }
 
+const PASS_TICKET = [
+  option('repair', null, step("pass the file that contains an operator's ticket")),
+  option('repair', 'if you have no ticket', step('create one', upstart`admit KEYFILE.pub --operator`))
+]
+
 async function readCredentials(
   credentials: Credentials | undefined
 ): Promise<{ ticket: string; seed: Uint8Array } | undefined> {
@@ -138,10 +144,7 @@ async function readCredentials(
   const { ticket } = credentials
   if (ticket instanceof Uint8Array && ticket.length === 0)
     return { ticket: '', seed: localSeed((await readPeerKey(credentials.key)).seed) }
-  const bytes =
-    typeof ticket === 'string'
-      ? await readFile(ticket).catch(unreadable(ticket, 'pass the file that "upstart admit --operator" wrote'))
-      : ticket
+  const bytes = typeof ticket === 'string' ? await readFile(ticket).catch(unreadable(ticket, PASS_TICKET)) : ticket
   return { ticket: new TextDecoder().decode(bytes), seed: await readSeed(credentials.key) }
 }
 
