@@ -52,9 +52,11 @@ export class Locality {
   /** The router does not look at the state of an only candidate. The object's queue makes the call wait. */
   readonly #onlyThisPeer: Candidate[]
   readonly #sharings = new WeakMap<LineageVersion['upgrade'], Sharing>()
-  /** The results of `hasSeparateData`. They are cleared after each step of the core. */
+  /** The results of `hasSeparateData`. */
   readonly #separate = new Map<string, boolean>()
-  #separateAtStep = -1
+  /** The candidates in this peer's group, by object. */
+  readonly #members = new Map<string, Candidate[]>()
+  #cachedAtStep = -1
   /** The callers and methods that have been logged. Only declared methods get here, so the set is bounded. */
   readonly #logged = new Set<string>()
 
@@ -70,9 +72,13 @@ export class Locality {
     if (object === undefined) return []
     const scope = this.scopeOf(object)
     if (scope === 'this peer') return this.#onlyThisPeer
-    const all = candidates(core, className, version, 'any')
-    if (scope === 'any peer') return all
-    return all.filter(({ peer }) => peer === core.id || this.#canStandIn(core.view.get(peer)!, object))
+    if (scope === 'any peer') return candidates(core, className, version, 'any')
+    this.#dropStaleResults()
+    if (!this.#members.has(object)) {
+      const mayServe = ({ peer }: Candidate) => peer === core.id || this.#canStandIn(core.view.get(peer)!, object)
+      this.#members.set(object, candidates(core, className, version, 'any').filter(mayServe))
+    }
+    return this.#members.get(object)!
   }
 
   scopeOf(object: string): Scope {
@@ -91,11 +97,8 @@ export class Locality {
 
   /** Returns true if it matters which of the known peers receives a write to the object. */
   hasSeparateData(object: string): boolean {
-    const { core, changes } = this.#init
-    if (this.#separateAtStep !== changes.steps) {
-      this.#separateAtStep = changes.steps
-      this.#separate.clear()
-    }
+    const { core } = this.#init
+    this.#dropStaleResults()
     if (!this.#separate.has(object)) {
       const hosts = core.records().filter((one) => !hasLeft(one) && (one.objects[object]?.version ?? 0) > 0)
       this.#separate.set(object, haveSeparateData(hosts.map((one) => this.#holderOf(one, object))))
@@ -122,6 +125,15 @@ export class Locality {
     if (!this.#logged.has(key)) log.warn({ caller, class: className, version, method, fix: FIX }, problem)
     this.#logged.add(key)
     return `${problem}; ${FIX}`
+  }
+
+  /** What was derived from the records stays valid until the core's next step. */
+  #dropStaleResults(): void {
+    const { steps } = this.#init.changes
+    if (this.#cachedAtStep === steps) return
+    this.#cachedAtStep = steps
+    this.#separate.clear()
+    this.#members.clear()
   }
 
   /** A record may be stale, so the version that the member is about to install counts too. */
