@@ -100,6 +100,15 @@ export class StateConversion {
 
   /** @param key the key of an entry that the class has stored, not of a side row */
   convert(key: string, value: Value): void {
+    // A peer that never ran a rolled-back version keeps its entries. The form of that version may be the fault, so it runs only
+    // on the entries for which callers of other versions have stored something.
+    const { rows } = this.#first
+    if (this.#last === this.#first && rows.spaces().every((space) => rows.get(space, key) === undefined))
+      this.#next.put(key, value)
+    else this.#convertByForms(key, value)
+  }
+
+  #convertByForms(key: string, value: Value): void {
     const keys = [key]
     const values = [value]
     for (const { conversion, state } of this.#reached) {
