@@ -31,8 +31,10 @@ const listRecords = (status: Known, { classes }: LoggedUpgrade) =>
 /** Whether a peer has failed to install a version, and is not trying again. */
 export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
   listRecords(status, upgrade).some(
-    ({ version, target, failed }) =>
-      version < upgrade.version && target === 0 && failed.some((one) => one.version === upgrade.version)
+    ({ version, phase, failed }) =>
+      version < upgrade.version &&
+      (phase === 'idle' || phase === 'returning') &&
+      failed.some((one) => one.version === upgrade.version)
   )
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */

@@ -80,6 +80,8 @@ export class StateConversion {
    * currently runs.
    */
   readonly #baseOfOlderViews: StoredState | StateView
+  /** The spaces of all side rows, if the conversion ends at the code that the peer already runs. */
+  readonly #spacesIfKept: readonly string[] | undefined
 
   constructor(steps: readonly Step[], context: TransformContext) {
     const { old, new: next, from, to } = context
@@ -89,6 +91,7 @@ export class StateConversion {
     this.#nextRows = new SideRows(this.#next, to)
     this.#reached = buildViews(steps, this.#first, context)
     this.#last = this.#reached.at(-1)!.state
+    this.#spacesIfKept = this.#last === this.#first ? this.#first.rows.spaces() : undefined
     this.#baseOfOlderViews = steps.at(-1)!.sameAs === undefined ? this.#first : this.#last
     const versions = [
       from,
@@ -102,9 +105,7 @@ export class StateConversion {
   convert(key: string, value: Value): void {
     // A peer that never ran a rolled-back version keeps its entries. The form of that version may be the fault, so it runs only
     // on the entries for which callers of other versions have stored something.
-    const { rows } = this.#first
-    if (this.#last === this.#first && rows.spaces().every((space) => rows.get(space, key) === undefined))
-      this.#next.put(key, value)
+    if (this.#spacesIfKept?.every((space) => this.#first.rows.get(space, key) === undefined)) this.#next.put(key, value)
     else this.#convertByForms(key, value)
   }
 

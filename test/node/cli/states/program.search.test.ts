@@ -1,0 +1,5 @@
+/** Tests the pairs of states in which the roll-out of a program is stuck (SPEC R9). */
+import { PROGRAM } from './services.ts'
+import { describeStates, PAIRS } from './table.ts'
+
+describeStates(PROGRAM, PAIRS)

@@ -1,0 +1,43 @@
+/** Tests the ways on from a version in the states that the table of states does not reach (SPEC R9). */
+import assert from 'node:assert/strict'
+import type { LoggedUpgrade } from '../../../node/operator/status.ts'
+import { leaveVersion } from '../../../node/operator/version-remedies.ts'
+import { FakeFleet } from '../cli/fake-fleet.ts'
+
+/** Returns the commands of each way on from version 2, for one peer that runs that version of IntSet. */
+function listWays(...later: Partial<LoggedUpgrade>[]): string[] {
+  const { status } = new FakeFleet()
+  const [first] = status.log
+  status.log.push(
+    ...later.map((one, at) => ({ ...first!, version: at + 2, hash: `h${at + 2}`, rollback: true, ...one }))
+  )
+  const [peer] = status.peers
+  status.peers = [{ ...peer!, objects: { IntSet: { ...peer!.objects['IntSet']!, version: 2 } } }]
+  return leaveVersion(status, 2, null).map(({ steps }) =>
+    steps.map(({ command }) => command!.argv.slice(1).join(' ')).join('; ')
+  )
+}
+
+const server = (undo: 'never' | 'while-mixed' | null, downgradeTo: number | null = null) => ({
+  servers: [{ object: 'IntSet', ports: [], finish: false, undo, downgradeTo }]
+})
+const ROLLBACK = { replaces: ['h2'], rollback: false }
+
+describe('the ways on from a faulty version', () => {
+  it('R9: include no rollback that the members of a cluster would refuse', () => {
+    for (const second of [server('never'), server('while-mixed'), { ...server(null), ordered: ['finish' as const] }])
+      assert.deepEqual(listWays(second), ['abort 2; init --running; deploy'])
+  })
+
+  it('R9: wait for a rollback only if it can arrive', () => {
+    assert.deepEqual(listWays({ aborted: true }, ROLLBACK), ['wait 3'])
+    assert.deepEqual(listWays({ aborted: true }, { ...ROLLBACK, aborted: true }), ['init --running; deploy'])
+    const refused = listWays({ ...server('while-mixed'), aborted: true }, { ...ROLLBACK, ...server(null, 1) })
+    assert.deepEqual(refused, ['abort 3; init --running; deploy'])
+  })
+
+  it('R9: abort no version of another service if all peers have installed the faulty one', () => {
+    const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
+    assert.deepEqual(listWays({}, other), ['undo IntSet --append', 'init --running --class IntSet; deploy'])
+  })
+})
