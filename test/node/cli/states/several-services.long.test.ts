@@ -35,8 +35,7 @@ describe('a fleet with several services', function () {
     await fleet.upstart(`inject ${await fleet.pack('balancer', BALANCER.second(4, 3, [], 'text'), files)}`)
     assert.match((await fleet.upstart('undo')).notes.join(), /only Balancer, but Db 2 .*upstart undo Db/)
     await followRefusedUndo(SERVER)
-    await fleet.untilAllRun(SERVER, 6)
-    await fleet.untilAllRun(BALANCER, 5)
+    for (const service of [SERVER, BALANCER]) await fleet.untilAllRun(service, 7)
     assert.equal((await fleet.run(['undo', 'Bd'])).error.name, 'UnknownClass')
   })
 
