@@ -74,7 +74,7 @@ export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definiti
 
   /** Deletes the versions that have not reached the fleet, because the next version needs their number. */
   discardAfter(head: number): void {
-    for (const version of this.versions.keys().filter((one) => one > head)) {
+    for (const version of [...this.versions.keys()].filter((one) => one > head)) {
       rmSync(directoryOf(version), { recursive: true })
       this.versions.delete(version)
     }

@@ -47,12 +47,7 @@ export class FleetRecovery implements Recovery {
       }
       const isDue = (client: ServiceClient): boolean =>
         client.service === 'Toy' ? this.#codeAt(client)?.isCorrected !== true : !this.#isWell(client)
-      const due = new Set(
-        this.#builds
-          .keys()
-          .filter(isDue)
-          .map(({ service }) => service)
-      )
+      const due = new Set([...this.#builds.keys()].filter(isDue).map(({ service }) => service))
       if (due.size === 0) return undefined
       if (deploys === MAX_DEPLOYS)
         return { law: 4, kind: 'no deploy', text: 'the status has no problem, but a good version cannot be deployed' }
