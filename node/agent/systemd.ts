@@ -23,6 +23,8 @@ export const STATE = [
   'Result',
   'Job',
   'MainPID',
+  'ControlGroup',
+  'TasksCurrent',
   'InvocationID',
   'NRestarts',
   'ExecMainCode',

@@ -2,9 +2,11 @@
  * The top layer of the daemon: the control protocol and the dashboard, through which operators read the status and submit
  * upgrades and commands (SPEC N15, W).
  */
+
 import { timingSafeEqual } from 'node:crypto'
 import { Refusal } from '../../src/errors.ts'
 import { checkFindingsAccess } from '../../src/trust/findings-access.ts'
+import { openForcedRestart } from '../../src/trust/forced-restart.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import { placeOf } from '../config/http-address.ts'
 import type { ObservedPeer } from '../http/readiness.ts'
@@ -147,6 +149,7 @@ export class OperatorEndpoints {
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
         return rehearsals.details()
       },
+      forceRestart: (order) => this.#forceRestart(order),
       fault: (error) => options.log.error({ error }, 'could not handle a request from an operator'),
       injectEntry: (bytes, client) => submissions.entry(bytes, client),
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
@@ -158,6 +161,19 @@ export class OperatorEndpoints {
       roots: (after) => core.roots.trust.roots.slice(after).map((root) => root.bytes),
       lock: (token, name, change) => this.#lock(token, name, change)
     }
+  }
+
+  #forceRestart(bytes: Uint8Array): void {
+    const { core, trust, options, loop, post } = this.#below
+    const own = { fleet: trust.fleet, peer: core.id }
+    const { object, sequence, run, incarnation, note } = openForcedRestart(
+      bytes,
+      core.roots.trust.root.bytes,
+      own,
+      loop.time()
+    )
+    options.log.warn({ object, note }, 'an operator has ordered a restart without a permit')
+    post({ type: 'forced-restart', incarnation, note, order: { object, sequence, run, isReload: false, isLast: true } })
   }
 
   /** Sets or releases an upgrade lock. The token proves that the caller can read this peer's data directory. */

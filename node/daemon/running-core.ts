@@ -66,7 +66,8 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       release: RELEASE,
       countsTraffic: true,
       appliesMinReady: true,
-      takesTurns: true
+      takesTurns: true,
+      repairsInTurn: true
     },
     addresses: network.addresses(),
     ...entitlement,

@@ -59,6 +59,8 @@ export interface ControlHandlers {
   lock(token: string, name: string, change: LockChange | null): Promise<string>
   /** Returns the details of this peer's rehearsals, if the operator keys have signed the proof for this client. */
   findings(proof: Uint8Array, client: ControlClient): unknown[]
+  /** Carries out an order of `upstart restart --force`, if the operator keys have signed it for this peer. */
+  forceRestart(order: Uint8Array): void
   /** Called with errors other than Refusal. */
   fault(error: unknown): void
 }
@@ -97,6 +99,7 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('status') }),
   z.strictObject({ op: z.literal('history') }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
+  z.strictObject({ op: z.literal('force-restart'), order: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-entry'), bytes: bytesSchema(MAX_ENTRY_BYTES * 2) }),
   z.strictObject({
     op: z.literal('inject-piece'),
@@ -246,6 +249,9 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'history', history: await handlers.history() }
     case 'findings':
       return { answer: 'findings', findings: handlers.findings(request.proof, client) }
+    case 'force-restart':
+      handlers.forceRestart(request.order)
+      return { answer: 'accepted', text: 'the order has arrived' }
     case 'inject-entry': {
       const answer = await handlers.injectEntry(request.bytes, client)
       return 'need' in answer ? { answer: 'need', pieces: answer.need } : { answer: 'accepted', text: answer.accepted }
@@ -306,6 +312,10 @@ export class Control extends RequestWire<Reply> {
 
   async findings(proof: Uint8Array): Promise<unknown[]> {
     return expected(await this.#request({ op: 'findings', proof }), 'findings').findings
+  }
+
+  async forceRestart(order: Uint8Array): Promise<void> {
+    expected(await this.#request({ op: 'force-restart', order }), 'accepted')
   }
 
   async injectEntry(entry: Uint8Array): Promise<EntryAnswer> {

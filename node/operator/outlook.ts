@@ -2,11 +2,13 @@
  * Decides whether anything will still happen on the known peers without an operator (SPEC C42). Endless retries of something that
  * keeps failing do not count, and neither does the expiry of a pause.
  */
+
 import { withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { waitKindOf } from './earlier-releases.ts'
 import { isCatchingUp, isDown, isGone, isStayingReady, isSwitching } from './peer-status.ts'
 import type { ProblemKind } from './problems/kinds.ts'
+import { awaitsRepair, findRepairObstacle } from './repairs.ts'
 import { isHalted } from './rollout-halts.ts'
 import type { PeerStatus, Status } from './status.ts'
 import { isAwayAsPlanned, isOverdue } from './turns.ts'
@@ -17,6 +19,8 @@ const OBSTACLES: ReadonlySet<string> = new Set<ProblemKind>([
   'postponed',
   'unreversed',
   'overdue-turn',
+  'repair-blocked',
+  'stalled-stop',
   'unit-stopped'
 ])
 
@@ -42,6 +46,15 @@ class Outlook {
     if (peer.head.version !== head.version && fork.length === 0) return true
     if (this.#isTurnProgressing(peer)) return true
     return Object.entries(peer.objects).some(([object, record]) => {
+      // A hand-over is the only part of a switch that names a wait.
+      if (isSwitching(record) && record.why === undefined) return true
+      // An unready server publishes its fault, and not what its replacement is waiting for.
+      const isHeld =
+        propertiesOf(record.why).endedBy === 'operator' ||
+        !this.#status.log.some(({ version, aborted }) => aborted && version === record.version)
+      if (!record.serving && !isHeld && !this.#hasObstacle(peer, object) && awaitsRepair(this.#status, peer, object))
+        return findRepairObstacle(this.#status, peer, object) === undefined
+      if (peer.conditions?.[object] === 'stalled') return false
       if (isSwitching(record)) return true
       const isStarting = isCatchingUp(record) || isStayingReady(record) || (isDown(record) && record.reason === '')
       if (isStarting) return record.crashes === undefined

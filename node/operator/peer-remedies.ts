@@ -112,7 +112,15 @@ export function removePeer(
   const group = rosters.find(({ members }) => members.includes(peer))?.group
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer
-  const command = group === undefined ? upstart`leave ${id}` : upstart`exclude ${id} --group ${group}`
+  // A peer that has been told to leave may still hold a permit under an earlier roster.
+  const former = rosters.find((roster) =>
+    peers.some((one) => one.peer === peer && one.group === roster.group && isGone(one))
+  )
+  const dismiss =
+    former === undefined
+      ? upstart`leave ${id}`
+      : upstart`exclude ${id} --group ${former.group} --roster ${former.number}`
+  const command = group === undefined ? dismiss : upstart`exclude ${id} --group ${group}`
   return option('remove-peer', when, step('stop waiting for it', command))
 }
 

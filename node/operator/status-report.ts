@@ -303,7 +303,7 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, turn, restarts } = peer.annexOf(record.peer)
+  const { takesTurns, repairsInTurn, conditions, turn, restarts } = peer.annexOf(record.peer)
   const { ports, rehearsals, previousStates, appliesMinReady, backupAt } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
@@ -339,6 +339,8 @@ function peerStatus(
     ...(appliesMinReady === undefined ? {} : { appliesMinReady }),
     incarnation: record.incarnation,
     ...(takesTurns === undefined ? {} : { takesTurns }),
+    ...(repairsInTurn && { repairsInTurn }),
+    ...(conditions && { conditions }),
     ...(turn === undefined ? {} : { turn }),
     ...(restarts === undefined ? {} : { restarts }),
     ...(ports === undefined ? {} : { ports: [...ports] })

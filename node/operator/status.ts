@@ -134,6 +134,10 @@ export interface PeerStatus {
   appliesMinReady?: boolean
   /** Whether the peer supports `restart` and `maintain`. Omitted if that peer or the reporting peer runs an earlier release. */
   takesTurns?: boolean
+  /** Whether an unready server takes the permit for its repair. Peers of release 0.3.0 or older do not, and omit this field. */
+  repairsInTurn?: boolean
+  /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
+  conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */
   turn?: Turn
   /** The results of the peer's last restarts. */

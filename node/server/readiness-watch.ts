@@ -12,10 +12,12 @@ export interface Readiness {
   minReady?: MinReady
   /** Set if the server was ready before, and has now stayed ready for one of the durations in `minReady`. */
   readyMs?: number
+  hasNoProcess?: true
 }
 
 export interface ReadinessWatchInit {
   probe(): Promise<HookResult>
+  hasNoProcess?(): boolean
   report(readiness: Readiness): void
   isRollingOut(): boolean
   /** How long the server may take to become ready after it starts, in milliseconds. */
@@ -40,6 +42,7 @@ const OUTPUT_MS = 2_000
 /** Resolves when `signal` is aborted. */
 export async function watchReadiness({
   probe,
+  hasNoProcess,
   report,
   isRollingOut,
   startMs,
@@ -64,8 +67,16 @@ export async function watchReadiness({
     else [readySince, pendingMs] = [now, durationsMs.filter((ms) => ms > 0)]
     const overdue = !ready && (!hasRun || now - unreadySince >= allowedMs)
     const reason = ready ? '' : text
-    if (ready !== last.ready || overdue !== last.overdue || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
-      last = { ready, overdue, reason, ...(minReady === null ? {} : { minReady }) }
+    const isEmpty = (!ready && hasNoProcess?.()) || undefined
+    const hasChanged = ready !== last.ready || overdue !== last.overdue || isEmpty !== last.hasNoProcess
+    if (hasChanged || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
+      last = {
+        ready,
+        overdue,
+        reason,
+        ...(isEmpty && { hasNoProcess: isEmpty }),
+        ...(minReady === null ? {} : { minReady })
+      }
       reportedAt = now
       report(last)
     }

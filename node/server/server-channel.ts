@@ -39,6 +39,7 @@ const factsSchema = z.strictObject({
   hooks: z.array(z.enum(HOOKS)),
   startMs: z.int().min(0),
   stopMs: z.int().min(0),
+  drainMs: z.int().min(0).optional(),
   halfClose: z.boolean(),
   hookMs: z.record(z.enum(HOOKS), z.int().min(0)),
   minReady: z.strictObject({ firstMs: z.int().min(0), othersMs: z.int().min(0) }).nullable()

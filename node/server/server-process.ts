@@ -16,7 +16,7 @@ import type { StartVariables } from '../runtime/server/server-runtime.ts'
 import type { HeldPorts } from './held-ports.ts'
 import { type Readiness, watchReadiness } from './readiness-watch.ts'
 import { openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
-import type { OnExited, ServerRunner } from './server-runner.ts'
+import { type HookOutcome, type OnExited, runWithLimit, type ServerRunner } from './server-runner.ts'
 
 export interface ServerProcessInit extends ServerVersion {
   server: ServerConstraint
@@ -216,12 +216,13 @@ export class ServerProcess implements ObjectProcess {
       onReadiness(readiness, pid)
     }
     const { startMs, minReady } = this.#channel.facts
-    void watchReadiness({ probe, report, isRollingOut, startMs, minReady, signal: this.#over.signal })
+    const hasNoProcess = (): boolean => this.#channel.hasNoProcess === true
+    void watchReadiness({ probe, hasNoProcess, report, isRollingOut, startMs, minReady, signal: this.#over.signal })
   }
 
   /** Runs a hook of this version against the running server. */
-  runHook(name: HookName): Promise<HookResult> {
-    return this.#channel.run(name)
+  runHook(name: HookName): Promise<HookOutcome> {
+    return runWithLimit(this.#channel, name)
   }
 
   reload(): Promise<void> {

@@ -45,6 +45,19 @@ export interface ServerRunner {
    * @throws NotStarted if the server may still be running, and any other error if ending the runner will kill the server
    */
   stop(): Promise<string | undefined>
+  /** Whether the last probe found no process of the server. It is omitted if the runner ends together with its server. */
+  readonly hasNoProcess?: boolean
   /** Stops a server that has failed its `alive` hook. It is omitted if ending the runner does that. */
   stopUnhealthy?(): Promise<void>
+}
+
+export type HookOutcome = HookResult & Pick<ServerFacts, 'drainMs'>
+
+/** Runs a hook, and adds for how long its recipe lets it respond with "not yet". */
+export async function runWithLimit(
+  runner: ServerRunner,
+  name: HookName,
+  running?: StartVariables
+): Promise<HookOutcome> {
+  return { ...(await runner.run(name, running)), drainMs: runner.facts.drainMs }
 }

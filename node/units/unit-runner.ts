@@ -26,6 +26,7 @@ import {
   describeDown,
   describeKill,
   isAtRest,
+  isEmpty,
   isRunning,
   isStopped,
   isStopping,
@@ -80,6 +81,7 @@ class Lifetime implements RunnerLifetime {
 export class UnitRunner implements ServerRunner {
   readonly hosted = new Lifetime()
   readonly facts: ServerFacts
+  hasNoProcess = false
   readonly #unit: ManagedUnit
   readonly #version: UnitVersion
   readonly #exited: OnExited
@@ -328,10 +330,15 @@ export class UnitRunner implements ServerRunner {
 
   /** Another program may respond on the server's port, so a unit that is not running is never ready. */
   async #probeReady(): Promise<HookExit & HookResult> {
-    const [state, result] = await Promise.all([this.#currentState(), this.#runHook('ready')])
-    // The state may be from just before the unit started.
-    const latest = isRunning(state) || result.code !== 0 ? state : await this.#observe()
-    if (isRunning(latest)) return result
+    const wasEmpty = this.hasNoProcess
+    this.hasNoProcess = false
+    const latest = await this.#currentState()
+    this.hasNoProcess = isEmpty(latest)
+    // The hook may hang, and the member must not count as stopped in the meantime.
+    if (isRunning(latest))
+      return wasEmpty
+        ? { code: null, cause: 'own', hasRun: true, text: `${this.#unit.name} has just started` }
+        : await this.#runHook('ready')
     return { code: null, cause: 'own', hasRun: !isAtRest(latest), text: describeDown(this.#unit.name, latest) }
   }
 

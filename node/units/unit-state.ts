@@ -10,6 +10,9 @@ export const unitStateSchema = z.object({
   Result: z.string(),
   Job: z.string(),
   MainPID: numberSchema,
+  /** The agent of release 0.3.0 reports neither of these. */
+  ControlGroup: z.string().optional(),
+  TasksCurrent: z.string().optional(),
   /** systemd gives each run of a unit a new id. */
   InvocationID: z.string(),
   /** How many times systemd has restarted the unit since it was last started by a command. */
@@ -28,6 +31,10 @@ export const awaitsRestart = ({ SubState }: UnitState): boolean => SubState.star
 /** Whether the unit has a process that may serve. A unit that waits for its automatic restart has none. */
 export const isRunning = (state: UnitState): boolean =>
   !['inactive', 'failed'].includes(state.ActiveState) && !awaitsRestart(state)
+
+/** Whether the unit is known to have no process. With `KillMode=process`, even an inactive unit may have one that serves. */
+export const isEmpty = (state: UnitState): boolean =>
+  !isRunning(state) && (state.ControlGroup === '' || state.TasksCurrent === '0')
 
 /** Whether the unit stays down until somebody starts it. */
 export const isAtRest = ({ ActiveState, Job }: UnitState): boolean =>

@@ -6,7 +6,7 @@
 
 import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import { type StoredTurn, TURN } from '../../src/overlay/rollout/member-turn.ts'
+import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outage-record.ts'
 import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import type { ServerChecks } from '../checks/checkers.ts'
@@ -24,8 +24,10 @@ const STABLE_MS = 5000
 interface Member {
   /** The peer process that was last told that the server is ready, or 0 if the server has since lost its readiness. */
   readyIn: number
+  /** The peer process that has started the server, or 0 if it has since been told that the server has no process. */
+  runsIn: number
   /** Whether the member was allowed to stop without a permit the last time it stopped. */
-  wasStranded: boolean
+  wasStopped: boolean
   /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
   ran: number[]
   /** The version that the member has installed under a permit, until its host reports that it has stayed ready for long enough. */
@@ -50,6 +52,8 @@ function isUndisturbed({ faults, actions, servers, network, host, lateShare, pow
   return [...faults, ...actions].every(({ what }) => isHarmless(what)) && !rates.some(Boolean) && !powerCuts
 }
 
+const outageOf = ({ durable }: ObservedMachine) => (durable.get(OUTAGE) as StoredOutage | undefined)?.held
+
 export class ServerChecker implements ServerChecks {
   readonly #fleet: Fleet
   readonly #clusters: Clusters
@@ -73,31 +77,32 @@ export class ServerChecker implements ServerChecks {
     if (event?.type === 'readiness' && event.ready) this.#onReady(machine, event)
     if (event?.type === 'done' && event.command === 'after-abort' && event.ok)
       this.#memberOf(machine, event.object).drainedBy = undefined
-    if (event?.type === 'died') this.#memberOf(machine, event.object).readyIn = 0
+    if (event?.type === 'done' && (event.command === 'start' || event.command === 'serve'))
+      this.#memberOf(machine, event.object).runsIn = event.ok ? machine.process : 0
+    if (event?.type === 'died') Object.assign(this.#memberOf(machine, event.object), { readyIn: 0, runsIn: 0 })
     for (const effect of effects) if (effect.type === 'persist') this.#onPersist(machine, effect.put)
     if (event?.type !== 'done' || !['warm', 'leader', 'hand-over'].includes(event.command)) return
     const puts = effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : []))
     const state = puts.findLast(([key]) => key === `object/${event.object}`)?.[1] as ObjectState | undefined
     if (state?.current == null || (state.phase.name !== 'draining' && state.phase.name !== 'transforming')) return
     const member = this.#memberOf(machine, event.object)
-    const isReplacing = this.#fleet.world.entryOf(state.phase.entry)?.manifest.replaces !== undefined
     const isServer = this.#clusters.recipeOf(state.current.version) !== undefined
-    member.wasStranded = isServer && isReplacing && member.readyIn !== machine.process
+    member.wasStopped = member.runsIn !== machine.process && (isServer || outageOf(machine) !== undefined)
     member.readyIn = 0
   }
 
-  /** Checks that a turn begins without a permit only if the peer was last told that none of its servers is ready (M15). */
+  /** Checks that a turn begins without a permit only if the peer was last told that none of its servers runs (M15). */
   #onPersist(machine: ObservedMachine, put: readonly (readonly [string, unknown])[]): void {
-    const held = (put.find(([key]) => key === TURN)?.[1] as StoredTurn | undefined)?.held
-    if (held === undefined || held.stage === 'recovering') return
-    const stored = (machine.durable.get(TURN) as StoredTurn | undefined)?.held
+    const held = (put.find(([key]) => key === OUTAGE)?.[1] as StoredOutage | undefined)?.held
+    if (held === undefined || held.stage !== 'working' || held.work === 'upgrade') return
+    const stored = outageOf(machine)
     if (held.id === stored?.id || this.#turns.get(machine.index) === held.id) return
     this.#turns.set(machine.index, held.id)
-    for (const object of held.order === undefined || held.stage === 'working' ? held.objects : [held.order.object]) {
+    for (const object of held.order === undefined || isOnHost(held.work) ? held.objects : [held.order.object]) {
       const member = this.#memberOf(machine, object)
-      member.wasStranded = held.basis === 'down'
-      if (member.wasStranded && member.readyIn === machine.process)
-        this.#fleet.checkers.violation('M15', machine, `it begins a turn without a permit, although ${object} is ready`)
+      member.wasStopped = held.basis === 'down'
+      if (member.wasStopped && member.runsIn === machine.process)
+        this.#fleet.checkers.violation('M15', machine, `it begins a turn without a permit, although ${object} runs`)
     }
   }
 
@@ -127,12 +132,9 @@ export class ServerChecker implements ServerChecks {
       checkers.violation('M15', machine, `${object} stops, although ${waiting[0]!.id} is within its minimum ready time`)
   }
 
-  /**
-   * Returns whether the object's last stop needed a permit. A member that is not ready may install a replacement version
-   * without a permit.
-   */
+  /** Returns whether the object's last stop needed a permit. A server without a process needs none. */
   neededPermit(machine: ObservedMachine, object: string): boolean {
-    return !this.#memberOf(machine, object).wasStranded
+    return !this.#memberOf(machine, object).wasStopped
   }
 
   isServer(version: number): boolean {
@@ -154,7 +156,7 @@ export class ServerChecker implements ServerChecks {
         `${object} is downgraded to version ${older}, although ${forbidden}`
       )
     const hasMinReady = this.#clusters.recipeOf(version)?.minReady !== undefined
-    member.unproven = hasMinReady && member.ran.length > 0 && !member.wasStranded ? { version, entry } : undefined
+    member.unproven = hasMinReady && member.ran.length > 0 && !member.wasStopped ? { version, entry } : undefined
     member.drainedBy = undefined
     member.ran = [...member.ran.filter((one) => one <= older), version]
     if (this.#clusterMembers(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
@@ -183,17 +185,17 @@ export class ServerChecker implements ServerChecks {
     if (command.command === 'hand-over') this.#memberOf(machine, command.object).drainedBy = command.version
     if (command.command === 'drain') this.#checkMinReady(machine, command.object)
     if (command.command === 'drain') this.#memberOf(machine, command.object).readyIn = 0
-    if (command.command === 'start') this.#onStart(machine, command.object, command.version)
+    if (command.command === 'start') this.#onStart(machine, command.object)
     // A hand-over transfers leadership, so the check of the upgrade order treats it as if the leader had stopped.
     if (this.#isUndisturbed && (command.command === 'hand-over' || command.command === 'drain'))
       this.#checkOrder(machine, command.object)
   }
 
   /** A restart completes the hand-over of the running version, so nothing has to be reversed afterwards. */
-  #onStart(machine: Machine, object: string, version: number): void {
+  #onStart(machine: Machine, object: string): void {
     const member = this.#memberOf(machine, object)
-    const isRestart = (machine.durable.get(TURN) as StoredTurn | undefined)?.held?.order?.object === object
-    if (isRestart && member.drainedBy === version) member.drainedBy = undefined
+    const isRestart = outageOf(machine)?.order?.object === object
+    if (isRestart) member.drainedBy = undefined
   }
 
   #onFinish(machine: Machine, object: string, version: number): void {
@@ -226,9 +228,9 @@ export class ServerChecker implements ServerChecks {
 
   #checkOrder(machine: Machine, object: string): void {
     const { world, checkers } = this.#fleet
-    const { phase, minReady } = storedObject(machine, object)!
+    const { phase } = storedObject(machine, object)!
     // A member that still holds its permit takes a replacing version first, even if it is the leader.
-    if (minReady !== undefined) return
+    if (outageOf(machine)?.trials[object] !== undefined) return
     if (!('entry' in phase) || (this.#clusters.leadsForMs(machine, object) ?? 0) < STABLE_MS) return
     const { version, manifest } = world.entryOf(phase.entry)!
     const isPlain = ['immediately', 'lock'].includes(manifest.classes[0]!.schedule.when.kind)
@@ -246,10 +248,11 @@ export class ServerChecker implements ServerChecks {
   /** Explains why a server has not completed its upgrade, or returns undefined if it has. */
   whyNotDone({ index }: ObservedMachine, object: string): string | undefined {
     const machine = this.#fleet.machines[index]!
-    const { current, awaitsReady, finished } = storedObject(machine, object) ?? {}
+    const { current, finished } = storedObject(machine, object) ?? {}
     if (current == null || !this.isServer(current.version)) return undefined
     const reason = machine.objects[object]?.reason ?? ''
-    if (!this.#clusters.isReady(machine, object) || awaitsReady === true) return `${object} is not ready: ${reason}`
+    if (!this.#clusters.isReady(machine, object) || outageOf(machine) !== undefined)
+      return `${object} is not ready: ${reason}`
     const { drainedBy = 0 } = this.#memberOf(machine, object)
     if (this.#clusters.recipeOf(drainedBy)?.afterAbort === true && !this.#restoredGroups.has(machine.group))
       return `${object} is still drained by the "beforeStop" hook of version ${drainedBy}`
@@ -330,7 +333,7 @@ export class ServerChecker implements ServerChecks {
 
   #memberOf({ index }: ObservedMachine, object: string): Member {
     const key = `${index} ${object}`
-    if (!this.#members.has(key)) this.#members.set(key, { readyIn: 0, wasStranded: false, ran: [] })
+    if (!this.#members.has(key)) this.#members.set(key, { readyIn: 0, runsIn: 0, wasStopped: false, ran: [] })
     return this.#members.get(key)!
   }
 

@@ -4,7 +4,7 @@
  * has none of these commands does not use this module.
  */
 import type { LocalRequest } from '../../src/overlay/protocol/turn.ts'
-import { type HeldTurn, type StoredTurn, TURN } from '../../src/overlay/rollout/member-turn.ts'
+import { OUTAGE, type OutageRecord, type StoredOutage } from '../../src/overlay/rollout/outage-record.ts'
 import { encodeRestartOrder } from '../../src/statements/restart-order.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
@@ -35,7 +35,10 @@ interface Command {
   process?: number
 }
 
-const heldBy = ({ durable }: Machine): HeldTurn | undefined => (durable.get(TURN) as StoredTurn | undefined)?.held
+function heldBy({ durable }: Machine): OutageRecord | undefined {
+  const held = (durable.get(OUTAGE) as StoredOutage | undefined)?.held
+  return held?.purpose === 'upgrade' ? undefined : held
+}
 
 export class Turns {
   readonly #fleet: Fleet

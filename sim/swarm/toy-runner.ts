@@ -41,6 +41,7 @@ interface Watch {
   readonly version: number
   ready: boolean
   overdue: boolean
+  hasNoProcess?: boolean
   overdueAtMs: number
   readySinceMs: number
   /** The minimum ready times that have not been reported yet. */
@@ -213,7 +214,8 @@ export class ToyRunner implements HostClusters {
   #probeReady(node: number, watch: Watch, now: number): void {
     const minReady = this.recipeOf(watch.version)?.minReady
     if (minReady === undefined) return
-    const outcome = this.#cluster.run(node, 'ready', watch.version)
+    const hasNoProcess = this.#isUnit && this.#cluster.members[node]!.process === undefined
+    const outcome = hasNoProcess || watch.hasNoProcess ? 'fails' : this.#cluster.run(node, 'ready', watch.version)
     watch.hangsUntilMs = outcome === 'hangs' ? (watch.hangsUntilMs ?? now + PROBE_LIMIT_MS) : undefined
     if (now < (watch.hangsUntilMs ?? 0)) return
     const ready = outcome === 'succeeds'
@@ -221,8 +223,8 @@ export class ToyRunner implements HostClusters {
     else [watch.readySinceMs, watch.pendingMs] = [now, [minReady.firstMs, minReady.othersMs]]
     const overdue = !ready && (now >= watch.overdueAtMs || this.isUnitStopped(node))
     const reason = ready ? '' : `the "ready" hook ${outcome}`
-    if (ready !== watch.ready || overdue !== watch.overdue)
-      this.#report(node, Object.assign(watch, { ready, overdue }), { reason, minReady })
+    if (ready !== watch.ready || overdue !== watch.overdue || hasNoProcess !== (watch.hasNoProcess ?? false))
+      this.#report(node, Object.assign(watch, { ready, overdue, hasNoProcess }), { reason, minReady, hasNoProcess })
     const readyMs = now - watch.readySinceMs
     if (!ready || watch.pendingMs.every((ms) => ms > readyMs)) return
     watch.pendingMs = watch.pendingMs.filter((ms) => ms > readyMs)
@@ -232,7 +234,7 @@ export class ToyRunner implements HostClusters {
   #report(
     node: number,
     { version, ready, overdue }: Watch,
-    rest: Pick<EventOf<'readiness'>, 'reason' | 'minReady' | 'readyMs'>
+    rest: Pick<EventOf<'readiness'>, 'reason' | 'minReady' | 'readyMs' | 'hasNoProcess'>
   ): void {
     if (this.recipeOf(version) !== undefined)
       this.#fleet.machines[node]!.onEvent({ type: 'readiness', object: OBJECT, version, ready, overdue, ...rest })

@@ -12,7 +12,6 @@ import type { Authority } from './protocol/events.ts'
 import { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit } from './protocol/peer-defaults.ts'
 import { HostedObjects } from './rollout/hosted-objects.ts'
-import { TURN } from './rollout/member-turn.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 import { ObjectHost } from './rollout/rollout-components.ts'
 
@@ -34,20 +33,18 @@ export class Components {
     if (authority.trust.isPrivate) context.admission = new TicketAdmission(context, this.gossip, this.membership)
     this.retention = new BundleRetention(context, this.gossip.view, this.membership)
     this.host = new ObjectHost(context, this.gossip, this.membership, this.retention.pieces, snapshot)
-    this.objects = new HostedObjects(context, this.host, objects, snapshot.get(TURN))
+    this.objects = new HostedObjects(context, this.host, objects)
   }
 
   /** Returns why a peer that was told to leave the fleet must stay for now, or undefined if it may leave (SPEC O12). */
   obstacleToLeaving(): string | undefined {
-    const unready = this.objects.all.find((object) => !object.busy && object.state.awaitsReady === true)
-    const held = unready?.server?.hold
-    if (held !== undefined) return `${unready!.state.object} ${held.sentence}`
-    if (unready !== undefined)
-      return `waits until ${unready.state.object} is ready after its upgrade; if it cannot become ready, undo or replace its version`
-    const turn = this.objects.turn?.local.held
-    if (turn !== undefined && this.objects.turn!.wish.begun)
-      return `waits until the ${turn.purpose} on its host is over`
+    const { outage } = this.host
     const busy = this.objects.all.find((object) => object.busy)
+    if (outage.keepsPermit && busy === undefined) {
+      const { purpose } = outage.record!
+      const reason = this.objects.all.find(({ server }) => server?.hold)?.server?.hold ?? outage.reason
+      return `waits until the ${purpose} on its host is over${reason === undefined ? '' : `: it ${reason.sentence}`}`
+    }
     return this.host.departure.obstacle(this.host.permit.state, busy?.state.object) ?? this.retention.soleCopy
   }
 }

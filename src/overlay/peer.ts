@@ -32,11 +32,12 @@ import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
 import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
+import type { LocalTurnState } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { Adoption } from './rollout/adoptions.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
-import type { LocalTurnState } from './rollout/member-turn.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
+import type { OutageRecord } from './rollout/outage-record.ts'
 import type { PermitState } from './rollout/permits.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/upgrade-locks.ts'
@@ -130,9 +131,12 @@ export class Peer {
   get permit(): Readonly<PermitState> {
     return this.#host.permit.state
   }
+  get outage(): OutageRecord | undefined {
+    return this.#host.outage.record
+  }
   /** The state of this peer's turn, or undefined if none has been requested. */
   get turn(): LocalTurnState | undefined {
-    return this.#components.objects.turn?.local
+    return this.#components.objects.turns?.local
   }
   /** The locks that local programs hold to delay upgrades. */
   get locks(): readonly Lock[] {
@@ -325,7 +329,8 @@ export class Peer {
       case 'adopt':
         return this.#onAdopt(event)
       case 'turn':
-        return this.#components.objects.onTurnRequest(event.request)
+      case 'forced-restart':
+        return this.#onTurnRequest(event)
       case 'allow':
       case 'lock':
       case 'unlock':
@@ -352,6 +357,7 @@ export class Peer {
       case 'wanted':
         return object?.onWanted(event.version)
       case 'done':
+        if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.now)
         return object?.onDone(event, this.now)
       case 'measured':
         return object?.onMeasured(event, this.now)
@@ -368,6 +374,13 @@ export class Peer {
       default:
         event satisfies never
     }
+  }
+
+  #onTurnRequest(event: EventOf<'turn' | 'forced-restart'>): void {
+    this.#context.report('objectEvent')
+    const turns = this.#components.objects.openTurns()
+    if (event.type === 'turn') turns.onLocalRequest(event.request)
+    else turns.onForcedOrder(event, this.now)
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {
@@ -405,6 +418,7 @@ export class Peer {
     this.#gossip.roots.forget(peer)
     this.#gossip.clock.forget(peer)
     this.pieces.forget(peer)
+    this.#host.permit.onDisconnected(peer)
     this.admission.forget(peer)
   }
 
@@ -428,11 +442,10 @@ export class Peer {
     this.#onLogChange()
     // If the disk has lost code that objects need, it is unpacked again before they start.
     this.#components.retention.tick(this.now)
-    const objects = [...this.objects.values()]
-    const { turn } = this.#components.objects
-    this.#host.permit.start(objects.some((object) => object.begun) || turn?.wish.begun === true, this.now)
-    for (const object of objects) object.boot(this.now)
-    turn?.boot()
+    const { outage, permit } = this.#host
+    outage.restore(this.now)
+    permit.start(outage.keepsPermit, this.now)
+    for (const object of this.objects.values()) object.boot()
   }
 
   #onPublished({ from, topic, bytes }: EventOf<'published'>): void {

@@ -34,6 +34,8 @@ export interface Facts extends PublishedCalls {
   /** The peer's own labels. */
   readonly labels: Readonly<Record<string, string>>
   others(): PeerSample
+  /** Whether another peer cannot upgrade before this peer has. It is omitted if this peer is in nobody's way. */
+  isBlocking?: (peer: string) => boolean
   /** Returns the last result of a custom schedule's code. */
   customAnswer(module: string): CustomAnswer
   /** Returns a number from 0 to 1 that is fixed for this peer, this upgrade and the salt. */
@@ -84,9 +86,9 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
       return evaluateLock(condition, evaluation, facts)
     case 'canary':
     case 'waves':
-      return evaluateWaves(condition, evaluation, facts.others(), facts)
+      return unlessBlocking(evaluateWaves(condition, evaluation, facts.others(), facts), facts)
     case 'domains':
-      return evaluateDomains(condition, evaluation, facts.labels, facts.others, facts)
+      return unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts)
     case 'afterClass':
       return evaluateAfterClass(condition, evaluation, facts.others())
     case 'signalled':
@@ -109,6 +111,12 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
       return evaluateSequence(condition.of, evaluation, facts)
   }
 }
+
+/** A peer does not wait for a peer that is waiting for it (SPEC X5). */
+const unlessBlocking = (verdict: Verdict, { isBlocking }: Facts): Verdict =>
+  !verdict.go && isBlocking !== undefined && verdict.reason.peers?.some(isBlocking)
+    ? proceed(verdict.progress, undefined)
+    : verdict
 
 function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, labels: Facts['labels']): Verdict {
   const mismatch = Object.entries(wanted).find(([label, values]) => !values.includes(labels[label] ?? ''))

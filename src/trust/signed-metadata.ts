@@ -143,6 +143,21 @@ export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
   return envelope(document, document.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
+/** Validates the structure and encoding of a request that an operator signs for a single peer, but not its signatures. */
+export function parseRequest<Body>(
+  bytes: Uint8Array,
+  field: string,
+  body: z.ZodType<Body>,
+  what: string
+): Envelope<Body> {
+  const schema = z.strictObject({
+    signatures: signaturesSchema,
+    signed: z.strictObject({ ...targetsFields, [field]: body })
+  })
+  const document = parseAs(schema, decode(bytes, MAX_STATEMENT_BYTES, what), what) as Shape
+  return envelope(document, document.signed[field] as Body, MAX_STATEMENT_BYTES, what)
+}
+
 /** Parses an entry for signing. A release of upstart-peer signs an entry only if it understands the whole entry. */
 function parseToSign(bytes: Uint8Array): Envelope<Manifest> {
   const found = parseEntry(bytes)
@@ -168,7 +183,7 @@ export function formatTime(expiresMs: number): string {
   return new Date(expiresMs).toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
-function unsigned(version: number, field: string, content: unknown, expiresMs: number): Uint8Array {
+export function unsigned(version: number, field: string, content: unknown, expiresMs: number): Uint8Array {
   const expires = formatTime(expiresMs)
   const signed = { _type: 'targets', spec_version: SPECIFICATION, version, expires, targets: {}, [field]: content }
   // The round trip through JSON removes the fields that are undefined.

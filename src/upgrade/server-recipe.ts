@@ -55,6 +55,12 @@ export interface ServerRecipe {
    * be idempotent, and must also work if `beforeStop` was interrupted. It is retried until it exits with 0.
    */
   afterAbort?: ServerCommand
+  /**
+   * For how long `beforeStop` may respond with "not yet". The member then runs `afterAbort` and lets the other members go first.
+   * Without `afterAbort`, it keeps asking and reports a problem.
+   * @default within 10m
+   */
+  drain?: { within: string }
   /** An idempotent step that cannot be undone. It runs on every member after `upstart finish`, once all members are ready. */
   finish?: ServerCommand
   /**
@@ -184,6 +190,7 @@ export const sharedRecipeSchema = transformProgramSchema.omit({ command: true })
   leader: serverCommandSchema.optional(),
   beforeStop: serverCommandSchema.optional(),
   afterAbort: serverCommandSchema.optional(),
+  drain: z.strictObject({ within: timeSchema }).optional(),
   finish: serverCommandSchema.optional(),
   variables: variablesSchema.optional(),
   timeouts: z.partialRecord(z.enum(HOOKS), timeSchema).optional(),

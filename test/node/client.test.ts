@@ -64,6 +64,7 @@ describe('client', () => {
     })
     const handlers: ControlHandlers = {
       admit: () => undefined,
+      forceRestart: () => assert.fail('no restart was ordered'),
       status: () => status(served),
       history: () => ({
         peer: status(served).peer,

@@ -150,7 +150,13 @@ function writeNextServer(server: NextServer): string {
   const { finish: _, ...timeouts } = recipe.timeouts ?? {}
   const { first, others } = recipe.minReady ?? DEFAULT_MIN_READY
   const isDefault = first === DEFAULT_MIN_READY.first && others === DEFAULT_MIN_READY.others
-  const times = { timeouts: unlessEmpty(timeouts), minReady: isDefault ? undefined : recipe.minReady, start, stop }
+  const times = {
+    timeouts: unlessEmpty(timeouts),
+    minReady: isDefault ? undefined : recipe.minReady,
+    drain: recipe.drain,
+    start,
+    stop
+  }
   const { unit, packages } = 'unit' in recipe ? recipe : { unit: undefined, packages: undefined }
   const fields = {
     unit,

@@ -2,10 +2,12 @@
  * Tells the operator what will keep an upgrade, a statement or a root from taking effect (SPEC C12). An obstacle never stops a
  * command or changes its exit code, because the document stays valid and applies as soon as the obstacle is gone.
  */
+
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
+import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
@@ -43,7 +45,33 @@ export async function findUpgradeObstacles(
 ): Promise<Obstacle[]> {
   const status = known ?? (await source.status().catch(toRefusal))
   if (status instanceof Refusal) return [unchecked('whether peers will start the upgrade', status)]
-  return await findOnTheWay(source, status, hash, new Map([[hash, content]]))
+  const repaired = content.replaces === undefined ? [] : selectUpgrades(status, hash).flatMap(({ classes }) => classes)
+  return [
+    ...(await findOnTheWay(source, status, hash, new Map([[hash, content]]))),
+    ...repaired.flatMap(({ object }) => findAgainstRepair(status, object))
+  ]
+}
+
+/** Says how the members whose servers are not ready will take a replacing version (SPEC X5). */
+function findAgainstRepair(status: Status, object: string): Obstacle[] {
+  const members = findMembers(status, object).filter(({ missed, group }) => !missed && group !== null)
+  const earlier = members.filter((one) => skipsPermit(status, one, object)).map(({ peer }) => peer)
+  if (earlier.length > 0) {
+    const text = `${object} is not ready on ${namesIn(status, earlier)}, where an earlier release stops it without a permit, even if it still serves`
+    return [
+      {
+        kind: 'earlier-release',
+        text,
+        peers: earlier,
+        remedy: advise('repair', 'update those peers afterwards', upstart`host update`)
+      }
+    ]
+  }
+  const unready = members.filter(({ conditions }) => (conditions?.[object] ?? 'stopped') !== 'stopped')
+  if (unready.length < 2 && unready.every((one) => findRepairObstacle(status, one, object) === undefined)) return []
+  const peers = unready.map(({ peer }) => peer)
+  const text = `${object} may still be serving on ${namesIn(status, peers)}, so each needs the permit, and keeps it until it is ready`
+  return [{ kind: 'repair-blocked', text, peers, remedy: [forceRestart(object)] }]
 }
 
 /** @param hash the entry that peers should reach, or null for every version */

@@ -2,15 +2,19 @@
  * Decides which member `upstart restart` orders to restart next (SPEC X22). It reads only the status, so a second run of the command
  * continues where the first was interrupted. The permit keeps the group safe whatever this plan does; the plan provides the order.
  *
- * Members that are down go first, and all at once. The others go one at a time. A member that is the leader declines its order
- * and moves to the end of the line. The first failure ends the procedure.
+ * Members without a process go first, and all at once. The others go one at a time, beginning with those that hold up the group. A
+ * leader declines its order and moves to the end of the line. The first failure ends the procedure. A forced procedure (X23)
+ * concerns only the reachable members that are not ready, and orders all of them at once.
  */
+
 import { Refusal } from '../../../src/errors.ts'
 import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overlay/protocol/turn.ts'
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
-import { isSwitching, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import { isDown, isSwitching, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import { findRepairObstacle, forceRestart, runsServer, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
@@ -21,6 +25,8 @@ import { RestartWatch } from './restart-watch.ts'
 const CONTINUED_MS = 6 * 3_600_000
 /** How long the procedure waits for a member that has become unreachable, since its peer may only be restarting. */
 const UNREACHABLE_MS = 60_000
+/** How long a repair may be without the prospect of a permit, since the reports of the members arrive at different times. */
+const BLOCKED_MS = 20_000
 /** After a member has declined this often, it goes although it is the leader. */
 const MAX_DECLINES = 2
 /** After a member has recovered this often before its order could begin, it counts as unstable. */
@@ -29,6 +35,8 @@ const MAX_RECOVERIES = 3
 export interface PlannedOrder extends RestartOrder {
   readonly peer: string
   readonly sequence: number
+  /** Whether the order is given to the member directly, and lets it skip the permit. */
+  readonly isForced?: true
 }
 
 export interface PlanStep {
@@ -57,6 +65,7 @@ export interface RestartWish {
   isReload: boolean
   /** Whether to start from the beginning even if an earlier procedure was interrupted. */
   isAgain: boolean
+  isForced?: boolean
 }
 
 export class RestartPlan {
@@ -65,21 +74,24 @@ export class RestartPlan {
   /** Whether the plan continues an interrupted procedure. */
   readonly isContinued: boolean
   readonly #isReload: boolean
+  readonly #isForced: boolean
   readonly #watch: RestartWatch
   #members: Member[]
   #sequence: number
   #hasOrdered = false
   #stuckSince: number | undefined
+  #blockedSince: number | undefined
 
   /** @throws Refusal if the procedure cannot be carried out. Nothing has been stopped in that case. */
-  constructor(status: Status, { name, isReload, isAgain }: RestartWish) {
+  constructor(status: Status, { name, isReload, isAgain, isForced = false }: RestartWish) {
     this.object = status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     this.#isReload = isReload
     this.#watch = new RestartWatch(this.object)
     const peers = findMembers(status, this.object)
     checkMembers(status, this.object, peers, isReload)
     const place = (peer: PeerStatus): string => `${peer.group ?? ''} ${nameOf(peer)}`
-    this.#members = peers
+    this.#isForced = isForced
+    this.#members = (isForced ? selectForced(this.object, peers, isReload) : peers)
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
       .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
     const now = Date.parse(status.at)
@@ -90,7 +102,7 @@ export class RestartPlan {
       results.some((one) => one?.outcome === 'failed' || (one?.outcome === 'done' && one.isLast)) ||
       results.every((one) => one?.outcome === 'done')
     const isAlike = marks.some((one) => one.run === last && one.isReload === isReload)
-    this.isContinued = !isAgain && !hasEnded && isAlike && now - last < CONTINUED_MS
+    this.isContinued = !isAgain && !isForced && !hasEnded && isAlike && now - last < CONTINUED_MS
     this.run = this.isContinued ? last : Math.max(now, last + 1)
     this.#sequence = Math.max(0, ...marks.map(({ sequence }) => sequence))
   }
@@ -114,8 +126,12 @@ export class RestartPlan {
       status.peers.some((one) => one.peer === peer) && !present.has(peer)
     this.#members = this.#members.filter((member) => !isGone(member.status))
     for (const member of this.#members) this.#update(member, present.get(member.status.peer) ?? member.status)
-    const failure = this.#findFailure(status) ?? this.#findFault(status)
-    const orders = failure === undefined ? this.#chooseOrders() : []
+    const failure =
+      this.#findFailure(status) ??
+      (this.#isForced
+        ? undefined
+        : (this.#findEarlierRelease(status) ?? this.#findBlockedRepair(status) ?? this.#findFault(status)))
+    const orders = failure === undefined ? this.#chooseOrders(status) : []
     const named = namer(status.peers)
     const lines = this.#members
       .map((member) => this.#describe(member))
@@ -145,11 +161,11 @@ export class RestartPlan {
     const { sent } = member
     const result = this.#resultOf(status)
     member.status = status
-    member.isDone ||= result?.outcome === 'done'
+    member.isDone ||= result?.outcome === 'done' || (this.#isForced && result?.outcome === 'not down')
     if (sent === undefined) return
     if (result !== undefined && result.sequence >= sent.sequence) {
       member.sent = undefined
-      if (result.outcome === 'leader') member.declines += 1
+      if (result.outcome === 'leader' || result.outcome === 'lapsed') member.declines += 1
       if (result.outcome === 'not down') {
         member.notDownSince = status.objects[this.object]?.since
         member.recoveries += 1
@@ -166,9 +182,44 @@ export class RestartPlan {
       const isSuperseded = this.#marksOf(peer).some(({ run }) => run > this.run)
       if (result?.outcome !== 'failed' && !isSuperseded) continue
       const reason = isSuperseded ? 'another restart command has taken over' : namer(status.peers)(result!.reason)
-      return { outcome: 'failed', reason: `${nameOf(peer)}: ${reason}`, peer: peer.peer }
+      const needsOthers =
+        !this.#isForced && !isSuperseded && this.#members.filter((member) => this.#isDown(member)).length > 1
+      return {
+        outcome: 'failed',
+        reason: `${nameOf(peer)}: ${reason}`,
+        peer: peer.peer,
+        ...(needsOthers && { remedy: [forceRestart(this.object)] })
+      }
     }
     return undefined
+  }
+
+  /** Release 0.3.0 would restart an unready server without a permit, so such a member gets no order. */
+  #findEarlierRelease(status: Status): PlanStep['end'] {
+    if (this.#members.some((member) => this.#isActive(member))) return undefined
+    const earlier = this.#members.find(
+      (one) =>
+        !one.isDone &&
+        !one.status.missed &&
+        skipsPermit(status, one.status, this.object) &&
+        isDown(one.status.objects[this.object]!)
+    )?.status
+    if (earlier === undefined) return undefined
+    const reason = `${nameOf(earlier)} is not ready, and its release would stop it without a permit, even if it still serves`
+    const remedy = [
+      ...advise('repair', 'make it ready, for example by correcting its hook', null, hostOf(status, earlier.peer)),
+      forceRestart(this.object)
+    ]
+    return { outcome: 'waits for you', reason, peer: earlier.peer, remedy }
+  }
+
+  #findBlockedRepair(status: Status): PlanStep['end'] {
+    const [active, now] = [this.#members.filter((member) => this.#isActive(member)), Date.parse(status.at)]
+    const [cause, ...others] = active.map((member) => findRepairObstacle(status, member.status, this.object))
+    this.#blockedSince = cause === undefined || others.includes(undefined) ? undefined : (this.#blockedSince ?? now)
+    if (now < (this.#blockedSince ?? now) + shortened(BLOCKED_MS)) return undefined
+    const reason = `${nameOf(active[0]!.status)} cannot get a permit, because ${cause}`
+    return { outcome: 'waits for you', reason, peer: active[0]!.status.peer, remedy: [forceRestart(this.object)] }
   }
 
   #findFault(status: Status): PlanStep['end'] {
@@ -203,17 +254,26 @@ export class RestartPlan {
     return this.#members.find((other) => other.status.missed && isNeeded(other))
   }
 
-  #chooseOrders(): PlannedOrder[] {
+  #chooseOrders(fleet: Status): PlannedOrder[] {
     const active = this.#members.filter((member) => this.#isActive(member))
     const open = this.#members.filter((member) => !member.isDone && !active.includes(member))
     const reachable = open.filter(({ status }) => !status.missed && status.takesTurns === true)
+    if (this.#isForced) return reachable.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
+    const conditionOf = ({ status }: Member) => status.conditions?.[this.object]
+    const isStopped = (member: Member): boolean =>
+      this.#isDown(member) && (conditionOf(member) === 'stopped' || !runsServer(fleet, member.status, this.object))
     // A restart may make other members unready for a moment, and they must not follow it before it has succeeded.
     const isAway = ({ status: { turn }, sent }: Member): boolean =>
       turn?.stage !== 'waiting' && sent?.onlyIfDown !== true && turn?.basis !== 'down'
-    const down = active.some(isAway) ? [] : reachable.filter((member) => this.#isDown(member))
+    const down = active.some(isAway) ? [] : reachable.filter(isStopped)
     if (down.length > 0) return down.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
     const hasRelapsed = ({ isDone, status }: Member): boolean => isDone && !status.objects[this.object]!.serving
     if (active.length > 0 || this.#members.some(hasRelapsed)) return []
+    if (reachable.some((member) => skipsPermit(fleet, member.status, this.object))) return []
+    const ailing =
+      reachable.find((member) => conditionOf(member) === 'stalled') ?? reachable.find((member) => this.#isDown(member))
+    if (ailing !== undefined)
+      return [this.#order(ailing, { onlyIfDown: conditionOf(ailing) !== 'stalled', unlessLeader: false })]
     // A member that keeps crashing goes first, so that no healthy member stops for a restart that cannot succeed.
     const crashesOf = ({ status }: Member): number => status.objects[this.object]!.crashes ?? 0
     const [next] = reachable
@@ -231,6 +291,8 @@ export class RestartPlan {
     this.#hasOrdered = true
     member.sent = {
       ...conditions,
+      // An earlier release skips the permit for an ordinary order.
+      ...(this.#isForced && member.status.repairsInTurn === true && { isForced: true }),
       ...{ peer, sequence: this.#sequence, run: this.run, incarnation: incarnation!, isReload: this.#isReload, isLast }
     }
     return member.sent
@@ -258,14 +320,29 @@ export class RestartPlan {
     const { serving, reason } = status.objects[this.object]!
     const [doing, done] = this.#isReload ? ['reloading', 'reloaded'] : ['restarting', 'restarted']
     if (result?.outcome === 'failed') return line('failed', result.reason)
+    if (isDone && result?.outcome === 'not down') return line('done', 'has become ready without a restart')
     if (isDone) return line('done', serving ? done : `${done}, but is not ready now: ${reason}`)
     if (status.missed) return line('waiting', 'cannot be reached')
-    if (!this.#isActive(member)) return line('waiting', declines > 0 ? 'is the leader, so it goes last' : 'waits')
+    if (!this.#isActive(member))
+      return line('waiting', declines > 0 && result?.outcome === 'leader' ? 'is the leader, so it goes last' : 'waits')
     const { turn } = status
     if (turn === undefined) return line('active', 'gets its order')
     if (!this.#isInTurn(status)) return line('active', `waits until the ${turn.purpose} on its host is over`)
     return line('active', turn.reason ?? (turn.stage === 'handing over' ? 'runs its hooks' : doing))
   }
+}
+
+function selectForced(object: string, members: readonly PeerStatus[], isReload: boolean): PeerStatus[] {
+  if (isReload) throw new Refusal('Usage', 'a reload cannot be forced', { fix: 'omit --reload or --force' })
+  const unready = members.filter(
+    ({ missed, objects, conditions }) =>
+      !missed &&
+      (!objects[object]!.serving || objects[object]!.crashes !== undefined || conditions?.[object] === 'stalled')
+  )
+  if (unready.length > 0) return unready
+  throw new Refusal('Usage', `nothing was stopped, because ${object} is ready on all reachable members`, {
+    fix: advise('repair', 'restart them one at a time', upstart`restart ${object}`)
+  })
 }
 
 function checkMembers(status: Status, object: string, members: readonly PeerStatus[], isReload: boolean): void {
@@ -275,8 +352,6 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
       fix: `the fleet has these services: ${[...known].join(', ') || 'none'}`
     })
   }
-  const isServerAt = (version: number): boolean =>
-    status.log.find((one) => one.version === version)?.servers?.some((one) => one.object === object) === true
   const queried = status.peers.filter(({ self }) => self)
   const earlier = [queried, members]
     .map((some) => some.filter(({ takesTurns }) => takesTurns !== true))
@@ -294,7 +369,7 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
       }
     )
   }
-  if (isReload && !members.every(({ objects }) => isServerAt(objects[object]!.version)))
+  if (isReload && !members.every((peer) => runsServer(status, peer, object)))
     throw new Refusal('Usage', `${object} is not a server, and only a server has a reload signal`, {
       fix: 'omit --reload'
     })

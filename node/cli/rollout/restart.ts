@@ -1,7 +1,9 @@
 /**
  * Implements `restart` (SPEC X22). The command signs one order after the other, as `restart-plan.ts` decides, and shows the
- * progress. The orders spread like any statement, so the command needs a connection to only one peer.
+ * progress. The orders spread like any statement, so the command needs a connection to only one peer. Only a forced
+ * order goes to its member directly (X23).
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
@@ -9,13 +11,20 @@ import { formatOption, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
+import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
+import { openWires } from '../../client.ts'
+import { openControl } from '../../network/operator-protocol.ts'
+import { nameIn, nameOf } from '../../operator/peer-status.ts'
+import { runsServer } from '../../operator/repairs.ts'
+import { findMembers } from '../../operator/server-rollback.ts'
 import type { Status } from '../../operator/status.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import {
   type Connect,
   type Connection,
   type ConnectionOptions,
+  dialAddresses,
   refuseLapsed,
   toUnreachable,
   withConnection
@@ -28,6 +37,7 @@ import { sequenceAt } from './statement.ts'
 export interface RestartOptions extends ConnectionOptions, SigningOptions {
   reload?: boolean
   again?: boolean
+  force?: boolean
   note?: string
   for: number
   interval: number
@@ -56,13 +66,32 @@ export async function restart(
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
   return await withConnection(connect, options, async (connection) => {
     const [trust, status] = [await connection.trust(), await connection.status()]
-    const plan = new RestartPlan(status, { name, isReload: options.reload === true, isAgain: options.again === true })
+    const plan = new RestartPlan(status, {
+      name,
+      isReload: options.reload === true,
+      isAgain: options.again === true,
+      isForced: options.force === true
+    })
     if (plan.isContinued) {
       const age = formatDuration(Math.max(0, Date.parse(status.at) - plan.run))
       printMessage(terminal, `continuing the procedure that began ${age} ago; to start from the beginning, add --again`)
     }
+    const earlier = findMembers(status, plan.object).filter(
+      (one) => !one.repairsInTurn && runsServer(status, one, plan.object)
+    )
+    if (earlier.length > 0 && options.force !== true)
+      printMessage(
+        terminal,
+        `warning: an earlier release runs on ${formatSome(earlier.map(nameOf))}, and skips the permit if its server becomes unready while its order waits`
+      )
     const sign: Sign = (order, now) => {
-      const { peer, sequence } = order
+      const { peer, sequence, run, incarnation } = order
+      if (order.isForced)
+        return signForcedRestart(
+          { fleet: trust.fleet, peer, incarnation, object: plan.object, sequence, run, note },
+          now + ORDER_MS,
+          signers
+        )
       const target = encodeRestartOrder(plan.object, order)
       const body = statementBodySchema.parse({
         format: 1,
@@ -105,7 +134,13 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
       const now = Date.parse(status.at)
       const { orders, lines, end } = plan.step(status, sequenceAt(now))
       const title = `${plan.object}: ${plan.done.length} of ${plan.size} ${options.reload === true ? 'reloaded' : 'restarted'}`
-      unsent.push(...orders.map((order) => sign(order, now)))
+      unsent.push(...orders.flatMap((order) => (order.isForced ? [] : [sign(order, now)])))
+      const forced = orders.filter(({ isForced }) => isForced)
+      const missed = await Promise.all(
+        forced.map((order) => sendDirectly(status, order.peer, sign(order, now), options))
+      )
+      const failure = missed.find((one) => one !== undefined)
+      if (failure !== undefined) return await send().then(() => failure)
       progress.show({ title, lines, note: note || undefined })
       if (end !== undefined) return end
       if (plan.done.length > done) [done, advancedAt] = [plan.done.length, performance.now()]
@@ -130,10 +165,36 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
   }
 }
 
+/** Gives a member its forced order. Returns the end of the procedure if the member cannot be reached from here. */
+async function sendDirectly(
+  status: Status,
+  peer: string,
+  order: Uint8Array,
+  options: RestartOptions
+): Promise<Ending | undefined> {
+  const announced = status.peers.filter((one) => one.peer === peer).flatMap(dialAddresses)
+  const given = options.peer?.filter((address) => address.endsWith(`/p2p/${peer}`)) ?? []
+  const { wires, close } = await openWires(status.fleet)
+  try {
+    await (await openControl(wires, peer, [...new Set([...given, ...announced])])).forceRestart(order)
+    return undefined
+  } catch (error) {
+    const reason = `a forced order needs a direct connection to ${nameIn(status, peer)}: ${toUnreachable(error).message}`
+    return {
+      outcome: 'waits for you',
+      reason,
+      peer,
+      remedy: [option('repair', null, step('pass an address of that peer with --peer'))]
+    }
+  } finally {
+    await close()
+  }
+}
+
 function describeEnding(
   plan: RestartPlan,
   { outcome, reason, peer, remedy: ofCause = [] }: Ending,
-  { reload }: RestartOptions
+  { reload, force }: RestartOptions
 ): Answer {
   const { object, done, size: of, isContinued: continued } = plan
   const json = {
@@ -147,7 +208,10 @@ function describeEnding(
   }
   const share = `${object} was ${reload === true ? 'reloaded' : 'restarted'} on ${done.length} of ${formatCount(of, 'member')}`
   if (outcome === 'done') return { json, text: share }
-  const again = step('run', upstart`restart ${object} ${reload === true ? ['--reload'] : []}`)
+  const again = step(
+    'run',
+    upstart`restart ${object} ${reload === true ? ['--reload'] : force === true ? ['--force'] : []}`
+  )
   const remedy = [
     ...ofCause,
     option('retry', outcome === 'time is over' ? 'to continue' : 'once the cause is corrected', again)

@@ -14,6 +14,10 @@ export function turnCommands(program: Command, terminal: Terminal, connect: Conn
     )
     .argument('<class>', 'name of a server, program or class, as "upstart status" shows it')
     .option('--reload', "send each server its recipe's reload signal instead (by default SIGHUP)")
+    .option(
+      '--force',
+      'make all members that are not ready install their pending repair, or restart, at once and without a permit'
+    )
     .option('--again', 'start from the beginning, even if an earlier restart was interrupted')
     .option('--note <text>', 'reason, shown to operators')
     .addOption(waitOption('30m', 'maximum time to wait for one member'))

@@ -188,13 +188,8 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   const notRunning = [...behind, ...hosting.filter(({ peer }) => peer.missed)]
   const done = of - new Set(notRunning.map((one) => one.peer)).size - unaware.length
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
-  const answer = (outcome: Outcome | undefined, verdict: string, more?: Partial<Progress>) => ({
-    outcome,
-    verdict,
-    done,
-    of,
-    ...more
-  })
+  const answer = (outcome: Outcome | undefined, verdict: string, more?: Partial<Progress>) =>
+    Object.assign({ outcome, verdict, done, of }, more)
   const despite = (covered: Concern) =>
     answer('waits for you', `${share}, but ${covered.text}`, {
       cause: covered.cause ?? undefined,
@@ -231,6 +226,8 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     const remedy = [...(covered === undefined ? [] : remedyOf(covered)), seeExplain(one.peer)]
     return answer('rolled back', verdict, { cause: failure.reason, remedy, covered })
   }
+  const stuck = findStuckStop(status, objects)
+  if (stuck !== undefined) return despite(stuck)
   // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.
   const halt = status.halts?.find((one) => objects.has(one.object) && one.version <= version && isAboutCalls(one))
   if (halt !== undefined) {
@@ -244,9 +241,9 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
       covered: concern
     })
   }
-  const [first] = behind
   const isStuck = behind.every((one) => needsOperator(one, behind))
-  const waiting = behind.find(needsOperatorDirectly) ?? behind.find(({ record }) => isStayingReady(record)) ?? first!
+  const waiting =
+    behind.find(needsOperatorDirectly) ?? behind.find(({ record }) => isStayingReady(record)) ?? behind[0]!
   const state = `${share}; ${describeObject(waiting)} ${describeState(waiting)}`
   if (isStuck) return answer('waits for you', state, { remedy: [seeExplain(waiting.peer)] })
   // If no guard covers this fault, the roll-out will continue even though it cannot succeed.
@@ -254,6 +251,16 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   if (fault !== undefined) return despite(fault)
   const harm = harmToClients(status, hosting)
   return answer(undefined, state, { notes: harm === undefined ? [] : [`meanwhile ${harm.text}`] })
+}
+
+/** Returns a repair that cannot get its permit, or a planned stop that holds up everything else. */
+function findStuckStop(
+  { fleetProblems = [], concerns = [], continuesByItself }: Status,
+  objects: ReadonlySet<string>
+): Concern | undefined {
+  const kinds = ['repair-blocked', ...(continuesByItself === false ? ['stalled-stop', 'unreversed'] : [])]
+  const problem = fleetProblems.find(({ kind, subject }) => kinds.includes(kind) && objects.has(subject.object!))
+  return problem && concerns.find(({ fix }) => fix === problem.fix)
 }
 
 /** Returns the worst problem that affects the clients of these objects. An upgrade does not count as done while such a problem exists. */

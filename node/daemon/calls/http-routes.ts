@@ -3,9 +3,11 @@
  * sent as calls, held until an upgrade finishes, or refused. For schedules, retirements and metrics, requests on direct
  * connections count as calls.
  */
+
 import type { Socket } from 'node:net'
 import { CallError } from '../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
+import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/object-upgrade.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
@@ -129,7 +131,7 @@ export class HttpRoutes {
     const { core } = this.#init
     const { current } = hosted.state
     if (this.#init.returning.has(object)) return { by: 'returning', object }
-    const isChanging = current === null ? hosted.busy : hosted.begun
+    const isChanging = current === null ? hosted.busy : BEGUN.has(hosted.state.phase.name)
     if (isChanging) return waiting(`${object} is being upgraded`, Number.POSITIVE_INFINITY)
     if (current === null)
       return unavailable(`${object} is not installed here yet: ${hosted.reason || 'the installation has not started'}`)

@@ -9,12 +9,11 @@ import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { type BundlePath, currentLink } from '../../host/chain-plan.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
-import type { HookResult } from '../../runtime/server/hook.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
 import { HeldPorts, type HeldPortsInit } from '../../server/held-ports.ts'
 import { openInspection, type ServerVersion } from '../../server/server-channel.ts'
 import { ServerProcess } from '../../server/server-process.ts'
-import type { ServerRunner } from '../../server/server-runner.ts'
+import { type HookOutcome, runWithLimit, type ServerRunner } from '../../server/server-runner.ts'
 import { checkSettings, variablesOf } from '../../server/start-checks.ts'
 import { ManagedUnit } from '../../units/managed-unit.ts'
 import { UnitRunner } from '../../units/unit-runner.ts'
@@ -98,7 +97,7 @@ export class HostedServer {
     { command, attempt, version }: HookCommand,
     running: Running | undefined,
     next: Attempt | undefined
-  ): Promise<{ ok: boolean; declined: boolean; reason: string }> {
+  ): Promise<{ ok: boolean; declined: boolean; reason: string; drainMs?: number }> {
     if (command === 'check') {
       const { code, text } = await checkSettings(await this.#describe(version, this.#init.directoryOf(attempt)))
       return { ok: code === 0, declined: false, reason: code === 0 ? '' : text }
@@ -117,15 +116,20 @@ export class HostedServer {
       if (next instanceof ServerAttempt && next.number === attempt) return next.runHook(running, name)
       throw new Error('the attempt was abandoned')
     }
-    const { code, text } = await run()
-    return { ok: code === 0, declined: code === no, reason: code === 0 ? '' : text }
+    const { code, text, drainMs } = await run()
+    return {
+      ok: code === 0,
+      declined: code === no,
+      reason: code === 0 ? '' : text,
+      ...(drainMs === undefined ? {} : { drainMs })
+    }
   }
 
   /** The attempt is over and its files are gone, so the hook gets a process of its own, which unpacks the files again. */
-  async #runAfterAbort(version: number, old: Running): Promise<HookResult> {
+  async #runAfterAbort(version: number, old: Running): Promise<HookOutcome> {
     const channel = await this.#openHooks(version, old, undefined)
     try {
-      return await channel.run('afterAbort', variablesOf(old.process))
+      return await runWithLimit(channel, 'afterAbort', variablesOf(old.process))
     } finally {
       await channel.hosted.kill('its hook has finished')
     }

@@ -85,7 +85,7 @@ const PORT_WAIT_MS = 300_000
 type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
 
 /** The fields that a command adds to its `done` event if it does not throw. */
-type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string; killed: string }>
+type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number }>
 
 export interface ObjectSupervisorInit extends ObjectServiceInit {
   host: Host

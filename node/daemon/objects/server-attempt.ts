@@ -7,10 +7,9 @@
  */
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../../host-protocol/host.ts'
-import type { HookResult } from '../../runtime/server/hook.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
 import type { ServerProcess } from '../../server/server-process.ts'
-import type { ServerRunner } from '../../server/server-runner.ts'
+import { type HookOutcome, runWithLimit, type ServerRunner } from '../../server/server-runner.ts'
 import { checkNextStart, checkRestart, variablesOf } from '../../server/start-checks.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
@@ -99,9 +98,9 @@ export class ServerAttempt implements Attempt {
   }
 
   /** Runs a hook of the new version against the running old version. */
-  async runHook(old: Running, name: HookName): Promise<HookResult> {
+  async runHook(old: Running, name: HookName): Promise<HookOutcome> {
     const channel = await this.#openHooks(old, await this.#stageInPlace())
-    return await channel.run(name, variablesOf(old.process))
+    return await runWithLimit(channel, name, variablesOf(old.process))
   }
 
   async copyLast(): Promise<void> {

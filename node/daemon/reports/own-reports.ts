@@ -104,9 +104,9 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
   upcalls.on('settled', () => servers.onSettled())
   problems.add(() => servers.problems())
   problems.add(() =>
-    [...core.objects].flatMap(([object, { host, state }]) => {
+    [...core.objects].flatMap(([object, { state }]) => {
       const unit = objects.unitOf(object)
-      const found = unit === undefined ? [] : [...findUnitProblems(object, unit, host.turn?.hasBegun === true, now())]
+      const found = unit === undefined ? [] : [...findUnitProblems(object, unit, core.turn?.held !== undefined, now())]
       // A version needs no rollback here once this peer neither runs it nor is going to install it.
       const versions = [undefined, state.current?.version, targetOf(state.phase)]
       return found.filter(({ subject }) => versions.includes(subject.version))

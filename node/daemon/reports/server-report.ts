@@ -36,25 +36,36 @@ function buildReport({ objects, log }: Peer): ServerReport {
     const { version, target, phase, reason, why } = object.record()
     const portsAt = (at: number) => findServer(log.schema.at(name, at)?.upgrade)?.ports ?? []
     const ports = [...new Set([version, target].flatMap((at) => (at === 0 ? [] : portsAt(at).flat())))]
-    servers[name] = { version, target, phase, serving, reason, ...(why && { why }), ports, pid: object.server.pid }
+    servers[name] = {
+      version,
+      target,
+      phase,
+      serving,
+      reason,
+      ...(why && { why }),
+      ports,
+      pid: object.server.readiness?.pid
+    }
   }
   return { servers }
 }
 
 /** Reports the servers that keep running although a `beforeStop` hook may have drained them (SPEC X7). */
 export function* findUnreversed({ objects }: Peer): Iterable<Problem> {
-  for (const [object, { server }] of objects) {
-    const { version, failure } = server?.reversal.unreversed ?? {}
-    if (version === undefined) continue
-    const fault = { kind: 'unreversed', fields: { object, hasHook: failure !== undefined } }
-    const outcome = failure ?? 'the server may still be drained'
+  for (const [object, hosted] of objects) {
+    const [{ outage }, { version, isReported } = {}] = [hosted.host, hosted.state.handedOver]
+    const stall = outage.record?.stage === 'reversing' ? outage.stall : undefined
+    if (version === undefined || (stall === undefined && isReported !== true)) continue
+    const hasHook = outage.canReverse(hosted)
+    const fault = { kind: 'unreversed', fields: { object, hasHook } }
+    const outcome = stall ?? 'the server may still be drained'
     const cause = `the "beforeStop" hook of version ${version} has run, but the server was not upgraded; ${outcome}`
     yield {
       source: 'server',
       value: object,
       grade: 'poor',
       cause,
-      ...withFix(remedyForUnreversed(object, failure !== undefined)),
+      ...withFix(remedyForUnreversed(object, hasHook)),
       fault
     }
   }

@@ -1,7 +1,9 @@
 /** The daemon's side of `upstart maintain` and of a backup's turn (SPEC X24). It passes the request to the core, and reports the turn. */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { LocalRequest } from '../../../src/overlay/protocol/turn.ts'
+import { GRANTS_FILE } from '../../agent/grants.ts'
 import { ReportFile } from '../../operator/report-file.ts'
 import { TURN_FILES } from '../../store/data-directory.ts'
 import type { Resources } from '../resources.ts'
@@ -62,7 +64,8 @@ export class LocalTurns {
     const { id, purpose, note, unlessLeader, isPeerOnly, isForced } = file
     const hasBegun = isForced || core.turn?.held?.id === id
     const lock = hasBegun && purpose !== 'backup' ? undefined : tryTurnLock(options.data)
-    if (lock === undefined) return { id, purpose, note, unlessLeader, isPeerOnly, isForced }
+    if (lock === undefined)
+      return { id, purpose, note, unlessLeader, isPeerOnly, isForced, hasManagedUnit: existsSync(GRANTS_FILE) }
     try {
       if (readRequest(options.data)?.id === id) removeRequest(options.data)
     } finally {

@@ -220,8 +220,11 @@ export const DECISION_KINDS = {
       }),
     text: ({ subject, facts: { waiting } }) =>
       `version ${subject.version} of ${subject.object} is not finished, so ${waiting === 0 ? 'no later version can start' : `version ${waiting} is waiting`}`,
-    remedy: ({ subject }, { status }) =>
-      remedyForServer(status, { object: subject.object!, kind: 'unfinished', version: subject.version!, target: 0 }),
+    remedy: ({ subject: { object, version } }, { status }) =>
+      // `finish` refuses while a member is behind.
+      findMembers(status, object!).some(({ objects }) => objects[object!]!.version < version!)
+        ? advise('wait', 'let all members reach that version before you finish it', upstart`wait ${version!}`)
+        : remedyForServer(status, { object: object!, kind: 'unfinished', version: version!, target: 0 }),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 

@@ -44,6 +44,25 @@ const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: st
     example: { subject: { peer: 'PEER' }, severity: 'poor', facts: { expires: EXAMPLE_TIME } }
   })
 
+/**
+ * Returns the members that hold up a permit although nobody misses them. Such a member went down before the others last started, so
+ * it has no record, or it went down with the permit after it had been told to leave.
+ */
+function listUnseen({ peers, rosters, upMs }: Known): Pick<Known['peers'][number], 'peer' | 'objects' | 'unreached'>[] {
+  // A peer is certain to keep the records of only its own group.
+  const roster = rosters.find(({ group }) => group === peers.find(({ self }) => self)?.group)
+  if (roster === undefined || peers.length < 2 || upMs < shortened(JOINING_MS)) return []
+  const awaited = peers
+    .filter((one) => one.group === roster.group && !isGone(one))
+    .flatMap(({ objects }) => Object.values(objects).flatMap(({ why }) => (why?.kind === 'permit' ? why.peers : [])))
+  return [...new Set(awaited)].flatMap((peer) => {
+    const known = peers.find((one) => one.peer === peer)
+    const isUnseen =
+      known === undefined ? roster.members.includes(peer) : isGone(known) && !known.left && !known.excluded
+    return isUnseen ? [{ peer, objects: {}, unreached: null }] : []
+  })
+}
+
 export const FLEET_KINDS = {
   fork: derivedKind({
     title: 'two upgrades were signed with the same version number',
@@ -60,14 +79,14 @@ export const FLEET_KINDS = {
     title: 'the peer cannot be reached',
     concern: (_, description) => (isCutOff(description) ? 'isolated' : 'peer'),
     find: ({ status }) =>
-      otherPeers(status)
-        .filter(({ missed }) => missed)
-        .map(({ peer, objects, unreached }) => ({
+      [...otherPeers(status).filter(({ missed }) => missed), ...listUnseen(status)].map(
+        ({ peer, objects, unreached }) => ({
           subject: { peer },
           severity: 'bad',
           facts: { hostsObjects: Object.values(objects).some(({ version }) => version > 0), dial: unreached?.cause },
           ...(unreached == null ? {} : { detail: unreached.text })
-        })),
+        })
+      ),
     groupBy: () => 'all',
     text: (_, description) =>
       isCutOff(description)
@@ -111,11 +130,11 @@ export const FLEET_KINDS = {
     text: ({ facts }) =>
       `the queried peer knows of no other peers, although its group has ${formatCount(facts.others, 'other member')}`,
     remedy: ({ facts }, { status }) => [
-      ...advise(
+      option(
         'repair',
-        'restart the peer with --bootstrap and the address of another member',
         null,
-        hostOf(status, status.peer)
+        step('start the peers of the other members if they are down'),
+        step('restart the peer with --bootstrap and the address of another member', null, hostOf(status, status.peer))
       ),
       option(
         'remove-peer',

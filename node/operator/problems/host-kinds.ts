@@ -6,6 +6,9 @@ import { remedyForAlarm } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { onItsHost, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
+import { forceRestart } from '../repairs.ts'
+import { findMembers } from '../server-rollback.ts'
+import { replaceVersion } from '../version-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 
 export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
@@ -72,8 +75,14 @@ export const HOST_KINDS = {
     title: 'a server may still be drained',
     concern: 'host',
     facts: z.object({ hasHook: z.boolean() }),
-    remedy: ({ subject: { object }, facts }) =>
-      object === undefined ? ASK_DOCTOR : remedyForUnreversed(object, facts.hasHook),
+    remedy: ({ subject: { object }, facts }, status) => {
+      if (object === undefined) return ASK_DOCTOR
+      // A cluster never mixes three versions, so in the middle of a roll-out only a replacement can follow.
+      const versions = new Set(findMembers(status, object).map(({ objects }) => objects[object]!.version))
+      const replace =
+        versions.size > 1 ? [replaceVersion(status, Math.max(...versions), 'if no later version can begin')] : []
+      return [...remedyForUnreversed(object, facts.hasHook), ...replace]
+    },
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { hasHook: true } }
   }),
   setting: reportedKind({
@@ -172,9 +181,14 @@ export const HOST_KINDS = {
 
 export function remedyForUnreversed(object: string, hasHook: boolean): Remedy {
   const reverse = step('reverse "beforeStop" by hand', null, ITS_HOST)
+  const restart = [
+    ...advise('repair', 'restart the server, which frees its group', upstart`restart ${object}`),
+    forceRestart(object, 'if "beforeStop" refuses that too, and the drained or unready members may stop'),
+    option('inspect', 'if the restart fails', step('look for the cause', upstart`doctor`, ITS_HOST))
+  ]
   if (!hasHook)
     return [
-      ...advise('repair', 'restart the server, which clears this warning', upstart`restart ${object}`),
+      ...restart,
       option(
         'repair',
         'if the effect of the hook survives a restart',
@@ -188,6 +202,7 @@ export function remedyForUnreversed(object: string, hasHook: boolean): Remedy {
       'while the peer retries "afterAbort" every 30 s',
       step('see its output', upstart`logs ${object} --no-follow`, ITS_HOST)
     ),
+    ...restart,
     option(
       'replace',
       'if the hook is wrong',

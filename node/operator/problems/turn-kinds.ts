@@ -1,15 +1,90 @@
-/** The problem of a turn that does not end, and the rule that a planned stop is no problem (SPEC X21). */
+/** The problems of planned stops that do not end or cannot begin, and the rule that a planned stop is no problem (SPEC X21). */
 
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { hostOf, removePeer, seeExplanation } from '../peer-remedies.ts'
-import { isGone, nameIn } from '../peer-status.ts'
+import { isDown, isGone, nameIn, namesIn } from '../peer-status.ts'
+import { awaitsRepair, findRepairObstacle, forceRestart } from '../repairs.ts'
 import type { Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
+import { leaveVersion } from '../version-remedies.ts'
 import { derivedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
 
+const listConditions = ({ peers }: Pick<Status, 'peers'>) =>
+  peers
+    .filter((host) => !isGone(host) && !host.missed)
+    .flatMap((host) =>
+      Object.entries(host.objects).map(([object, record]) => ({
+        host,
+        object,
+        record,
+        condition: host.conditions?.[object]
+      }))
+    )
+
 export const TURN_KINDS = {
+  'repair-blocked': derivedKind({
+    title: 'the repair of a server cannot get a permit',
+    concern: 'version',
+    find: ({ status }) =>
+      listConditions(status).flatMap(({ host, object, condition }) => {
+        // A restart that has failed gives the remaining members no order.
+        const hasFailed = ({ group, turn }: (typeof status.peers)[number]): boolean =>
+          group === host.group && turn?.hasFailed === true
+        const isDue = awaitsRepair(status, host, object) || (condition !== undefined && status.peers.some(hasFailed))
+        const detail = isDue ? findRepairObstacle(status, host, object) : undefined
+        return detail === undefined
+          ? []
+          : [{ subject: { peer: host.peer, object }, severity: 'bad', facts: {}, detail }]
+      }),
+    groupBy: ({ subject }) => subject.object!,
+    text: ({ subject }, { status, peers }) =>
+      `${subject.object} may still be serving on ${namesIn(status, peers)}, and cannot get a permit for its repair`,
+    remedy: ({ subject }) => [
+      seeExplanation(subject.peer!, 'if clients are still served, bring the other member back first'),
+      forceRestart(subject.object!)
+    ],
+    example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'bad', facts: {}, detail: 'db2 cannot be reached' }
+  }),
+
+  /** A server that is down with a fault, or is still drained, has a problem of another kind. */
+  'stalled-stop': derivedKind<{ isDraining: boolean; isOnHost: boolean }>({
+    title: 'a planned stop needs an operator',
+    concern: 'held',
+    find: ({ status }) =>
+      listConditions(status).flatMap(({ host: { peer, turn, faults = [] }, object, record, condition }) => {
+        const isUpgrading = record.phase === 'warming' && record.why !== undefined
+        const isDraining = isUpgrading || turn?.stage === 'handing over'
+        const isCovered =
+          isDown(record) || record.crashes !== undefined || faults.some(({ kind }) => kind === 'unreversed')
+        if (condition !== 'stalled' || (isCovered && !isDraining)) return []
+        const subject = { peer, object, version: isUpgrading ? record.target : record.version }
+        const facts = { isDraining, isOnHost: turn?.stage === 'handing over' && turn.order === undefined }
+        return [{ subject, severity: 'poor', facts, detail: (isUpgrading ? undefined : turn?.reason) ?? record.reason }]
+      }),
+    text: ({ subject, facts }, { status }) =>
+      `${subject.object} of ${nameIn(status, subject.peer!)} ${facts.isDraining ? 'has not been allowed to stop in time' : 'has not recovered from a planned stop'}, and holds up its group`,
+    remedy: ({ subject: { peer, object, version }, facts }, { status }) => [
+      ...(facts.isOnHost
+        ? advise('proceed', 'interrupt the command that waits for its turn', null, hostOf(status, peer!))
+        : []),
+      ...leaveVersion(
+        status,
+        version!,
+        facts.isDraining ? 'if "beforeStop" or "drain.within" is wrong' : 'if the version is faulty'
+      ),
+      facts.isDraining
+        ? forceRestart(object!, 'if the drained or unready members may stop all the same')
+        : option('repair', 'once a cause on its host is corrected', step('restart it', upstart`restart ${object!}`))
+    ],
+    example: {
+      subject: { peer: 'PEER', object: 'Cart', version: 2 },
+      severity: 'poor',
+      facts: { isDraining: true, isOnHost: false }
+    }
+  }),
+
   'overdue-turn': derivedKind<{ purpose: string; isWorking: boolean; isUnreachable: boolean }>({
     title: 'a planned stop has not ended',
     concern: 'held',

@@ -8,6 +8,8 @@ export interface ServerFacts {
   hooks: HookName[]
   startMs: number
   stopMs: number
+  /** For how long `beforeStop` may respond with "not yet", if the recipe says so. */
+  drainMs?: number | undefined
   /** The time limit of each hook. */
   hookMs: Record<HookName, number>
   /** Null if the version was packed by a release that has no minimum ready time. */
@@ -38,6 +40,7 @@ export function factsOf(recipe: SharedRecipe, stopMs: number): ServerFacts {
     halfClose: recipe.halfClose === true,
     startMs: parseDuration(recipe.start.within)!,
     stopMs,
+    ...(recipe.drain && { drainMs: parseDuration(recipe.drain.within) }),
     minReady:
       recipe.minReady === undefined
         ? null

@@ -89,11 +89,11 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
 
 /** These defects appear only in scenarios with servers. */
 const SERVER_DEFECTS: typeof DEFECTS = [
-  ['a server counts as ready once it runs', '(this.#running?.readiness.isReady ?? true)', 'true'],
+  ['a server counts as ready once it runs', '(this.readiness?.isReady ?? true)', 'true'],
   [
-    'a ready server takes a replacing version without a permit',
-    'if (this.#owner.server?.isStranded(target, now) === true) return null',
-    'if (this.#owner.server !== undefined && target.entry.manifest.replaces !== undefined) return null'
+    'a running server is upgraded without a permit',
+    "if (this.#isStopped(claim, now)) return 'down'",
+    "if (claim.objects.some(({ server }) => server !== undefined)) return 'down'"
   ],
   [
     'the cleanup deletes the data that a server keeps in place',
@@ -108,11 +108,7 @@ const SERVER_DEFECTS: typeof DEFECTS = [
   ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
   ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],
   ['the leader of the servers does not wait', 'if (server.leader !== true || blocksOthers()) return []', 'return []'],
-  [
-    'a server releases its permit at the first successful probe',
-    'readiness.readyMs < requiredMs(owner, readiness)',
-    'false'
-  ]
+  ['a server releases its permit at the first successful probe', 'readiness.readyMs >= this.#trialMs', 'true']
 ]
 
 export interface CoreMutant extends Mutant {

@@ -218,7 +218,17 @@ export class Commands {
     for (const order of orders) {
       if (isForced) runner.forced.add(indexOfPeer(order.peer))
       this.#sequence = order.sequence - 1
-      this.#sign({ what: 'retry', target: encodeRestartOrder(OBJECT, order), peer: order.peer }, RESTART_MS)
+      const { peer, incarnation, sequence, run } = order
+      const member = this.#site.fleet.machines[indexOfPeer(peer)]!
+      if (order.isForced && member.up)
+        member.step({
+          type: 'forced-restart',
+          incarnation,
+          note: '',
+          order: { object: OBJECT, sequence, run, isReload: false, isLast: true }
+        })
+      if (!order.isForced)
+        this.#sign({ what: 'retry', target: encodeRestartOrder(OBJECT, order), peer: order.peer }, RESTART_MS)
     }
     if (end === undefined && now < untilMs) return
     journal.note(`restart ends: ${end?.outcome ?? 'time is over'} ${end?.reason ?? ''}`)

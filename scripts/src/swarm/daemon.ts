@@ -20,7 +20,13 @@ import type { Authority, Effect, Event, Persist } from '../../../src/overlay/pro
 
 const SILENT = pino({ enabled: false })
 const REHEARSAL_MS = 5000
-const ANNEX = { release: '0.0.0', countsTraffic: true, appliesMinReady: true, takesTurns: true } as const
+const ANNEX = {
+  release: '0.0.0',
+  countsTraffic: true,
+  appliesMinReady: true,
+  takesTurns: true,
+  repairsInTurn: true
+} as const
 
 export interface DaemonHost {
   machine: Machine

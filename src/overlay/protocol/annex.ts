@@ -11,7 +11,7 @@ import { countSchema as count, peerIdSchema, peerNameSchema, versionSchema } fro
 import { reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
-import { MAX_RESTART_RESULTS, restartResultSchema, turnSchema } from './turn.ts'
+import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema } from './turn.ts'
 
 export * from './annex-reports.ts'
 
@@ -43,6 +43,7 @@ const safetyFields = {
   finish: lenient(byObjectSchema(finishStepSchema)),
   /** The last released permit attempt of each group member whose own record shows a lower number (SPEC P15). */
   releasedAttempts: lenient(z.record(peerIdSchema, count)),
+  conditions: lenient(byObjectSchema(conditionSchema)),
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS))
@@ -71,7 +72,9 @@ const peerFields = {
   /** Whether the peer applies the minimum ready time of servers. Releases up to 0.2.0 do not, and lack this field. */
   appliesMinReady: lenient(z.boolean()),
   /** Whether the peer takes turns for restarts and maintenance. Earlier releases do not, and lack this field. */
-  takesTurns: lenient(z.boolean())
+  takesTurns: lenient(z.boolean()),
+  /** Whether an unready server takes the permit unless it is forced. Releases up to 0.3.0 skip the permit, and lack this field. */
+  repairsInTurn: lenient(z.boolean())
 }
 
 /** The figures that guards read. If an object's figures are omitted, guards use the counts in the record instead (SPEC S52). */

@@ -23,7 +23,7 @@ import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
-import type { LocalRequest } from './turn.ts'
+import type { LocalRequest, OrderMark } from './turn.ts'
 
 /** The fields of a trust root that the overlay reads. */
 export interface TrustedRoot extends Readonly<Head> {
@@ -250,6 +250,8 @@ export type Event =
       interrupted?: boolean
       /** The command failed because a hook responded with "not the leader" or "not yet". */
       declined?: boolean
+      /** After a hook, for how long its recipe lets it respond with "not yet". It is absent if the recipe does not say. */
+      drainMs?: number
       reason: string
       /** After `start`, the versions whose future SO has missed calls and still has state. */
       stale?: number[]
@@ -281,6 +283,8 @@ export type Event =
       readyMs?: number
       /** The id of the server's main process on the host. */
       pid?: number
+      /** The control group of the server's unit is known to be empty. */
+      hasNoProcess?: boolean
     }
   /**
    * The copy in `attempt` no longer follows the object, because the process of the copy or of the object exited, or because the
@@ -311,6 +315,8 @@ export type Event =
   | { type: 'adopt'; request: number; name: string; order: AdoptionOrder; discardFuture?: boolean }
   /** The request of a command on this host has changed. The driver also sends this event after a start, if the peer holds a turn. */
   | { type: 'turn'; request: LocalRequest | null }
+  /** An operator has signed `upstart restart --force` for this incarnation of the peer. The driver has verified the signatures. */
+  | { type: 'forced-restart'; order: OrderMark; incarnation: number; note: string }
   /** The node's load has crossed a threshold from `watch-load`. `quiet` is true if the load is now below the threshold. */
   | { type: 'load'; below: number; quiet: boolean }
   /** The host's clock was set, or the host was suspended. The clock is now `aheadMs` ahead of `now`; at startup the offset is 0. */

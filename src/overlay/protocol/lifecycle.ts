@@ -38,7 +38,7 @@ export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   returning: ['idle']
 }
 
-/** The phases in which the object has stopped serving for the upgrade, so its permit must not be released. */
+/** The phases in which the object has stopped serving for the upgrade. */
 export const BEGUN: ReadonlySet<PhaseName> = new Set(['draining', 'transforming', 'proving', 'activating', 'returning'])
 
 export interface Failure {
@@ -96,19 +96,13 @@ export interface ObjectState {
   progress: Progress
   /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault (L12). */
   progressOf?: string
-  /** A server was stopped for an upgrade and keeps its permit, usually because it has not been ready for long enough since (X4). */
-  awaitsReady?: true
-  /** Set together with `awaitsReady` after the commit. It means that the new version has never been ready on this peer. */
-  isUnproven?: true
-  /** Set from the commit of a server until its minimum ready time is over. `crashed` means that it has exited in the meantime. */
-  minReady?: 'pending' | 'crashed'
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number
   /**
    * The version whose `beforeStop` hook has run against the current version and has not been reversed (X7). `isReported` means that
-   * the version has no `afterAbort` hook, and that the status says so.
+   * the outage has ended all the same, and that the status says so.
    */
-  handedOver?: { version: number; entry: string; isReported?: true }
+  handedOver?: { version: number; entry: string; hasAgreed?: true; isReported?: true }
   /** The hashes of the entries whose versions have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */

@@ -1,6 +1,6 @@
 /**
  * The data of a member's turn, which is a planned stop other than an upgrade (SPEC X21): its stages, the request of a local
- * command, and what the peer publishes about it. `rollout/member-turn.ts` drives the turn.
+ * command, and what the peer publishes about it. `rollout/outage.ts` drives the turn.
  */
 import { z } from 'zod'
 import { countSchema as count, nameSchema } from '../../names.ts'
@@ -28,8 +28,8 @@ export const hasBegun = (turn: { readonly stage: TurnStage } | undefined): boole
  * What entitled the member to begin:
  * - `permit`: It holds its group's permit.
  * - `alone`: It has no group, or there is no other member.
- * - `down`: It was already down.
- * - `forced`: A command on the host went ahead without waiting.
+ * - `down`: It had no process.
+ * - `forced`: The operator has told it to go ahead without waiting.
  */
 const basisSchema = z.enum(['permit', 'alone', 'down', 'forced'])
 export type TurnBasis = z.infer<typeof basisSchema>
@@ -86,4 +86,26 @@ export interface LocalRequest {
   readonly isPeerOnly?: boolean | undefined
   /** The command has gone ahead without waiting for the turn. */
   readonly isForced: boolean
+  /** Whether root has put a unit under the agent. The daemon finds that out, so it is not part of the request's file. */
+  readonly hasManagedUnit?: boolean
 }
+
+/** What a command on this host needs to know about its request. */
+export interface LocalTurnState {
+  readonly held:
+    | { id: string; purpose: Turn['purpose']; stage: BegunStage; basis: TurnBasis; reason: string }
+    | undefined
+  /** What the first request in line is waiting for. */
+  readonly reason: string
+  /** Why the last request was refused. */
+  readonly refused: { id: string; outcome: RestartResult['outcome']; reason: string } | undefined
+}
+
+/**
+ * What is wrong with a server (SPEC X5):
+ * - `stopped`: It has no process.
+ * - `unready`: It runs, has not been ready for a while, and its peer is in no outage.
+ * - `stalled`: It is in an outage that will not end without an operator.
+ */
+export const conditionSchema = z.enum(['stopped', 'unready', 'stalled'])
+export type PublishedCondition = z.infer<typeof conditionSchema>

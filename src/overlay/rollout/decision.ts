@@ -11,6 +11,7 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { shortened } from '../../waiting-times.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { FutureSosOwner } from './future-sos.ts'
+import { type Claim, needsRepair, type OutageObject } from './outage-work.ts'
 import type { ServerMember } from './server-member.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { findPause } from './target.ts'
@@ -19,11 +20,9 @@ import { findPause } from './target.ts'
 const TRY_AGAIN_MS = 30_000
 
 /** The parts of a hosted object that a decision needs. */
-export interface DecisionOwner extends Pick<FutureSosOwner, 'state' | 'host' | 'updateState'> {
+export interface DecisionOwner extends OutageObject, Pick<FutureSosOwner, 'host' | 'updateState'> {
   /** This is undefined unless the object is a server or is about to become one. */
   readonly server: ServerMember | undefined
-  /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
-  obstacle(target: number): string | undefined
 }
 
 export class Decision {
@@ -34,6 +33,8 @@ export class Decision {
   #obstacle = ''
   /** Whether the last verdict was a wait with an end time. Records have no field for that, because earlier releases would reject it. */
   isWaitTimed = false
+  /** Whether only the outage of this peer was in the way at the last verdict. */
+  awaitsOutage = false
 
   constructor(owner: DecisionOwner) {
     this.#owner = owner
@@ -50,56 +51,86 @@ export class Decision {
     this.#obstacle = obstacle
   }
 
+  endPostponement(): void {
+    this.#notBefore = 0
+  }
+
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
   findPostponement(now: number): string | undefined {
     return this.#obstacle !== '' && now < this.#notBefore + shortened(TRY_AGAIN_MS) ? this.#obstacle : undefined
   }
 
-  /** Returns how many members of the group may be down at the same time during this upgrade, or null if the upgrade needs no permit. */
-  permitFor(target: LineageVersion, now: number): number | null {
-    if (this.#owner.server?.isStranded(target, now) === true) return null
-    const { constraints } = target.upgrade.schedule
-    const most = constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
-    const { state, host } = this.#owner
-    return state.current === null || most.length === 0 || host.isPermitNeedless ? null : Math.min(...most)
+  /** Returns what the upgrade asks of the outage, or undefined for a first installation, which stops nothing. */
+  claim(target: LineageVersion, now: number): Claim | undefined {
+    const owner = this.#owner
+    const { state, host, server } = owner
+    if (state.current === null) return undefined
+    const most = target.upgrade.schedule.constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
+    const isAffected = host.outage.affects(owner)
+    return {
+      id: `${state.object} ${target.entry.hash}`,
+      kind: 'upgrade',
+      objects: [owner],
+      limit: most.length === 0 || host.isPermitNeedless ? null : Math.min(...most),
+      isAlwaysCounted: server?.recipe === undefined && !isAffected,
+      isRepair: this.#isRepair(target, now),
+      // After an attempt that did not commit, waiting for the old version to become ready could take forever.
+      supersedes:
+        isAffected && (target.entry.manifest.replaces !== undefined || host.outage.record!.work === 'upgrade'),
+      isForced: this.#isForced(target)
+    }
   }
 
-  /** Checks again after the new code was imported and before the object stops, because the permit may have been released (S5). */
-  mayBegin(target: LineageVersion, now: number): boolean {
-    return this.judge(target, now).go && (this.permitFor(target, now) === null || this.#holdsPermit(target, now))
+  #isForced({ entry }: LineageVersion): boolean {
+    return entry.manifest.replaces !== undefined && this.#owner.host.forced?.order?.object === this.#owner.state.object
   }
 
-  /** Returns the verdict together with the permit that it needs. A permit is requested only when everything else allows the upgrade. */
-  consider(target: LineageVersion, now: number): Verdict & { permit: number | null } {
+  /** Whether the version replaces another on a server that does not become ready, or the operator has forced it (X5). */
+  #isRepair(target: LineageVersion, now: number): boolean {
+    const { server } = this.#owner
+    if (this.#isForced(target)) return true
+    if (server?.recipe === undefined || target.entry.manifest.replaces === undefined) return false
+    return server.trial?.hasBeenReady === false || needsRepair(this.#owner, now)
+  }
+
+  /** Returns the verdict, with the claim for which a permit is needed. A permit is requested only when everything else allows the upgrade. */
+  consider(target: LineageVersion, now: number): Verdict & { wish?: Claim } {
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
-    if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now), permit: null }
+    if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
     const { host, state } = this.#owner
     const awaited = host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now)
     if (awaited !== undefined) {
       const inMs = earlier(awaited.inMs, verdict.forMs)
-      return { go: false, progress: verdict.progress, reason: awaited.reason, inMs, permit: null }
+      return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
     }
-    const permit = this.permitFor(target, now)
-    if (permit === null || this.#holdsPermit(target, now)) return { ...verdict, permit }
-    const reason = { kind: 'permit', ...this.#owner.host.permit.explain(permit) } as const
-    return { go: false, progress: verdict.progress, reason, inMs: verdict.forMs, permit }
+    const claim = this.claim(target, now)
+    if (claim === undefined) return verdict
+    const obstacle = host.outage.findObstacle(claim, now)
+    this.awaitsOutage = obstacle?.kind === 'turn'
+    const reason = obstacle ?? host.outage.admit(claim, now)
+    if (typeof reason === 'string') return reason === 'permit' ? { ...verdict, wish: claim } : verdict
+    const waits = { go: false, progress: verdict.progress, reason, inMs: verdict.forMs } as const
+    return obstacle === undefined ? { ...waits, wish: claim } : waits
   }
 
-  /** Checks everything except the permit. */
+  /** Checks everything except the outage and its permit. */
   judge(target: LineageVersion, now: number): Verdict {
     const { host, state, server } = this.#owner
-    const isStranded = server?.isStranded(target, now) === true
+    const isRepair = this.#isRepair(target, now)
     const facts = host.facts(target.entry, state.object)
+    // The members that the schedule lets go first cannot get the permit while this member is in their way.
+    if (isRepair || (host.outage.affects(this.#owner) && (host.outage.stall !== undefined || this.#owner.busy)))
+      facts.isBlocking = (peer) => host.fellowMembers(state.object).some((one) => one.peer === peer)
     const { when, constraints } = target.upgrade.schedule
     const isHastened = host.statements.hastened(target.entry.hash)
     let verdict!: Verdict
     const judged = (passedMs: number): Verdict => {
       verdict = evaluate(when, state.progress, passedMs, facts)
       // A guard reads every record in the view and has no timer, so it is evaluated only when its result matters. Guards must
-      // not stop a stranded member, because members that have rolled back stay unhealthy until a quorum has rolled back.
-      const asked = (verdict.go || isHastened) && !isStranded ? facts : { ...facts, evidence: () => [] }
-      return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isStranded)
+      // not stop a repair, because members that have rolled back stay unhealthy until a quorum has rolled back.
+      const asked = (verdict.go || isHastened) && !isRepair ? facts : { ...facts, evidence: () => [] }
+      return evaluateConstraints(constraints, verdict.progress, passedMs, asked, state.current !== null && !isRepair)
     }
     const isHeld = this.#timer.evaluate(state.progress, now, judged, (next, durable) =>
       this.#owner.updateState({ ...this.#owner.state, progress: next }, durable)
@@ -117,17 +148,16 @@ export class Decision {
       return wait({ kind: 'pause', sentence, statement: pause.hash }, pause.expires - host.fleetTime(now))
     }
     if (!verdict.go && !isHastened) return verdict
-    // A stranded member must roll back even if it is leaving: it can leave only after releasing its permit, and it releases the
-    // permit only after the rollback.
-    const mustRecover = isStranded && state.awaitsReady === true
+    // A member can leave only after it has released its permit, which may take a rollback.
+    const mustRecover = target.entry.manifest.replaces !== undefined && host.outage.affects(this.#owner)
     if (host.departure.isRequested && !mustRecover)
       return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })
     if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
-    const ofTurn = host.turn?.obstacleTo(state.object, target, now)
-    if (ofTurn !== undefined) return wait(ofTurn)
+    if (host.forced !== undefined && !this.#isForced(target))
+      return wait({ kind: 'turn', sentence: `waits for the forced ${host.forced.purpose}` })
     const obstacle = this.#owner.obstacle(target.version)
     if (obstacle !== undefined) return wait({ kind: 'turn', sentence: obstacle })
-    const ofServer = server?.obstacle(target, now)
+    const ofServer = server?.obstacle(target, isRepair)
     if (ofServer !== undefined) return wait(ofServer)
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
@@ -137,10 +167,5 @@ export class Decision {
     if (adoption !== undefined) return wait({ kind: 'adoption', sentence: adoption })
     const forMs = earlier(verdict.go ? verdict.forMs : undefined, isHeld.forMs)
     return { go: true, progress, ...(forMs === undefined ? {} : { forMs }) }
-  }
-
-  #holdsPermit(target: LineageVersion, now: number): boolean {
-    const { host, state } = this.#owner
-    return host.permit.isHeldFor(state.object) || host.turn?.sharesPermit(state.object, target, now) === true
   }
 }

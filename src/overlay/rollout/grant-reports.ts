@@ -14,6 +14,8 @@ export class GrantReports {
   readonly #context: PeerContext
   readonly #membership: Membership
   readonly #reported = new SmallSet<string>()
+  /** The members whose connection has broken since their last report. They may have restarted, so their records prove nothing. */
+  #outdated: Set<string> | undefined
   /** For each neighbour that has not reported, the time at which it was last asked or became a neighbour. */
   readonly #askedAt = new SmallMap<string, number>()
   /** The newest roster that any member has adopted, and the newest roster under which any member gives grants. */
@@ -31,6 +33,14 @@ export class GrantReports {
     return this.#reported.has(peer)
   }
 
+  isOutdated(peer: string): boolean {
+    return this.#outdated?.has(peer) === true
+  }
+
+  onDisconnected(peer: string): void {
+    if (this.has(peer)) this.#outdated = (this.#outdated ?? new Set()).add(peer)
+  }
+
   /**
    * Forgets all reports after a duplicate of this peer has exited, because the duplicate may have given grants that this
    * process does not know of.
@@ -46,7 +56,8 @@ export class GrantReports {
   /** Records a member's report. Returns whether it contains anything new. */
   receive(peer: string, permit: PermitRecord | undefined): boolean {
     const { adopted = 0, active = 0 } = permit ?? {}
-    const isNews = !this.#reported.has(peer) || adopted > this.adopted || active > this.active
+    const isNews =
+      this.#outdated?.delete(peer) || !this.#reported.has(peer) || adopted > this.adopted || active > this.active
     this.adopted = Math.max(this.adopted, adopted)
     this.active = Math.max(this.active, active)
     this.#reported.add(peer)
@@ -59,7 +70,7 @@ export class GrantReports {
   tick(now: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const peer of this.#membership.groupNeighbours()) {
-      if (this.#reported.has(peer)) continue
+      if (this.#reported.has(peer) && !this.isOutdated(peer)) continue
       const askedAt = this.#askedAt.get(peer)
       const isDue = askedAt !== undefined && now >= askedAt + ASK_MS
       // The request has the lowest possible stamp, so that the peer always responds with its own record.

@@ -1,14 +1,16 @@
-/** The objects that one peer hosts. They upgrade one at a time, and share the peer's permit with its turn (SPEC L, P, X21). */
+/** The objects that one peer hosts. They upgrade one at a time, and share the peer's outage with its turns (SPEC L, P, X21). */
 
 import { listOf, type SmallMap } from '../../small-map.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { changedFields } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { LocalRequest } from '../protocol/turn.ts'
-import { MemberTurn, type StoredTurn } from './member-turn.ts'
+import type { PublishedCondition } from '../protocol/turn.ts'
 import { HostedObject } from './object-upgrade.ts'
+import { conditionOf, needsRepair } from './outage-work.ts'
 import type { ObjectHost } from './rollout-components.ts'
+import { TurnRequests } from './turn-requests.ts'
 
 /** The maximum number of times that the objects and the permit react to each other in one tick. */
 const MAX_ADVANCES = 4
@@ -18,38 +20,31 @@ export class HostedObjects {
   readonly #host: ObjectHost
   readonly byName: SmallMap<string, HostedObject>
   all: readonly HostedObject[] = []
-  turn: MemberTurn | undefined
+  /** This is undefined until the first turn is requested, because a simulated fleet has a million peers. */
+  turns: TurnRequests | undefined
   /**
    * Whether any object read the census or waited for it in the last tick. A guard or a custom schedule can halt an object even
    * while it waits for its permit.
    */
   readsCensus = false
 
-  /**
-   * @param byName an empty map, which lower layers read as `context.objects`
-   * @param turn the value that an earlier run stored under the key `TURN`
-   */
-  constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>, turn: unknown) {
+  /** @param byName an empty map, which lower layers read as `context.objects` */
+  constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>) {
     this.#context = context
     this.#host = host
     this.byName = byName
-    if (turn !== undefined) this.turn = host.turn = new MemberTurn(host, byName, turn as StoredTurn)
+    const { held, results } = host.outage.stored
+    if (results.length > 0 || (held !== undefined && held.purpose !== 'upgrade')) this.openTurns()
   }
 
-  onTurnRequest(request: LocalRequest | null): void {
-    this.#context.report('objectEvent')
-    this.#openTurn().onLocalRequest(request)
-  }
-
-  /** Returns the member's turn, and creates it on first use. */
-  #openTurn(): MemberTurn {
-    this.#host.turn = this.turn ??= new MemberTurn(this.#host, this.byName)
-    return this.turn
+  openTurns(): TurnRequests {
+    this.turns ??= new TurnRequests(this.#host, this.byName)
+    return this.turns
   }
 
   add(state: ObjectState): void {
     this.byName.set(state.object, new HostedObject(state, this.#host))
-    this.all = listOf(this.byName.values())
+    this.#host.outage.objects = this.all = listOf(this.byName.values())
   }
 
   /**
@@ -58,9 +53,8 @@ export class HostedObjects {
    */
   tick(now: number): number {
     this.#context.report('objectStates')
-    const { census, statements, self } = this.#host
-    const turn = statements.mayHave('retry') && statements.restartOrders(self).length > 0 ? this.#openTurn() : this.turn
-    const askers = turn === undefined ? this.all : [...this.all, turn]
+    const { census, statements, self, outage } = this.#host
+    if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
     let next = now
     let reads = census.reads
     for (let time = 0; time < MAX_ADVANCES; time++) {
@@ -68,7 +62,10 @@ export class HostedObjects {
       this.#host.observesPeers = false
       reads = census.reads
       const busy = this.#countBusy()
-      const turnChanges = turn?.changes
+      this.turns?.collect(now)
+      // The outage runs before the objects too, so that the next work can use the permit of an outage that ends now.
+      outage.advance(now)
+      const { stored, stall } = outage
       let haveOtherFutures = false
       for (const object of this.all) {
         const { futures } = object.state
@@ -78,14 +75,51 @@ export class HostedObjects {
         // state.
         haveOtherFutures ||= object.state.futures.length !== futures.length
       }
-      if (turn !== undefined) next = Math.min(next, turn.advance(now))
-      const isSame = this.#countBusy() === busy && !haveOtherFutures && turn?.changes === turnChanges
-      if (!this.#host.permit.decide(askers) && isSame) break
+      next = Math.min(next, this.turns?.advance(now) ?? next, outage.advance(now))
+      const hasPermitChanged = this.#decidePermit()
+      const isSame = this.#countBusy() === busy && outage.stored === stored && outage.stall === stall
+      if (isSame && !hasPermitChanged && !haveOtherFutures) break
       // If this was the last pass, the remaining work is done in another step.
       next = now
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.readsCensus)
+    this.#publish(now)
     return next
+  }
+
+  /** A repair asks first, because it can get a permit that other work cannot. Returns whether the permit has changed. */
+  #decidePermit(): boolean {
+    const { outage, permit } = this.#host
+    let claim = this.turns?.wish ?? outage.wish
+    for (let at = this.all.length - 1; at >= 0; at--) if (claim?.isRepair !== true) claim = this.all[at]!.wish ?? claim
+    if (claim !== undefined) outage.renewPermit()
+    return permit.decide({
+      unavailable: claim?.limit ?? null,
+      begun: outage.keepsPermit,
+      isRepair: claim?.isRepair === true
+    })
+  }
+
+  #publish(now: number): void {
+    const [{ outage }, { annex }] = [this.#host, this.#context]
+    let conditions: Record<string, PublishedCondition> | undefined
+    for (const object of this.all) {
+      const condition = this.#describe(object, now)
+      if (condition !== undefined) conditions = { ...conditions, [object.state.object]: condition }
+    }
+    if ((conditions ?? annex.conditions ?? this.turns) === undefined) return
+    const { results } = outage.stored
+    const fields = { conditions, turn: this.turns?.published, restarts: results.length === 0 ? undefined : results }
+    if (JSON.stringify(Object.values(fields)) !== JSON.stringify([annex.conditions, annex.turn, annex.restarts]))
+      this.#context.annex = changedFields(annex, fields)
+  }
+
+  #describe(object: HostedObject, now: number): PublishedCondition | undefined {
+    const { outage } = this.#host
+    if (object.server?.recipe === undefined) return undefined
+    if (outage.affects(object) && outage.stall !== undefined) return 'stalled'
+    if (conditionOf(object, now) === 'stopped') return 'stopped'
+    return outage.record === undefined && object.isServing && needsRepair(object, now) ? 'unready' : undefined
   }
 
   #countBusy(): number {

@@ -9,8 +9,9 @@ import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
+import { shortened } from '../../waiting-times.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
-import type { Done, EventOf, HostCommand } from '../protocol/events.ts'
+import type { Done, EventOf, HookCommand, HostCommand } from '../protocol/events.ts'
 import {
   BEGUN,
   beginRollback,
@@ -30,11 +31,11 @@ import { CurrentObject, NO_VERSIONS, pastOf, type Service } from './current-obje
 import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import { recordOf } from './object-record.ts'
+import { type Claim, LASTING_MS, type Work } from './outage-work.ts'
 import { type ObjectTraffic, storedBaseline } from './own-traffic.ts'
-import type { PermitWish } from './permits.ts'
 import type { Preparation, StateCopy } from './preparation.ts'
 import type { ObjectHost } from './rollout-components.ts'
-import { storedKill } from './server-kill.ts'
+import { storedKill, withKill } from './server-kill.ts'
 import { ServerMember } from './server-member.ts'
 import type { ReadinessEvent } from './server-readiness.ts'
 import { chooseTarget, forbidden } from './target.ts'
@@ -67,7 +68,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #reason: string | Reason = ''
   /** The past versions hosted by the most recently warmed process, even if they have since been retired. */
   #warmPast = NO_VERSIONS
-  #permitWish: number | null = null
+  /** The claim for which the next upgrade needs the permit. */
+  wish: Claim | undefined
+  unreadySince: number | undefined
   /** The highest version whose future simulation object has caused an attempt to be abandoned. */
   #yieldedTo = 0
 
@@ -111,12 +114,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get isElsewhere(): boolean {
     return this.state.current === null && propertiesOf(this.#why).member === 'exempt'
   }
-  get wish(): PermitWish {
-    return { unavailable: this.#permitWish, begun: this.begun }
-  }
-  get begun(): boolean {
-    const { current, phase, awaitsReady } = this.state
-    return current !== null && (BEGUN.has(phase.name) || awaitsReady === true)
+  get isReplaced(): boolean {
+    return this.state.current !== null && this.host.log.schema.replaced.has(this.state.current.entry)
   }
   /** The reason why the next scheduled future simulation object has not started yet, or an empty string. */
   get futureReason(): string {
@@ -130,8 +129,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /** Resumes from the durable state after the peer has started. */
-  boot(now: number): void {
-    this.#onVersion(now)
+  boot(): void {
+    this.#onVersion()
+    const { outage } = this.host
+    // A server that its own unit runs restarts with its host, but not with its peer.
+    if (this.server !== undefined && (!this.server.isUnit || (outage.isHostAtWork && outage.record!.work === 'reboot')))
+      outage.onProcessEnded(this)
     this.traffic = this.host.restoreTraffic(this)
     const resumption = resume(this.state, this.#retries())
     if (resumption.state !== this.state) this.persistState(resumption.state)
@@ -158,7 +161,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#futures.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
     const { name } = this.state.phase
-    let next = this.#advanceServer(now)
+    let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? Number.POSITIVE_INFINITY)
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
     if (this.isPrepared && this.host.adopted.all.get(this.state.object)?.step === 'given') this.#beginTransform()
     // A drain is never interrupted, because it is short and the old object cannot start again until it ends.
@@ -172,14 +175,16 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
   }
 
-  #advanceServer(now: number): number {
-    const wasUnproven = this.state.isUnproven === true
-    const next = this.server?.advance(now) ?? Number.POSITIVE_INFINITY
-    if (wasUnproven && this.state.isUnproven !== true) {
-      this.traffic ??= this.host.createTraffic(this)
-      this.traffic.onFirstReady(now)
-    }
-    return next
+  /** Returns the time at which a lapse will have lasted long enough for a repair. */
+  #watchReadiness(now: number): number {
+    this.unreadySince = this.isUp || this.state.current === null ? undefined : (this.unreadySince ?? now)
+    const at = (this.unreadySince ?? Number.POSITIVE_INFINITY) + shortened(LASTING_MS)
+    return at > now && !BEGUN.has(this.state.phase.name) ? at : Number.POSITIVE_INFINITY
+  }
+
+  onFirstReady(now: number): void {
+    this.traffic ??= this.host.createTraffic(this)
+    this.traffic.onFirstReady(now)
   }
 
   /** A crashed server is not restarted while the next version is checked. The restart would wait for the check, and then invalidate it. */
@@ -208,18 +213,28 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   #onFailed(event: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
     this.#current.onFailed(event, now)
-    this.server?.onStopped(event.reason, now)
-    this.host.turn?.onFault(this.state.object, event.reason)
+    this.server?.onStopped(event.reason)
+    this.host.outage.onFault(this, event.reason)
+    if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
   }
 
   onReadiness(event: ReadinessEvent, now: number): void {
     // The probe may have finished just before the server was told to stop.
     const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
-    if (!isStale) this.server?.onProbed(event, now)
-    if (event.overdue && this.isServing) this.host.turn?.onOverdue(event.object, `it is not ready: ${event.reason}`)
+    const [{ outage }, readiness] = [this.host, this.server?.readiness]
+    if (isStale || event.version !== this.state.current?.version) return
+    // A fault from before a reload is no news.
+    const isOld = outage.record?.work === 'reload' && typeof readiness?.reason === 'string'
+    // A stopped unit postpones its upgrade, and a faulty version may not keep running until the next try.
+    if (readiness?.hasNoProcess === true && event.hasNoProcess !== true) this.decision.endPostponement()
+    readiness?.onProbed(event, now)
+    if (event.overdue && this.isServing && !isOld) outage.onFault(this, `it is not ready: ${event.reason}`)
+    if (event.hasNoProcess === true) outage.onProcessEnded(this)
   }
 
   onDone(event: Done, now: number): void {
+    // The next transition makes a kill durable.
+    if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
     switch (event.command) {
       case 'start':
         return this.#onStarted(event, now)
@@ -228,26 +243,22 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'warm':
         return this.#onWarm(event, now)
       case 'leader':
+        this.server?.order?.onLeaderHook(event, now)
+        return this.host.outage.onDone(this, event, now)
       case 'hand-over':
-        // The hooks of the version that runs belong to a turn.
-        if (event.version === this.state.current?.version) return this.host.turn?.onDone(event, now)
-        return this.#onHook(event, now)
-      case 'check':
+      case 'after-abort':
       case 'reload':
       case 'probe':
-        return this.host.turn?.onDone(event, now)
-      case 'after-abort':
+        return this.host.outage.onDone(this, event, now)
       case 'finish':
-        return this.#onHook(event, now)
+        return this.server?.finish?.onDone(event, now)
       case 'drain':
-        this.server?.onDrained(event)
-        this.host.turn?.onDone(event, now)
+        this.host.outage.onDone(this, event, now)
         return this.#onStep(event, 'draining', now, () => this.#beginTransform())
       case 'transform':
         return this.#onStep(event, 'transforming', now, () => this.#prove())
       case 'prove':
-        this.server?.onDrained(event)
-        return this.#onStep(event, 'proving', now, () => this.#commit(now))
+        return this.#onStep(event, 'proving', now, () => this.#commit())
       case 'serve':
         if (this.state.phase.name !== 'activating' || event.attempt !== this.state.phase.attempt) return
         if (this.service === 'failing' || this.service === 'starting') return
@@ -270,14 +281,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   onMeasured(event: EventOf<'measured'>, now: number): void {
     // Connections that fail before a server is ready for the first time are the downtime of its upgrade, not a fault of the version.
-    if (event.attempt !== this.state.current?.attempt || this.state.isUnproven === true) return
+    if (event.attempt !== this.state.current?.attempt || this.server?.trial?.hasBeenReady === false) return
     this.traffic ??= this.host.createTraffic(this)
     this.traffic.onMeasured(event, now)
   }
 
   /** Returns this object's part of the peer's record. `SelfRecord` fills in `since`. */
   record(): ObjectRecord {
-    const absence = this.host.turn?.absenceOf(this.state.object)
+    const absence = this.host.outage.absenceOf(this)
     const version = this.state.current?.version ?? 0
     const highest = this.#futures.highest(version)
     return recordOf(
@@ -291,6 +302,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
   get #publishedReason(): string | Reason {
+    if (this.#preparation.name === 'handing over') return this.host.outage.reason ?? this.#reason
     if (this.server === undefined || this.busy || this.service === 'stopped') return this.#reason
     const { hold, reason: ofServer, isReady } = this.server
     if (hold !== undefined) return hold
@@ -300,12 +312,18 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /** Called after the current version has changed or was loaded from disk. */
-  #onVersion(now: number): void {
-    const { current, object, awaitsReady, rolledBack, handedOver } = this.state
+  #onVersion(): void {
+    const { current, object, rolledBack, handedOver } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
-    if ((findServer(found?.upgrade) ?? awaitsReady ?? rolledBack ?? handedOver ?? storedKill(this.state)) !== undefined)
+    if (
+      (findServer(found?.upgrade) ??
+        this.host.outage.record?.trials[object] ??
+        rolledBack ??
+        handedOver ??
+        storedKill(this.state)) !== undefined
+    )
       this.server ??= new ServerMember(this)
-    this.server?.onVersion(found, now)
+    this.server?.onVersion(found)
   }
 
   /** The rules for servers apply to the upgrade that installs a server, even if that upgrade is resumed after a restart. */
@@ -317,7 +335,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   // ---- choosing and scheduling the next version
 
   #considerUpgrade(now: number): number {
-    this.#permitWish = null
+    this.wish = undefined
+    this.decision.awaitsOutage = false
     const choice = chooseTarget(this.state, this.host, now)
     const { target } = choice
     this.#checkCopy(target)
@@ -355,9 +374,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Starts warming if the schedule's condition, its constraints and the permit all allow it. */
   #decide(target: LineageVersion, now: number): number {
     const verdict = this.decision.consider(target, now)
-    const isDue = verdict.permit !== null || (verdict.go && this.server?.isReady === true)
+    // A repair does not wait for a copy or for other members.
+    const isDue =
+      verdict.wish === undefined
+        ? verdict.go && this.server?.isReady === true && this.host.forced === undefined
+        : !verdict.wish.isRepair
     const unprepared = isDue ? this.#prepare(target, now) : undefined
-    this.#permitWish = unprepared === undefined ? verdict.permit : null
+    this.wish = unprepared === undefined ? verdict.wish : undefined
     const waits = unprepared ?? (verdict.go ? undefined : verdict)
     if (waits !== undefined) {
       this.#reason = waits.reason
@@ -381,7 +404,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (!this.#isCopied(target))
       return { reason: this.#inPlace.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
     const copy = this.#copy
-    return copy === undefined ? undefined : this.server?.awaitTurn(target, copy.attempt, now)
+    return copy === undefined ? undefined : this.server?.orderFor(target)?.consider(copy.attempt, now)
   }
 
   /** A server without a migration keeps its existing state directory (X3). */
@@ -482,25 +505,43 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (!event.ok) return this.#unsuccessful(event, now)
     const target = this.#confirmTarget(now)
     if (target === undefined) return this.#waitAgain()
+    const [{ outage }, claim] = [this.host, this.decision.claim(target, now)]
+    if (claim === undefined) return this.#stopCurrent()
+    // The permit may have been released while the new code was imported (S5).
+    if (typeof (outage.findObstacle(claim, now) ?? outage.admit(claim, now)) !== 'string') return this.#waitAgain()
     // If the host expects a long pause, its reason says how long.
     if (event.reason !== '' && this.isServing) this.reason = event.reason
-    if (this.server?.askHooks(target, event.attempt, now) !== true) return this.#stopCurrent(now)
     this.#preparation = { name: 'handing over', copy: this.#copy }
+    outage.begin(this.#workOf(target, claim, now), claim, now)
   }
 
-  #onHook(event: Done, now: number): void {
-    const isStopping = this.#preparation.name === 'handing over' && this.#attempt().attempt === event.attempt
-    const outcome = this.server?.onHook(event, isStopping, now)
-    if (!isStopping || outcome === 'pending') return
-    // Check the conditions again, because a hook may take a while and a hand-over may leave another member unready.
-    if (outcome === 'stop' && this.#confirmTarget(now) !== undefined) this.#stopCurrent(now)
-    else this.#waitAgain()
+  #workOf(target: LineageVersion, { isForced }: Claim, now: number): Work {
+    const preparation = this.#preparation
+    const isCurrent = (): boolean => this.#preparation === preparation
+    const hooks = this.server?.orderFor(target)?.listHooks(this.#attempt().attempt, now) ?? []
+    return {
+      request: isForced === true ? this.host.forced : undefined,
+      hooks: hooks.map((hook) => ({ hook, entry: target.entry.hash })),
+      claim: (at) =>
+        isCurrent() && this.host.forced === undefined && this.#confirmTarget(at)
+          ? this.decision.claim(target, at)
+          : undefined,
+      start: () => this.#stopCurrent(),
+      cancel: () => (isCurrent() ? this.#waitAgain() : undefined)
+    }
+  }
+
+  /** The `leader` hook of the next version may already be running. */
+  runHook(hook: HookCommand): void {
+    if (hook.command === 'leader' && hook.version !== this.state.current?.version)
+      this.server!.order!.askLeader(hook.attempt)
+    else this.run(hook)
   }
 
   /** Returns the version of this attempt, or undefined if the object may no longer stop for it. */
   #confirmTarget(now: number): LineageVersion | undefined {
     const { target } = chooseTarget(this.state, this.host, now)
-    return target?.entry.hash === this.#attempt().entry && this.decision.mayBegin(target, now) ? target : undefined
+    return target?.entry.hash === this.#attempt().entry && this.decision.judge(target, now).go ? target : undefined
   }
 
   #waitAgain(): void {
@@ -512,14 +553,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#preparation = { name: this.#inPlace.inPlace === undefined ? 'due' : 'copied', copy }
   }
 
-  #stopCurrent(now: number): void {
+  #stopCurrent(): void {
     const { target, entry, attempt } = this.#attempt()
     const { isServing } = this
     this.#preparation = UNPREPARED
     this.#current.stop()
-    this.server?.onStopped('', now)
-    // The next transition makes this durable.
-    this.state = this.server?.withStop(this.state) ?? this.state
+    this.server?.onStopped('')
+    if (this.server !== undefined) this.host.outage.onProcessEnded(this)
     if (isServing) {
       this.persistState(enter(this.state, { name: 'draining', target, entry, attempt }))
       this.#drain()
@@ -529,8 +569,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     else this.#beginTransform()
   }
 
-  #drain(): void {
-    this.run({ command: 'drain', object: this.state.object, boundMs: this.host.context.limits.drainMs })
+  #drain(more?: { restarts: true }): void {
+    this.run({ command: 'drain', object: this.state.object, boundMs: this.host.context.limits.drainMs, ...more })
   }
 
   #beginTransform(): void {
@@ -544,7 +584,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
    * the old version serves, and the upgrade requests a new permit. Returns the time of the next run.
    */
   #resume(now: number): number {
-    const isAllowed = this.state.current === null || this.host.permit.mayResume(now)
+    // A unit that was stopped may have started since, and then needs the permit.
+    const lacksPermit =
+      this.server?.isUnit === true && this.host.outage.record?.basis === 'down' && !this.host.outage.keepsPermit
+    const isAllowed = this.state.current === null || (!lacksPermit && this.host.permit.mayResume(now))
     if (typeof isAllowed === 'number') {
       this.reason = 'waits until members of its group confirm the permit that it held before it restarted'
       return isAllowed
@@ -552,6 +595,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#preparation = UNPREPARED
     this.reason = ''
     if (isAllowed) this.#transform()
+    else if (lacksPermit) this.#rollBack('its peer restarted, and its unit may be running again')
     else this.#rollBack('members of its group did not confirm the permit that it held before it restarted')
     return Number.POSITIVE_INFINITY
   }
@@ -578,13 +622,15 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.#inPlace })
   }
 
-  #commit(now: number): void {
+  #commit(): void {
     const { target, attempt } = this.#attempt()
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
+    if (this.server !== undefined && this.state.current !== null)
+      this.host.outage.setTrial(this.state.object, { hasBeenReady: false, hasCrashed: false })
     const committed = { ...commit(this.state, this.#inPlace.inPlace), ...storedBaseline(this.traffic?.nextBaseline()) }
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()
-    this.#onVersion(now)
+    this.#onVersion()
     this.run({ command: 'serve', object: this.state.object, attempt, version: target })
   }
 
@@ -650,7 +696,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Lets the old version serve again after the failed attempt has been deleted. */
   #returned(): void {
     if (this.state.current === null || this.service === 'serving') {
-      this.#permitWish = null
+      this.wish = undefined
       this.persistState(enter(this.state, { name: 'idle' }))
       // An object that crashed while the new code was being imported may already be starting.
     } else if (this.service !== 'starting') this.#current.start()
@@ -703,15 +749,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   // ---- starting the current object
 
-  stopForRestart(now: number): boolean {
-    const { isServing, state, host } = this
+  stopForRestart(): boolean {
+    const { isServing } = this
     if (this.#copy !== undefined) this.#abandon(this.#copy.attempt)
     this.#current.stop()
-    this.server?.onStopped('', now)
+    this.server?.onStopped('')
     // The host starts a unit only after it has stopped that unit, even if the unit has failed (X34).
     const mustDrain = isServing || this.server?.isUnit === true
-    if (mustDrain)
-      this.run({ command: 'drain', object: state.object, boundMs: host.context.limits.drainMs, restarts: true })
+    if (mustDrain) this.#drain({ restarts: true })
     return mustDrain
   }
 
@@ -730,12 +775,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       return
     }
     if (name === 'activating') this.reason = ''
-    this.#permitWish = null
+    this.wish = undefined
     this.persistState(enter(this.state, { name: 'idle' }))
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })
   }
 
-  // ---- callbacks for `Decision`, `FutureSos` and `MemberTurn`
+  // ---- callbacks for `Decision`, `FutureSos` and `Outage`
 
   get isUp(): boolean {
     return this.server?.isReady ?? this.isServing

@@ -1,14 +1,17 @@
 /**
  * Connects one peer to the permit protocol in `permits.ts` (SPEC P). It persists the peer's state in the protocol, and decides
- * which of the peer's objects requests or holds the permit. An object that is already down for its upgrade has priority.
+ * which members count as down.
  */
 
 import { PHRASES } from '../../earlier-releases.ts'
+import { peersInReason } from '../../format.ts'
+import type { Reason } from '../../schedule/verdict.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
 import type { View } from '../gossip/view.ts'
 import { describeDuplicates } from '../membership/duplicate-election.ts'
 import type { Membership } from '../membership/membership.ts'
 import { changedFields } from '../protocol/annex.ts'
+import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
 import { findEndedAttempt, listForgottenReleases } from './forgotten-attempts.ts'
@@ -32,34 +35,19 @@ import {
 /** How long a peer that restarts during an upgrade waits for the members to confirm its permit. */
 const PROOF_MS = 10_000
 
-/** An object that may need a permit. */
-interface Asker {
-  readonly state: { readonly object: string }
-  readonly wish: PermitWish
-}
-
-/** All inputs of `decidePermits` at the last call that changed nothing. */
-interface Settled {
-  readonly state: PermitState
-  readonly unavailable: number | null
-  readonly begun: boolean
-  readonly records: number
-  readonly statements: number
-  readonly reports: number
-  readonly connected: readonly string[]
-}
+/** For a repair, members that are merely unready do not count as down (X5). */
+type Wish = PermitWish & { readonly isRepair: boolean }
 
 export class OwnPermit {
   state: PermitState
-  /** The object that requests or holds the permit. Only one object can do so at a time. */
-  #owner = ''
   /** This is undefined if the peer has no group. */
   readonly #permitView: PermitView | undefined
   readonly #reports: GrantReports
   readonly #context: PeerContext
   readonly #view: View
   readonly #membership: Membership
-  #settled: Settled | undefined
+  /** All inputs of `decidePermits` at its last call. Most steps of a peer do not affect permits. */
+  #settled: readonly unknown[] | undefined
   /** The cached permit record for `state`. */
   #record: { readonly of: PermitState; readonly said: PermitRecord } | undefined
   /** The deadline for the members to confirm a permit that was held at startup, or undefined if no confirmation is needed. */
@@ -76,7 +64,7 @@ export class OwnPermit {
     if (group !== null) this.#permitView = permitView(context, view, group, this.#reports, this.state.active)
   }
 
-  /** Called when the process starts (P12). @param begun whether an object is down for its upgrade */
+  /** Called when the process starts (P12). @param begun whether an outage keeps the permit */
   start(begun: boolean, now: number): void {
     if (this.#permitView === undefined) return
     this.#persist(startPermits(this.state, this.#permitView.self, begun, now))
@@ -91,6 +79,10 @@ export class OwnPermit {
     if (!this.#reports.receive(peer, said)) return
     if (said !== undefined) this.#persist(noteReport(this.state, peer, said, isFirst))
     this.#context.report('grants')
+  }
+
+  onDisconnected(peer: string): void {
+    this.#reports.onDisconnected(peer)
   }
 
   /** Makes all members report again, as after a restart, because a duplicate of this peer has exited (SPEC I9). */
@@ -140,8 +132,52 @@ export class OwnPermit {
     this.#context.outbox.persist('permit', state)
   }
 
-  isHeldFor(object: string): boolean {
-    return this.state.holding && this.#owner === object
+  /** Whether the members will never confirm the permit that this peer held when it started. */
+  get isRefuted(): boolean {
+    return this.#confirmationDeadline !== undefined && provesPermit(this.state, this.#permitView!) === false
+  }
+
+  /** Returns why a permit that is held must not be used now. Members may have gone down since it was granted. */
+  findObstacleToUse(limit: number, isRepair: boolean, now: number): Reason | undefined {
+    const view = this.#viewFor(isRepair)
+    const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined) ?? []
+    if (peers.length >= limit) {
+      const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer)}`).join(', ')
+      return { kind: 'permit', sentence: `holds its permit, but waits since ${causes}`, peers }
+    }
+    if (this.mayResume(now) === true) return undefined
+    return {
+      kind: 'permit',
+      sentence: 'waits until members of its group confirm the permit that it held before it restarted'
+    }
+  }
+
+  #viewFor(isRepair: boolean): PermitView {
+    const view = this.#permitView!
+    return isRepair ? { ...view, down: (peer) => (this.#isMerelyUnready(peer) ? undefined : view.down(peer)) } : view
+  }
+
+  /** Whether a member is connected, in no outage, and has said that each object that does not serve is running. Release 0.3.0 never says so. */
+  #isMerelyUnready(peer: string): boolean {
+    const [record, conditions] = [this.#view.get(peer), this.#view.annexes.get(peer)?.annex.conditions]
+    if (
+      record === undefined ||
+      conditions === undefined ||
+      hasLeft(record) ||
+      !this.#context.isConnected(peer) ||
+      this.#reports.isOutdated(peer)
+    )
+      return false
+    return Object.entries(record.objects).every(([name, { serving, phase, why }]) =>
+      serving ? propertiesOf(why).member !== 'down' : conditions[name] === 'unready' && !BEGUN.has(phase)
+    )
+  }
+
+  /** Returns the other members of the newest roster that are not excluded, or undefined if there is no roster. */
+  listOthers(): string[] | undefined {
+    const { self, statements, group } = this.#context
+    const roster = statements.currentRoster(group)
+    return roster?.members.filter((peer) => peer !== self && !statements.excluded(roster.group, peer, roster.number))
   }
 
   /**
@@ -154,25 +190,22 @@ export class OwnPermit {
   }
 
   /** Tells operators why this peer has no permit yet, and which members it is waiting for. */
-  explain(unavailable: number): { sentence: string; peers: string[] } {
+  explain(unavailable: number, isRepair: boolean): { sentence: string; peers: string[] } {
     if (this.#permitView === undefined) {
       const sentence =
         'the schedule upgrades groups member by member and the fleet has rosters, but this peer has no group; start the peer with --group'
       return { sentence, peers: [] }
     }
-    const sentence = explainPermit(this.state, this.#permitView, unavailable)
-    return { sentence, peers: permitBlockers(this.state, this.#permitView, unavailable) }
+    const sentence = explainPermit(this.state, this.#viewFor(isRepair), unavailable)
+    return { sentence, peers: permitBlockers(this.state, this.#viewFor(isRepair), unavailable) }
   }
 
   /** Counts the other members of the newest roster that are serving and that are down. Excluded members are not counted. */
   otherMembers(): { group: string; serving: number; down: number } | undefined {
-    const view = this.#permitView
-    const roster = this.#context.statements.currentRoster(this.#context.group)
-    if (view === undefined || roster === undefined) return undefined
-    const { group, number } = roster
-    const others = roster.members.filter((peer) => peer !== view.self && !view.excluded(peer, number))
+    const [view, others] = [this.#permitView, this.listOthers()]
+    if (view === undefined || others === undefined) return undefined
     const down = others.filter((peer) => view.down(peer) !== undefined).length
-    return { group, serving: others.length - down, down }
+    return { group: view.group, serving: others.length - down, down }
   }
 
   /**
@@ -180,28 +213,30 @@ export class OwnPermit {
    * I9), the peer neither gives grants nor requests a permit, and it releases an unused permit. Its earlier grants remain
    * valid.
    */
-  decide(objects: readonly Asker[]): boolean {
+  decide(wish: Wish): boolean {
     if (this.#permitView === undefined) return false
-    if (this.#context.duplicates !== undefined) return this.#suspend(objects)
-    const owner = this.#nextOwner(objects)
-    const moved = this.#owner !== (owner?.state.object ?? '')
-    this.#owner = owner?.state.object ?? ''
-    const wish = owner?.wish ?? { unavailable: null, begun: false }
+    if (this.#context.duplicates !== undefined) return this.#suspend(wish)
+    const before = this.state
     // A permit that the members did not confirm cannot be used for the next upgrade.
     if (this.#confirmationDeadline !== undefined && !wish.begun) {
       this.#confirmationDeadline = undefined
       this.#persist(endAttempt(this.state, this.#permitView.self))
     }
-    if (this.#isSettled(wish)) return moved && this.state.holding
-    const next = decidePermits(this.#exchangeForgottenAttempts(wish), this.#permitView, wish)
-    if (next === this.state) {
-      this.#settle(wish)
-      // If the permit has passed to another object, that object can start now.
-      return moved && next.holding
-    }
-    this.state = next
-    this.#context.outbox.persist('permit', next)
-    return true
+    const [{ statements, connected }, { unavailable, begun }] = [this.#context, wish]
+    const inputs = [
+      this.state,
+      unavailable,
+      begun,
+      this.#view.changes,
+      statements.size,
+      this.#reports.changes,
+      connected
+    ]
+    // A repair also reads the annexes.
+    if (!wish.isRepair && this.#settled?.every((input, at) => input === inputs[at])) return false
+    this.#settled = wish.isRepair ? undefined : inputs
+    this.#persist(decidePermits(this.#exchangeForgottenAttempts(wish), this.#viewFor(wish.isRepair), wish))
+    return this.state !== before
   }
 
   /**
@@ -210,11 +245,9 @@ export class OwnPermit {
    */
   #exchangeForgottenAttempts({ begun }: PermitWish): PermitState {
     const context = this.#context
-    const { self, statements, group } = context
-    const roster = statements.currentRoster(group)
+    const { self } = context
     // An excluded member must not be able to cancel this peer's requests.
-    const members =
-      roster?.members.filter((peer) => peer !== self && !statements.excluded(roster.group, peer, roster.number)) ?? []
+    const members = this.listOthers() ?? []
     const releasedAttempts = listForgottenReleases(this.state, this.#view, members)
     if (releasedAttempts !== context.annex.releasedAttempts)
       context.annex = changedFields(context.annex, { releasedAttempts })
@@ -226,46 +259,8 @@ export class OwnPermit {
     )
   }
 
-  /** Prefers an object that is down for its upgrade, then the current owner, and then the first object that needs a permit. */
-  #nextOwner(objects: readonly Asker[]): Asker | undefined {
-    let first: Asker | undefined
-    let last: Asker | undefined
-    for (let at = 0; at < objects.length; at++) {
-      const object = objects[at]!
-      const { begun, unavailable } = object.wish
-      if (begun) return object
-      if (unavailable === null) continue
-      first ??= object
-      if (object.state.object === this.#owner) last ??= object
-    }
-    return last ?? first
-  }
-
-  /** Whether the inputs are the same as at the last call that changed nothing. Most steps of a peer do not affect permits. */
-  #isSettled({ unavailable, begun }: PermitWish): boolean {
-    const settled = this.#settled
-    return (
-      settled !== undefined &&
-      settled.state === this.state &&
-      settled.unavailable === unavailable &&
-      settled.begun === begun &&
-      settled.records === this.#view.changes &&
-      settled.statements === this.#context.statements.size &&
-      settled.reports === this.#reports.changes &&
-      settled.connected === this.#context.connected
-    )
-  }
-
-  #settle({ unavailable, begun }: PermitWish): void {
-    const { statements, connected } = this.#context
-    const records = this.#view.changes
-    const reports = this.#reports.changes
-    this.#settled = { state: this.state, unavailable, begun, records, statements: statements.size, reports, connected }
-  }
-
-  #suspend(objects: readonly Asker[]): boolean {
-    const isUsed = objects.some((object) => object.wish.begun)
-    if (this.state.asking === 0 || isUsed) return false
+  #suspend({ begun }: Wish): boolean {
+    if (this.state.asking === 0 || begun) return false
     this.#persist(endAttempt(this.state, this.#context.self))
     return true
   }
@@ -314,10 +309,10 @@ function permitView(
       const record = view.get(peer)
       if (record === undefined) return PHRASES.noRecord
       if (hasLeft(record)) return 'has left'
-      if (!context.isConnected(peer)) return PHRASES.unreachable
+      if (!context.isConnected(peer) || reports.isOutdated(peer)) return PHRASES.unreachable
       const stopped = Object.values(record.objects).find((object) => !object.serving)
       if (stopped !== undefined) return `does not serve (${stopped.phase})`
-      // A stranded member upgrades without a permit, so a permit alone would not protect its minimum ready time.
+      // A stopped member upgrades without a permit, so a permit alone would not protect its minimum ready time.
       const isUnproven = Object.values(record.objects).some(({ why }) => propertiesOf(why).member === 'down')
       return isUnproven ? 'is within its minimum ready time' : undefined
     }

@@ -16,7 +16,6 @@ import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
-import type { Done } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -27,6 +26,9 @@ import { CustomSchedules } from './custom-schedules.ts'
 import { Departure } from './departure.ts'
 import { Guards, type Kill } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
+import { Outage } from './outage.ts'
+import { OUTAGE } from './outage-record.ts'
+import type { Work } from './outage-work.ts'
 import { OwnPermit } from './own-permit.ts'
 import { ObjectTraffic, storedHistories } from './own-traffic.ts'
 import { Rehearsals } from './rehearsals.ts'
@@ -41,18 +43,6 @@ export interface FellowMember {
   readonly isConnected: boolean
 }
 
-/** What the objects tell the member's turn, and what they ask it. `member-turn.ts` implements and documents these members. */
-export interface TurnRules {
-  readonly hasBegun: boolean
-  readonly needsHandOver: 'now' | 'soon' | undefined
-  absenceOf(object: string): Reason | undefined
-  obstacleTo(object: string, target: LineageVersion, now: number): Reason | undefined
-  sharesPermit(object: string, target: LineageVersion, now: number): boolean
-  onDone(event: Done, now: number): void
-  onFault(object: string, reason: string): void
-  onOverdue(object: string, reason: string): void
-}
-
 export class ObjectHost {
   readonly context: PeerContext
   readonly guards: Guards
@@ -60,6 +50,7 @@ export class ObjectHost {
   readonly conditions: LocalConditions
   readonly departure: Departure
   readonly permit: OwnPermit
+  readonly outage: Outage
   readonly adopted: AdoptedClasses
   readonly rehearsals: Rehearsals | undefined
   readonly pieces: PieceTransfer
@@ -71,8 +62,8 @@ export class ObjectHost {
    * again when they change.
    */
   observesPeers = false
-  /** This is undefined until the peer's first turn is requested, because a simulated fleet has a million peers. */
-  turn: TurnRules | undefined
+  /** The forced request that is waiting. If it is an order, a pending repair of its object carries it out. */
+  forced: Work['request']
   #customSchedules: CustomSchedules | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
@@ -95,6 +86,7 @@ export class ObjectHost {
     this.conditions = new LocalConditions(context, clock, snapshot.get('locks'))
     this.departure = new Departure(context, view, ownRecord, snapshot)
     this.permit = new OwnPermit(context, view, membership, snapshot.get('permit'))
+    this.outage = new Outage(this, snapshot.get(OUTAGE))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
     this.rehearsals = context.init.rehearses === true ? new Rehearsals(context, view) : undefined
     this.#histories = storedHistories(snapshot)
@@ -163,6 +155,10 @@ export class ObjectHost {
     return this.#observing().permit.isNeedless
   }
 
+  get turnLimit(): 1 | null {
+    return this.context.group === null || this.isPermitNeedless ? null : 1
+  }
+
   /** Whether this peer knows other peers, but belongs to no group. */
   get lacksGroup(): boolean {
     return this.context.group === null && !this.#observing().#membership.isAlone
@@ -181,12 +177,10 @@ export class ObjectHost {
   fellowMembers(object: string): FellowMember[] {
     const { self, group, statements } = this.context
     const { view } = this.#observing().#gossip
-    const roster = statements.currentRoster(group)
     const isFellow = (record: PeerRecord): boolean =>
       record.group === group && object in record.objects && !isWrittenOff(record, statements)
     const peers =
-      roster?.members.filter((peer) => !statements.excluded(roster.group, peer, roster.number)) ??
-      view.all().flatMap(({ record }) => (isFellow(record) ? [record.peer] : []))
+      this.permit.listOthers() ?? view.all().flatMap(({ record }) => (isFellow(record) ? [record.peer] : []))
     return peers
       .filter((peer) => peer !== self)
       .map((peer) => ({
@@ -197,31 +191,15 @@ export class ObjectHost {
       }))
   }
 
-  /** Publishes in this peer's annex that an object has applied a rollback, as opposed to joining the cluster at that version. */
-  publishRollback(object: string, version: number): void {
+  /** Publishes a fact about a server in this peer's annex. */
+  publish(field: 'rolledBack' | 'stayedReady' | 'finish', object: string, value: number | FinishStep): void {
     const { annex } = this.context
-    this.context.annex = changedFields(annex, { rolledBack: { ...annex.rolledBack, [object]: version } })
-  }
-
-  /** Publishes in this peer's annex that a version of a server has stayed ready, which shortens the wait of the other members. */
-  publishStayedReady(object: string, version: number): void {
-    const { annex } = this.context
-    this.context.annex = changedFields(annex, { stayedReady: { ...annex.stayedReady, [object]: version } })
-  }
-
-  publishTurn(turn: AnnexFields['turn'], restarts: AnnexFields['restarts']): void {
-    this.context.annex = changedFields(this.context.annex, { turn, restarts })
+    this.context.annex = changedFields(annex, { [field]: { ...annex[field], [object]: value } })
   }
 
   /** Returns the kills on other peers that halt the roll-out of a server. */
   kills(object: string): readonly Kill[] {
     return this.#observing().guards.kills(object)
-  }
-
-  /** Reports in this peer's annex how far a server has got in carrying out `upstart finish`. */
-  publishFinish(object: string, step: FinishStep): void {
-    const { annex } = this.context
-    this.context.annex = changedFields(annex, { finish: { ...annex.finish, [object]: step } })
   }
 
   /** Returns why an object must wait for another class to upgrade first, or undefined if it need not wait (S49). */

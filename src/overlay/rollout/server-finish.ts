@@ -67,7 +67,7 @@ export class ServerFinish {
     const { host, state } = this.#owner
     const { version, entry } = this.#current
     if (!this.#isRequested || !isStaying) return never
-    host.publishFinish(state.object, { version, step: this.#isFinished ? 'done' : 'agreed' })
+    host.publish('finish', state.object, { version, step: this.#isFinished ? 'done' : 'agreed' })
     if (this.#isFinished || this.#isRunning) return never
     if (now < this.#retryAt) return this.#retryAt
     const isReplaced = host.log.schema.replaced.has(entry.hash)

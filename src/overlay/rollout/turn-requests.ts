@@ -1,132 +1,286 @@
 /**
- * Collects the requests for a member's turn, and keeps their results (SPEC X21, X22). A request is either an operator's restart
+ * Supplies the outage with work other than upgrades, and reports on it (SPEC X22, X24). A request is either an operator's restart
  * order or the request of a command on this host. Requests are not stored: an order applies only to one process of the peer, and
  * the driver reports a local request again after each start.
  */
+
 import { decodeRestartOrder, isOrderFor } from '../../statements/restart-order.ts'
+import { findUnit } from '../../upgrade/server.ts'
 import { shortened } from '../../waiting-times.ts'
+import type { Done, EventOf } from '../protocol/events.ts'
 import {
+  type BegunStage,
   type LocalRequest,
-  MAX_RESTART_RESULTS,
+  type LocalTurnState,
   MAX_TURN_TEXT,
   type OrderMark,
   type RestartResult,
   type Turn
 } from '../protocol/turn.ts'
+import type { HostedObject } from './object-upgrade.ts'
+import { type Claim, conditionOf, hookOf, needsRepair, type Work } from './outage-work.ts'
 import type { ObjectHost } from './rollout-components.ts'
 
 /** An order lapses after waiting this long, so that nothing restarts long after the operator has interrupted the command. */
-export const LAPSE_MS = 300_000
+const LAPSE_MS = 300_000
+const NEVER = Number.POSITIVE_INFINITY
 
-export interface TurnRequest extends Omit<LocalRequest, 'purpose'> {
+interface TurnRequest extends Omit<LocalRequest, 'purpose'> {
   readonly purpose: Turn['purpose']
   /** When the request arrived, in Unix seconds. */
   readonly since: number
-  readonly onlyIfDown: boolean
+  readonly onlyIfDown?: boolean
   /** This is undefined for a local request. */
   readonly order?: OrderMark
+  readonly incarnation?: number
   lapsesAt: number
   /** The version whose check has passed for this request. */
   checked?: number
-}
-
-/** Why the last local request was refused. */
-export interface RefusedRequest {
-  readonly id: string
-  readonly outcome: RestartResult['outcome']
-  readonly reason: string
+  reason?: string | undefined
 }
 
 export class TurnRequests {
-  /** The result of the last order for each of a few objects, oldest first. */
-  results: readonly RestartResult[]
-  refused: RefusedRequest | undefined
+  /** The claim of the request that is waiting for the permit. */
+  wish: Claim | undefined
   readonly #host: ObjectHost
-  #local: TurnRequest | undefined
-  /** The orders that have not begun, oldest first, and the incarnation to which they apply. */
-  #orders: readonly TurnRequest[] = []
-  #incarnation = 0
+  readonly #objects: ReadonlyMap<string, HostedObject>
+  /** The requests whose work has not started, newest first. There is at most one local request, and one order for each object. */
+  #requests: readonly TurnRequest[] = []
+  /** The request whose hooks are running. */
+  #active: { request: TurnRequest; step: 'checking' | 'handing over' } | undefined
+  #refused: LocalTurnState['refused']
   readonly #seen = new Set<string>()
-  /** The number of statements when the orders were last read. */
-  #read = -1
 
-  constructor(host: ObjectHost, results: readonly RestartResult[]) {
+  constructor(host: ObjectHost, objects: ReadonlyMap<string, HostedObject>) {
     this.#host = host
-    this.results = results
+    this.#objects = objects
   }
 
-  /** @param request null if there is no request, or its turn has already begun */
-  setLocal(request: LocalRequest | null): void {
-    if (request === null || request.id === this.refused?.id) this.#local = undefined
-    else {
-      const since = this.#local?.id === request.id ? this.#local.since : this.#unixSeconds()
-      this.#local = { ...request, since, onlyIfDown: false, lapsesAt: Number.POSITIVE_INFINITY }
-    }
+  /** The work of a command is over as soon as its request no longer stands. */
+  onLocalRequest(request: LocalRequest | null): void {
+    const { outage } = this.#host
+    const isHeld = request !== null && request.id === outage.record?.id
+    outage.onHostWork(isHeld ? request.purpose : null)
+    if (request === null || isHeld || request.id === this.#refused?.id)
+      this.#requests = this.#requests.filter(({ order }) => order !== undefined)
+    else this.#add({ ...request, lapsesAt: NEVER })
   }
 
-  /** Returns the request to serve now. An order goes before a local request, because it may be a repair and lapses soon. */
-  first(now: number): TurnRequest | undefined {
-    this.#readOrders(now)
-    // Two commands that continue the same procedure may both have given the order.
-    const isDone = ({ object, run }: OrderMark): boolean =>
-      this.results.some((one) => one.object === object && one.run === run && one.outcome === 'done')
-    this.#orders = this.#orders.filter(({ order }) => !isDone(order!))
-    return this.#local?.isForced === true ? this.#local : (this.#orders.at(-1) ?? this.#local)
+  onForcedOrder({ order, incarnation, note }: EventOf<'forced-restart'>, now: number): void {
+    const id = `forced ${order.sequence}`
+    if (this.#seen.has(id)) return
+    this.#seen.add(id)
+    const flags = { isForced: true, onlyIfDown: true, unlessLeader: false }
+    this.#add({ id, purpose: 'restart', note, order, incarnation, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
   }
 
-  remove({ id }: TurnRequest): void {
-    if (this.#local?.id === id) this.#local = undefined
-    this.#orders = this.#orders.filter((one) => one.id !== id)
+  onChecked({ ok, version, reason }: Done, now: number): void {
+    if (this.#active?.step !== 'checking') return
+    const { request } = this.#active
+    this.#active = undefined
+    request.checked = version
+    request.lapsesAt = now + shortened(LAPSE_MS)
+    if (!ok) this.#refuse(request, 'failed', reason)
   }
 
-  /** Ends a request whose turn has not begun. */
-  refuse(request: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
-    this.remove(request)
-    if (request.order === undefined) this.refused = { id: request.id, outcome, reason }
-    else this.report(request.order, outcome, reason)
-  }
-
-  report(order: OrderMark, outcome: RestartResult['outcome'], reason = ''): void {
-    if (this.results.some(({ object, sequence }) => object === order.object && sequence > order.sequence)) return
-    const others = this.results.filter(({ object }) => object !== order.object)
-    this.results = [...others, { ...order, outcome, reason: reason.slice(0, MAX_TURN_TEXT) }].slice(
-      -MAX_RESTART_RESULTS
-    )
-  }
-
-  #readOrders(now: number): void {
-    const { statements, self, incarnation, context } = this.#host
-    if (this.#incarnation !== incarnation) this.#orders = []
-    else if (this.#read === statements.size) return
-    this.#incarnation = incarnation
-    this.#read = statements.size
-    for (const { hash, body, expires } of statements.restartOrders(self)) {
-      const decoded = decodeRestartOrder(body.target)
-      if (decoded?.incarnation !== incarnation || this.#seen.has(hash)) continue
-      const object = [...context.objects.keys()].find((name) => isOrderFor(body.target, name))
+  /** Reads new orders, and drops the requests that have started or no longer apply. */
+  collect(now: number): void {
+    const { statements, self, incarnation, outage } = this.#host
+    for (const { hash: id, body, expires } of statements.restartOrders(self)) {
+      const decoded = this.#seen.has(id) ? undefined : decodeRestartOrder(body.target)
+      this.#seen.add(id)
+      if (decoded?.incarnation !== incarnation) continue
+      const object = [...this.#objects.keys()].find((name) => isOrderFor(body.target, name))
       if (object === undefined) continue
-      this.#seen.add(hash)
-      const { run, isReload, isLast, unlessLeader, onlyIfDown } = decoded
+      const { run, isReload, isLast, ...flags } = decoded
       const order = { object, sequence: body.sequence, run, isReload, isLast }
-      if (expires <= this.#host.fleetTime(now)) {
-        this.report(order, 'failed', 'the order had expired when it arrived; check the clock of this host')
-        continue
-      }
-      const request: TurnRequest = {
-        ...{ id: hash, purpose: isReload ? 'reload' : 'restart', note: body.note, order },
-        ...{
-          unlessLeader,
-          onlyIfDown,
+      const purpose = isReload ? 'reload' : 'restart'
+      if (expires > this.#host.fleetTime(now))
+        this.#add({
+          id,
+          purpose,
+          note: body.note,
+          order,
+          ...flags,
           isForced: false,
-          since: this.#unixSeconds(),
           lapsesAt: now + shortened(LAPSE_MS)
-        }
+        })
+      else outage.report(order, 'failed', 'the order had expired when it arrived; check the clock of this host')
+    }
+    // Two commands that continue the same procedure may both have given the order.
+    const isDone = ({ order }: TurnRequest): boolean =>
+      outage.stored.results.some(
+        (one) => one.object === order?.object && one.run === order.run && one.outcome === 'done'
+      )
+    this.#requests = this.#requests.filter(
+      (one) => one.id !== outage.record?.id && (one.incarnation ?? incarnation) === incarnation && !isDone(one)
+    )
+    for (const request of this.#requests) if (request !== this.#active?.request) this.#review(request, now)
+    this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
+  }
+
+  #review(request: TurnRequest, now: number): void {
+    const [{ order, onlyIfDown, isForced }, { outage }] = [request, this.#host]
+    if (order === undefined) return
+    const [object] = this.#objectsOf(request)
+    if (object === undefined) return this.#refuse(request, 'failed', 'this peer does not run it')
+    if (order.isReload && object.server?.recipe === undefined)
+      return this.#refuse(request, 'failed', 'only a server can be reloaded')
+    const isUnstable = isForced && (outage.affects(object) || object.record().crashes !== undefined)
+    if (onlyIfDown && object.isUp && !isUnstable) return this.#refuse(request, 'not down', '')
+    if (now >= request.lapsesAt) this.#refuse(request, 'lapsed', request.reason ?? '')
+  }
+
+  /** Takes the first request as far as it can go. Returns the time of the next run. */
+  advance(now: number): number {
+    this.collect(now)
+    this.wish = undefined
+    const request = this.#first
+    if (request !== undefined && this.#active === undefined) request.reason = this.#offer(request, now)
+    return Math.min(...this.#requests.map((one) => (one === this.#active?.request ? NEVER : one.lapsesAt)))
+  }
+
+  /** An order goes before a local request, because it may be a repair and lapses soon. */
+  get #first(): TurnRequest | undefined {
+    const all = this.#requests
+    return all.find(({ isForced }) => isForced) ?? all.find(({ order }) => order !== undefined) ?? all[0]
+  }
+
+  /** Begins the work of a request, or returns what it is waiting for. */
+  #offer(request: TurnRequest, now: number): string | undefined {
+    const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
+    const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
+    if (obstacle !== undefined) return obstacle
+    const admission = outage.admit(claim, now)
+    if (typeof admission !== 'string') {
+      this.wish = claim
+      return admission.sentence
+    }
+    this.#active = { request, step: 'handing over' }
+    outage.begin(this.#workOf(request, now), claim, now)
+    return undefined
+  }
+
+  /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
+  #prepare(request: TurnRequest, { isRepair }: Claim): string | undefined {
+    const { order, isForced, onlyIfDown, checked } = request
+    if (isForced && order === undefined) return undefined
+    const busy = [...this.#objects.values()].find((object) => object.busy)
+    if (busy !== undefined) return `waits until the upgrade of ${busy.state.object} on this host is over`
+    if (order === undefined) return undefined
+    const object = this.#objects.get(order.object)!
+    if (isForced && object.state.phase.name === 'fetching' && object.isReplaced) return 'downloads its repair'
+    const obstacle = object.obstacle(0)
+    if (obstacle !== undefined) return obstacle
+    if (object.server?.recipe !== undefined && checked !== object.state.current!.version) {
+      this.#active = { request, step: 'checking' }
+      object.run(hookOf('check', object))
+      return 'checks its settings'
+    }
+    return onlyIfDown && !isRepair && !isForced ? `waits to see whether ${order.object} stays down` : undefined
+  }
+
+  #claimOf(request: TurnRequest, now: number): Claim {
+    const [{ id, purpose: kind, order, isForced, isPeerOnly }, objects] = [request, this.#objectsOf(request)]
+    const isRepair = order !== undefined && objects.every((object) => needsRepair(object, now))
+    // A unit may be serving although the peer has not taken it over yet.
+    const awaitsUnit = ({ state: { object, current }, isElsewhere }: HostedObject): boolean =>
+      current === null && !isElsewhere && findUnit(this.#host.log.schema.versions(object).at(-1)?.upgrade) !== undefined
+    const hasUnseenUnit =
+      (request.hasManagedUnit === true && !objects.some(({ server }) => server?.isUnit)) ||
+      [...this.#objects.values()].some(awaitsUnit)
+    const isAlwaysCounted = hasUnseenUnit && isPeerOnly !== true && (kind === 'maintenance' || kind === 'reboot')
+    return { id, kind, objects, limit: this.#host.turnLimit, isRepair, isForced, isAlwaysCounted }
+  }
+
+  #workOf(request: TurnRequest, now: number): Work {
+    const [{ outage }, { id, purpose, order, isPeerOnly }, objects] = [this.#host, request, this.#objectsOf(request)]
+    const running = objects.filter(
+      (one) => one.isServing && conditionOf(one, now) !== 'stopped' && !(isPeerOnly && one.server?.outlivesPeer)
+    )
+    const hooks = (name: 'leader' | 'beforeStop', command: 'leader' | 'hand-over') =>
+      running.flatMap((one) =>
+        one.server?.recipe?.[name] ? { hook: hookOf(command, one), entry: one.state.current!.entry } : []
+      )
+    // A hand-over that does not end gives way to whatever the operator tries next.
+    const givesWay = (): boolean =>
+      (this.#host.forced?.id ?? id) !== id ||
+      (outage.stall !== undefined && (this.#first?.id !== id || objects.some(({ decision }) => decision.awaitsOutage)))
+    return {
+      request,
+      hooks: [
+        // A member that is in an outage blocks the others, so it cannot let them go first.
+        ...(request.unlessLeader && outage.record === undefined ? hooks('leader', 'leader') : []),
+        ...(purpose === 'reload' || purpose === 'backup' ? [] : hooks('beforeStop', 'hand-over'))
+      ],
+      claim: (at) => {
+        const standing = this.#requests.find((one) => one.id === id)
+        const canStop =
+          order === undefined || (outage.isMeantToRun(objects[0]!) && objects[0]!.obstacle(0) === undefined)
+        return standing === undefined || !canStop || givesWay() ? undefined : this.#claimOf(standing, at)
+      },
+      start: () => {
+        this.#active = undefined
+        if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
+        else if (order !== undefined) outage.restart(objects[0]!)
+      },
+      cancel: (cause, reason) => {
+        this.#active = undefined
+        if (cause === 'leader' || cause === 'failed') this.#refuse(request, cause, reason)
+        else if (cause === 'overdue' && order !== undefined) this.#refuse(request, 'lapsed', reason)
       }
-      this.#orders = [...this.#orders.filter((one) => one.order!.object !== object), request]
     }
   }
 
-  #unixSeconds(): number {
-    return Math.floor(this.#host.context.unixTime() / 1000)
+  #objectsOf({ order }: TurnRequest): HostedObject[] {
+    const all = [...this.#objects.values()].filter((object) => this.#host.outage.isMeantToRun(object))
+    return all.filter(({ state }) => order === undefined || order.object === state.object)
+  }
+
+  #add(request: Omit<TurnRequest, 'since'>): void {
+    const since =
+      this.#requests.find(({ id }) => id === request.id)?.since ?? Math.floor(this.#host.context.unixTime() / 1000)
+    this.#requests = [
+      { ...request, since },
+      ...this.#requests.filter(({ order }) => order?.object !== request.order?.object)
+    ]
+  }
+
+  #refuse({ id, order }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
+    this.#requests = this.#requests.filter((one) => one.id !== id)
+    if (order === undefined) this.#refused = { id, outcome, reason }
+    else this.#host.outage.report(order, outcome, reason)
+  }
+
+  // ---- reports, in the terms that release 0.3.0 reads
+
+  /** The outage, unless it consists only of an upgrade. */
+  get #held(): (Turn & NonNullable<LocalTurnState['held']>) | undefined {
+    const { record, reason, isHostAtWork } = this.#host.outage
+    if (record === undefined || record.purpose === 'upgrade') return undefined
+    const stage: BegunStage = isHostAtWork ? 'working' : record.stage === 'working' ? 'stopping' : 'recovering'
+    return { ...record, purpose: record.purpose, stage, reason: reason?.sentence ?? '' }
+  }
+
+  get #waiting(): Turn | undefined {
+    if (this.#active?.step !== 'handing over') return this.#first && { ...this.#first, stage: 'waiting' }
+    return { ...this.#active.request, stage: 'handing over', reason: this.#host.outage.reason?.sentence }
+  }
+
+  get local(): LocalTurnState {
+    const turn = this.#held
+    const held = turn?.id
+      ? { id: turn.id, purpose: turn.purpose, stage: turn.stage, basis: turn.basis, reason: turn.reason }
+      : undefined
+    return { held, reason: this.#waiting?.reason ?? '', refused: this.#refused }
+  }
+
+  get published(): Turn | undefined {
+    const turn = this.#active?.step === 'handing over' ? this.#waiting : (this.#held ?? this.#waiting)
+    if (turn === undefined) return undefined
+    const { purpose, since, basis, order, stage } = turn
+    const [note, reason] = [turn.note, turn.reason].map((text) => text?.slice(0, MAX_TURN_TEXT) || undefined)
+    const hasFailed = (stage !== 'waiting' && this.#host.outage.stall !== undefined) || undefined
+    return JSON.parse(JSON.stringify({ purpose, since, basis, note, order, stage, reason, hasFailed }))
   }
 }

@@ -16,11 +16,12 @@ class Group {
       objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1, reason: '' } }
     }
   })) as unknown as PeerStatus[]
+  servers: { object: string }[] = []
   #now = Date.UTC(2027, 0)
 
   get status(): Status {
     this.#now += 1000
-    const log = [{ version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: [] }]
+    const log = [{ version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: this.servers }]
     const rosters = [{ group: 'db', members: this.peers.map(({ peer }) => peer) }]
     return structuredClone({
       at: new Date(this.#now).toISOString(),
@@ -94,6 +95,25 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(group.step(plan).orders, [])
     for (const order of orders) group.respond(order, 'done')
     assert.deepEqual(group.play(plan), ['a'])
+  })
+
+  it('X5, X23: unready servers go one at a time, unless they have no process or are forced', () => {
+    const firstOrders = (condition: 'unready' | 'stopped' | undefined, isForced = false) => {
+      const group = new Group()
+      group.servers = [{ object: 'Db' }]
+      for (const peer of group.peers.slice(1)) {
+        peer.objects['Db']!.serving = false
+        if (condition !== undefined) Object.assign(peer, { repairsInTurn: true, conditions: { Db: condition } })
+      }
+      const { orders } = group.step(new RestartPlan(group.status, { ...WISH, isForced }))
+      return orders.map((order) => `${order.peer.slice(-1)}${order.isForced ? '!' : ''}`).join()
+    }
+    assert.deepEqual(
+      [firstOrders('unready'), firstOrders('stopped'), firstOrders('unready', true)],
+      ['b', 'b,c', 'b!,c!']
+    )
+    // Release 0.3.0 publishes no condition.
+    assert.deepEqual([firstOrders(undefined), firstOrders(undefined, true)], ['', 'b,c'])
   })
 
   it('X22: members that become unready during a restart do not follow it', () => {

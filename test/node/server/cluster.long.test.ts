@@ -46,9 +46,12 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
     for (const peer of cluster.ids) cluster.set(`unready-${peer}`)
     await cluster.until('no member is ready', () => cluster.records.every(({ serving }) => !serving))
     await cluster.inject(3, { beforeStop: 'exit 1', leader: 'true' }, 'ways: { 1: null }', 'replaces: [2],')
-    await cluster.until('all have taken it', () => cluster.journal('start 3').length === 3)
+    for (let taken = 1; taken <= 3; taken++) {
+      await cluster.until('the next member has taken it', () => cluster.journal('start 3').length >= taken)
+      assert.equal(cluster.journal('start 3').length, taken)
+      cluster.set(`unready-${cluster.journal('start 3').at(-1)}`, false)
+    }
     assert.deepEqual(cluster.journal('start 2'), [first])
-    for (const peer of cluster.ids) cluster.set(`unready-${peer}`, false)
     await cluster.allRun(3)
   })
 

@@ -57,3 +57,52 @@ describe('a group of servers with a peer of release 0.2.0 (SPEC X1, X19, X20; re
     assert.deepEqual(cluster.journal('start 3'), [present.id])
   })
 })
+
+describe('a group of servers with a peer of release 0.3.0 (SPEC X5, X21, X23; real peers)', function () {
+  this.timeout(400_000)
+  const fleet = LiveFleet.ofEachTest()
+  const toy = new ToyOperator(fleet)
+  const { cluster } = toy
+  let release: FrozenRelease
+  before(() => {
+    release = new FrozenRelease('0.3.0-300431a7', {})
+  })
+  after(() => release.remove())
+
+  it('the members exclude each other, and the old member is neither ordered nor passed over while it is unready', async () => {
+    cluster.makeJournal()
+    const present = await fleet.embed('new', 'g0', { hosted: 'in processes' })
+    const program = join(release.old.release, 'node/bin/upstart-peer.js')
+    const old = await fleet.spawn('old', 'g0', fleet.bootstrap, { program })
+    await fleet.rosters(await fleet.client(old.addresses), 2)
+    const records = () => present.status().peers.map(({ objects }) => objects['Toy'])
+    const allServe = (version: number) =>
+      cluster.until(`all serve ${version}`, () => records().every((one) => one?.version === version && one.serving))
+    await toy.ship(1, { drain: { within: '1m' } })
+    await allServe(1)
+
+    // The hook takes a lock that only a ready member gives back.
+    const hooks = {
+      beforeStop: 'mkdir $C/away || touch $C/overlap; touch $C/away/$UPSTART_PEER',
+      ready: 'test -e $C/away/$UPSTART_PEER && rm -r $C/away; ! test -e $C/locked'
+    }
+    await toy.ship(2, hooks)
+    await allServe(2)
+    assert.equal(cluster.has('overlap'), false)
+
+    cluster.set('locked')
+    await cluster.until('both have a fault', () => records().every((one) => !one!.serving && one!.why === undefined))
+    assert.match((await toy.run(`restart Toy ${toy.operator}`)).out, /its release would stop it without a permit/)
+    assert.deepEqual(cluster.journal('stop 2'), [])
+
+    await toy.upstart(`hold ${old.peer} ${toy.operator}`)
+    assert.match(await toy.undo(), /an earlier release stops it without a permit/)
+    const { code, out } = await toy.run('wait 3 --settle 2s')
+    assert.deepEqual([code, /upstart restart Toy --force/.test(out), cluster.journal('stop 2')], [5, true, []])
+
+    const forced = toy.run(`restart Toy --force ${toy.operator}`)
+    await cluster.until('both have stopped', () => cluster.journal('stop 2').length === 2)
+    cluster.set('locked', false)
+    assert.deepEqual([(await forced).code, cluster.records[0]!.version], [0, 3])
+  })
+})

@@ -96,14 +96,25 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
     await cluster.until('the turn of the backup is over', () => turnOf(0) === undefined)
   })
 
-  it('X23: if every member is down, all restart without waiting for each other', async () => {
-    // A member is ready only once all three have started for the second time.
-    await cluster.start(3, { ready: `! test -e $C/expired || test "$(grep -c '^start' $C/journal)" -ge 6` })
+  it('X23: if the first unready member does not recover, the others restart only with --force', async () => {
+    // A member is ready only once all three have restarted together.
+    await cluster.start(3, {
+      ready: `! test -e $C/expired || test "$(grep -c '^start' $C/journal)" -ge 7`,
+      start: { within: '5s' }
+    })
     cluster.set('expired')
     await cluster.until('all are down', () =>
       fleet.peers[0]!.status().peers.every(({ objects }) => !objects['Toy']!.serving)
     )
-    const { outcome, done } = await restart()
-    assert.deepEqual([outcome, done, cluster.journal('stop 1').length], ['done', 3, 3])
+    const failed = await restart()
+    assert.deepEqual(
+      [failed.outcome, failed.remedy[0].action, cluster.journal('stop 1').length],
+      ['failed', 'force', 1]
+    )
+    assert.match((await toy.run('status --json')).out, /upstart restart Toy --force/)
+    assert.match(await toy.refused('restart Toy --force --sign key-2'), /forced restart/)
+    await restart('--force')
+    await cluster.allRun(1)
+    assert.equal(cluster.journal('stop 1').length, 4)
   })
 })

@@ -6,6 +6,10 @@ const SEEDS = [4, 5, 7, 9, 11, 12, 13, 15, 16, 19, 23, 28, 24, 81]
 // 3, 10: a `ready` hook was wrong on one member, and no remedy corrected the version.
 // 21: `finish` responded "not yet" for ever, which was no problem. 22, 74: the remedy for a failing `finish` replaced the wrong version.
 SEEDS.push(3, 10, 21, 22, 74)
+// 2: "afterAbort" failed in the middle of a roll-out. 20: "beforeStop" never agreed. 65: a version flapped, and kept the permit.
+// 51: a member without a record held up its group. 76: a member counted as up by its record from before a crash.
+// 240: a unit kept exiting with 0, and postponed its rollback. 275: "finish" was advised while it would be refused.
+SEEDS.push(2, 20, 51, 65, 76, 240, 275)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)

@@ -17,13 +17,18 @@ type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
  * permit, and with `denies` it gives no grant.
  */
 type Fellow = Partial<ObjectRecord> &
-  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn'> & { head?: number; holds?: true; denies?: true }
+  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions'> & {
+    head?: number
+    holds?: true
+    denies?: true
+  }
 
 export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
 
 export class ClusterMember extends LonePeer {
   readonly #fellows = new Map<string, Fellow>([B, C].map((peer) => [peer, { version: 1 }]))
   #counter = 0
+  #roster = 1
   /** The minimum ready time that the host reports with each probe. */
   minReady: MinReady | undefined
 
@@ -36,7 +41,7 @@ export class ClusterMember extends LonePeer {
     if (unit !== undefined) uses.push({ kind: 'unit', name: unit })
     this.inject({ when: { kind: 'immediately' }, constraints: [{ kind: 'server', ...recipe }, ...uses] })
     this.answerAll('warm', 'transform', 'prove', 'serve', 'clean')
-    this.#connect()
+    this.connect()
     this.probe(true)
   }
 
@@ -105,6 +110,11 @@ export class ClusterMember extends LonePeer {
     this.exchange()
   }
 
+  changeRoster(members = ['peer-a', B, C]): void {
+    this.state({ what: 'roster', group: GROUP, number: ++this.#roster, members })
+    this.exchange()
+  }
+
   orderFinish({ hash }: Entry): void {
     this.state({ what: 'approve', target: finishTarget(hash) })
   }
@@ -119,17 +129,25 @@ export class ClusterMember extends LonePeer {
   reboot(): void {
     this.restart()
     this.answerAll('clean', 'start')
-    this.#connect()
+    this.connect()
   }
 
   /** The other members send their records, with a grant if this member asks for one. */
   exchange(): void {
-    for (const [peer, { head: known, finish, rolledBack, stayedReady, turn, holds, denies, ...said }] of this
-      .#fellows) {
+    for (const [
+      peer,
+      { head: known, finish, rolledBack, stayedReady, turn, conditions, holds, denies, ...said }
+    ] of this.#fellows) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
       const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: holds === true, released: 0 }
-      const permit = { group: GROUP, adopted: 1, active: 1, ...idle, grants: asking === 0 || denies ? [] : [grant] }
+      const permit = {
+        group: GROUP,
+        adopted: this.#roster,
+        active: this.#roster,
+        ...idle,
+        grants: asking === 0 || denies ? [] : [grant]
+      }
       const newest = this.world.entries.length
       const head = { version: known ?? newest, hash: this.world.entries[(known ?? newest) - 1]?.hash ?? 'unknown' }
       const version = said.version ?? 1
@@ -141,7 +159,7 @@ export class ClusterMember extends LonePeer {
       this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
       const annex = this.world
         .authorityOf(() => undefined)
-        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady, turn })
+        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady, turn, conditions })
       const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
       this.step({ type: 'message', from: peer, message: delta })
     }
@@ -153,7 +171,7 @@ export class ClusterMember extends LonePeer {
     if (peers !== undefined) assert.deepEqual(this.shown.why?.peers, peers)
   }
 
-  #connect(): void {
+  connect(): void {
     for (const peer of this.#fellows.keys()) this.step({ type: 'connected', peer })
     this.exchange()
   }

@@ -26,10 +26,10 @@ describe('copying the state before requesting a permit (SPEC L6)', () => {
   it('the permit is requested only after the state has been copied', () => {
     const member = waitingMember()
     member.inject(rolling)
-    assert.deepEqual([names(member), object(member).wish.unavailable], [['copy'], null])
+    assert.deepEqual([names(member), object(member).wish?.limit ?? null], [['copy'], null])
     assert.equal(object(member).record().why?.kind, 'turn')
     member.answer('copy')
-    assert.equal(object(member).wish.unavailable, 1)
+    assert.equal(object(member).wish?.limit ?? null, 1)
     assert.equal(object(member).state.phase.name, 'waiting')
     assert.deepEqual(names(member), [])
   })
@@ -59,7 +59,7 @@ describe('copying the state before requesting a permit (SPEC L6)', () => {
     member.step({ type: 'died', object: OBJECT, attempt: 1, reason: 'it crashed' })
     member.answerAll('start', 'abandon')
     assert.deepEqual([names(member), attempts(member)], [['copy'], [3]])
-    assert.equal(object(member).wish.unavailable, null)
+    assert.equal(object(member).wish?.limit ?? null, null)
   })
 
   it('the copy is repeated when it no longer follows its object, and no permit is requested in the meantime', () => {
@@ -68,7 +68,7 @@ describe('copying the state before requesting a permit (SPEC L6)', () => {
     member.answer('copy')
     member.step({ type: 'copy-lost', object: OBJECT, attempt: 2 })
     assert.deepEqual(names(member), ['abandon', 'copy'])
-    assert.deepEqual([attempts(member), object(member).wish.unavailable], [[2, 3], null])
+    assert.deepEqual([attempts(member), object(member).wish?.limit ?? null], [[2, 3], null])
   })
 
   it('a new simulation object owns a part of the state, so the state is copied again', () => {

@@ -14,7 +14,7 @@ describe('overlay/rollout: the downgrade of a server', () => {
     assert.deepEqual(member.pending, ['copy'])
   })
 
-  it('X8: "never" refuses the rollback, also on a stranded member, which still takes a repair', () => {
+  it('X8: "never" refuses the rollback, also on an unready member, which still takes a repair', () => {
     const member = new ClusterMember()
     const undone = member.release({ undo: 'never' })
     member.install()

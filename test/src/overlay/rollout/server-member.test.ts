@@ -86,19 +86,20 @@ describe('overlay/rollout: a server is down until it is ready', () => {
   })
 })
 
-describe('overlay/rollout: a stranded server', () => {
-  it('X5: it takes a replacing version without a permit and without hooks, once it has not been ready for 10 s', () => {
+describe('overlay/rollout: the repair of a server', () => {
+  it('X5: it takes a replacing version with the permit but without hooks, once it has not been ready for 10 s', () => {
     const member = new ClusterMember()
     const bad = member.upgrade()
-    member.fellows({ version: 2, serving: false })
+    member.fellows({ version: 2, serving: false, conditions: { [OBJECT]: 'unready' } })
     member.probe(false)
     member.release({ leader: true, beforeStop: true }, [bad])
     member.prepare()
     member.passes(9_999)
     assert.deepEqual(member.pending, [])
     member.passes(1)
+    member.exchange()
     member.answerAll('warm', 'drain', 'transform', 'prove', 'serve')
-    assert.deepEqual([member.shown.version, member.holdsPermit], [3, false])
+    assert.deepEqual([member.shown.version, member.holdsPermit], [3, true])
   })
 
   it('X5: a server that crashes while the rollback is checked is not restarted, so a slow check still ends in the commit', () => {
@@ -114,11 +115,11 @@ describe('overlay/rollout: a stranded server', () => {
     assert.equal(member.shown.version, 3)
   })
 
-  it('X5: it needs a permit again if it gets ready before it stops', () => {
+  it('X5: it counts unready members again if it gets ready before it stops', () => {
     const member = new ClusterMember()
     const bad = member.release()
     member.install()
-    member.fellows({ serving: false }, [B])
+    member.fellows({ serving: false, conditions: { [OBJECT]: 'unready' } }, [B])
     member.release({}, [bad])
     member.probe(true)
     member.answer('warm')
@@ -243,27 +244,21 @@ describe('overlay/rollout: beforeStop', () => {
     member.answerAll('hand-over', 'drain')
   })
 
-  for (const [kind, reason, delayMs] of [
-    ['beforeStop', 'not yet', 1000],
-    ['hook', 'it did not exit in time', 30_000]
-  ] as const)
-    it(`X7: after "${reason}" the member releases its permit, and tries again later`, () => {
-      const member = handingOver()
-      if (kind === 'hook') member.answer('hand-over', { ok: false, reason })
-      else member.decline('hand-over')
-      member.answer('copy')
-      member.passes(delayMs - 1)
-      member.assertWaits(kind)
-      assert.deepEqual([member.peer.permit.asking, member.shown.failed], [0, []])
-      member.passes(1)
-      member.exchange()
-      member.answerAll('warm', 'hand-over', 'drain')
-    })
+  it('X7: after a failure that nothing can reverse, the member keeps its permit, and tries again later', () => {
+    const member = handingOver()
+    member.answer('hand-over', { ok: false, reason: 'it did not exit in time' })
+    member.answer('copy')
+    member.passes(29_999)
+    member.assertWaits('hook')
+    assert.deepEqual([member.holdsPermit, member.shown.failed], [true, []])
+    member.passes(1)
+    member.answerAll('warm', 'hand-over', 'drain')
+  })
 
   it('X7: the member does not stop if the hand-over has left another member not ready', () => {
     const member = handingOver()
     member.fellows({ serving: false }, [B])
-    member.answerAll('hand-over', 'copy')
+    member.answer('hand-over')
     member.assertWaits('permit', [B])
   })
 

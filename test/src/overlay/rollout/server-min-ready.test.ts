@@ -1,7 +1,9 @@
 /** How long an upgraded member has to stay ready before the next member may stop. */
+
 import assert from 'node:assert/strict'
 import { OBJECT } from '../lone-peer.ts'
 import { B, C, ClusterMember } from './cluster-member.ts'
+import { crashRepeatedly } from './turn-steps.ts'
 
 const [FIRST_MS, OTHERS_MS] = [60_000, 10_000]
 
@@ -120,12 +122,13 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
     const { member, entry } = upgraded()
     member.fellows({ serving: false }, [B])
     member.release({}, [entry])
+    member.prepare()
     member.assertWaits('permit', [B])
     assert.equal(member.holdsPermit, true)
     member.fellows({ version: 3, why: { kind: 'minReady', peers: [] } }, [B])
     member.assertWaits('permit', [B])
     member.fellows({}, [B])
-    assert.deepEqual(member.pending, ['copy'])
+    assert.deepEqual(member.pending, ['warm'])
   })
 
   it('X4: it releases that permit if the replacement has to start on other peers', () => {
@@ -136,11 +139,12 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
     assert.deepEqual([member.shown.why?.kind, member.holdsPermit], ['signalled', false])
   })
 
-  it('X5: a member that loses its quorum within the time is stranded like any other', () => {
+  it('X5: a member that loses its quorum within the time is repaired like any other', () => {
     const { member, entry } = upgraded()
-    member.fellows({ serving: false })
+    member.fellows({ serving: false, conditions: { [OBJECT]: 'unready' } })
     member.probe(false)
     member.release({}, [entry])
+    member.prepare()
     assert.deepEqual(member.pending, [])
     member.passes(10_000)
     assert.deepEqual(member.pending, ['warm'])
@@ -150,10 +154,9 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
     const member = new ClusterMember()
     const bad = member.upgrade()
     member.minReady = { firstMs: FIRST_MS, othersMs: OTHERS_MS }
-    member.probe(false)
-    member.passes(10_000)
+    crashRepeatedly(member)
     const repair = member.release({}, [bad])
-    member.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+    member.answerAll('warm', 'transform', 'prove', 'serve', 'clean')
     member.probe(true)
     assert.deepEqual([member.shown.why?.kind, member.holdsPermit], ['minReady', false])
     member.release({}, [repair])

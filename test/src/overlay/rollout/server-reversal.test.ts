@@ -52,8 +52,6 @@ describe('overlay/rollout: reversing the beforeStop hook', () => {
     for (let run = 0; run < 15; run++) {
       member.decline('hand-over')
       member.passes(1000)
-      member.prepare()
-      member.answer('warm')
     }
     member.answerAll('hand-over', 'drain', 'transform', 'prove', 'serve', 'clean')
     member.probe(true)
@@ -61,12 +59,12 @@ describe('overlay/rollout: reversing the beforeStop hook', () => {
     assert.deepEqual(member.pending, [])
   })
 
-  it('X7: it runs if the upgrade does not continue soon, as after a failure of the hook', () => {
+  it('X7: it runs after a failure of the hook', () => {
     const { member } = draining({ afterAbort: true })
     member.answer('hand-over', { ok: false, reason: 'it timed out' })
-    member.answer('copy')
-    member.passes(10_000)
-    assert.deepEqual(member.pending, ['after-abort'])
+    assert.equal(member.holdsPermit, true)
+    member.answerAll('after-abort', 'copy')
+    assert.equal(member.peer.permit.asking, 0)
   })
 
   it('X7: it runs when the old version starts again after a failed upgrade', () => {

@@ -1,8 +1,7 @@
 /**
- * Decides when a member of a cluster may stop for a new version of its server (SPEC X6, X7). The leader upgrades last, and the
- * `beforeStop` hook has to agree.
+ * Decides in which order the members of a cluster ask for the permit for a new version (SPEC X6). The leader upgrades last.
  *
- * The `leader` and `beforeStop` hooks come with the new version and may fail or hang, so nothing here holds a permit while it
+ * The `leader` hook comes with the new version and may fail or hang, so nothing here holds a permit while it
  * waits. The leader waits only for members that can upgrade before it. If two members both believe that they are the leader,
  * the member with the lower id upgrades first.
  */
@@ -12,8 +11,7 @@ import type { ServerConstraint } from '../../schedule/schedule.ts'
 import { earlier, type Wait, wait } from '../../schedule/verdict.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
 import { shortened } from '../../waiting-times.ts'
-import type { Done } from '../protocol/events.ts'
-import { HandOver, type HandOverHook } from './hand-over.ts'
+import type { Done, HookCommand } from '../protocol/events.ts'
 import type { FellowMember, ObjectHost } from './rollout-components.ts'
 
 /** How often a waiting leader checks whether it is still the leader. */
@@ -21,7 +19,7 @@ const LEADER_POLL_MS = 1_000
 /** How long a member waits for other members that may in turn be waiting for it, or may wait forever. */
 const PATIENCE_MS = 60_000
 
-export interface ServerTurnInit {
+export interface ServerOrderInit {
   host: ObjectHost
   object: string
   /** The version that the member is about to install, and its entry's hash. */
@@ -30,13 +28,12 @@ export interface ServerTurnInit {
   server: ServerConstraint
   /** Whether the other members cannot get a permit because of this member, which is down or still holds its last permit. */
   blocksOthers(): boolean
-  run(command: HandOverHook): void
+  run(command: HookCommand): void
 }
 
-export class ServerTurn {
+export class ServerOrder {
   readonly entry: string
-  readonly #init: ServerTurnInit
-  readonly #handOver: HandOver
+  readonly #init: ServerOrderInit
   /**
    * The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which at worst delays its
    * own upgrade.
@@ -47,23 +44,18 @@ export class ServerTurn {
   #deferringSince: number | undefined
   #preparedSince: number | undefined
 
-  constructor(init: ServerTurnInit) {
+  constructor(init: ServerOrderInit) {
     this.entry = init.entry
     this.#init = init
-    this.#handOver = new HandOver((hook) =>
-      hook.command === 'leader' ? this.#askLeader(hook.attempt) : init.run(hook)
-    )
   }
 
   /** Returns why a prepared member must not request a permit yet, or undefined if it may. Runs the `leader` hook when that is due. */
   consider(attempt: number, now: number): Wait | undefined {
-    const backOff = this.#handOver.backOff(now)
-    if (backOff !== undefined) return backOff
     const peers = this.#findEarlierMembers(now)
     const leads = this.#leads
     if (peers.length === 0 || leads?.is === false) return this.#awaitPreparations(now)
     const dueMs = leads === undefined ? 0 : leads.at + LEADER_POLL_MS - now
-    if (dueMs <= 0) this.#askLeader(attempt)
+    if (dueMs <= 0) this.askLeader(attempt)
     if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
     this.#deferringSince ??= now
     const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
@@ -97,33 +89,23 @@ export class ServerTurn {
     return { ...waits, reason: { ...waits.reason, peers } }
   }
 
-  /** Called once the member holds its permit. Runs the first hook that has to agree to the stop, and returns false if there is none. */
-  begin(attempt: number, now: number): boolean {
+  /** Returns the hooks that have to agree to the stop once the member holds its permit. */
+  listHooks(attempt: number, now: number): HookCommand[] {
     const { object, version, server } = this.#init
-    const hooks: HandOverHook[] = []
+    const hooks: HookCommand[] = []
     // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) hooks.push({ command: 'leader', object, attempt, version })
     if (server.beforeStop === true) hooks.push({ command: 'hand-over', object, attempt, version })
-    return this.#handOver.begin(hooks)
+    return hooks
   }
 
-  /** Handles the exit of a hook. @param isStopping whether `begin` started the hook */
-  onDone(event: Done, isStopping: boolean, now: number): 'stop' | 'wait' | 'pending' {
-    const isLeaderHook = event.command === 'leader'
-    if (isLeaderHook) {
-      if (this.#asking !== event.attempt) return 'pending'
-      this.#asking = undefined
-      const isFollower = event.declined === true
-      this.#leads = { is: !isFollower, at: now, failure: event.ok || isFollower ? '' : event.reason }
-      if (!isStopping) return 'pending'
-    }
-    // A leader goes ahead like any other member once nobody is left to go first.
-    const isLast = isLeaderHook && this.#findEarlierMembers(now).length === 0
-    const result = this.#handOver.onDone(isLast ? { ...event, declined: true } : event, now)
-    return result === 'pending' ? 'pending' : result === 'agreed' ? 'stop' : 'wait'
+  onLeaderHook({ attempt, ok, declined, reason }: Done, now: number): void {
+    if (this.#asking !== attempt) return
+    this.#asking = undefined
+    this.#leads = { is: declined !== true, at: now, failure: ok || declined === true ? '' : reason }
   }
 
-  #askLeader(attempt: number): void {
+  askLeader(attempt: number): void {
     if (this.#asking === attempt) return
     this.#asking = attempt
     const { object, version, run } = this.#init

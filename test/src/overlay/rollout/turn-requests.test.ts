@@ -1,52 +1,7 @@
 import assert from 'node:assert/strict'
-import type { LocalRequest } from '../../../../src/overlay/protocol/turn.ts'
-import { encodeRestartOrder, type RestartOrder } from '../../../../src/statements/restart-order.ts'
-import { LonePeer, OBJECT } from '../lone-peer.ts'
-import { B, because, ClusterMember } from './cluster-member.ts'
-
-const STAY_MS = 5_000
-const DOWN_MS = 10_000
-let runs = 0
-
-function order(member: LonePeer, flags: Partial<RestartOrder> = {}, peer = 'peer-a'): void {
-  member.peer.sign()
-  const plain = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: false }
-  const target = encodeRestartOrder(OBJECT, {
-    run: ++runs,
-    incarnation: member.record!.incarnation,
-    ...plain,
-    ...flags
-  })
-  member.state({ what: 'retry', target, peer })
-}
-
-function request(member: ClusterMember, said: Partial<LocalRequest> | null = {}): void {
-  const plain = { id: 'first', purpose: 'maintenance' as const, note: '', unlessLeader: false, isForced: false }
-  member.step({ type: 'turn', request: said && { ...plain, ...said } })
-  member.exchange()
-}
-
-const turnOf = ({ peer }: LonePeer) => peer.annexOf(peer.id).turn
-const outcomeOf = ({ peer }: LonePeer) => peer.annexOf(peer.id).restarts?.[0]?.outcome
-
-/** Orders a restart, passes its check, and lets the other members grant the permit. */
-function orderChecked(member: ClusterMember, flags: Partial<RestartOrder> = {}): void {
-  order(member, flags)
-  assert.equal(member.peer.permit.asking === 0 || turnOf(member)?.stage === 'recovering', true)
-  member.answer('check')
-  member.exchange()
-}
-
-/** Lets a ready server stay ready until its turn is over. */
-function stayReady(member: ClusterMember): void {
-  member.passes(STAY_MS)
-  member.answer('probe')
-  assert.deepEqual([turnOf(member), member.holdsPermit, member.pending], [undefined, false, []])
-}
-
-function crash(member: ClusterMember): void {
-  member.step({ type: 'died', object: OBJECT, attempt: 1, reason: 'it exited' })
-}
+import { LonePeer } from '../lone-peer.ts'
+import { B, ClusterMember } from './cluster-member.ts'
+import { crash, order, orderChecked, outcomeOf, request, STAY_MS, stayReady, turnOf } from './turn-steps.ts'
 
 describe("a member's turn: restart (SPEC X21, X22)", () => {
   it('X22: it checks, takes the permit, hands over, restarts, and keeps the permit until a probe after the minimum time', () => {
@@ -80,21 +35,31 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
     assert.deepEqual([outcomeOf(member), member.holdsPermit, member.pending], ['leader', false, []])
     orderChecked(member)
     member.answer('hand-over', { ok: false, reason: 'it broke' })
-    assert.deepEqual([outcomeOf(member), member.holdsPermit, member.pending], ['failed', false, ['after-abort']])
+    assert.deepEqual([outcomeOf(member), member.holdsPermit, member.pending], ['failed', true, ['after-abort']])
+    member.answer('after-abort')
+    assert.equal(member.holdsPermit, false)
   })
 
-  it('X21: it gives the permit back while "beforeStop" says "not yet", and does not stop if a member went down meanwhile', () => {
+  it('X21: it keeps the permit while "beforeStop" says "not yet", and does not stop if a member went down meanwhile', () => {
     const member = new ClusterMember({ beforeStop: true })
     orderChecked(member)
     member.decline('hand-over')
-    assert.equal(member.holdsPermit, false)
+    assert.equal(member.holdsPermit, true)
     member.passes(1_000)
     member.exchange()
     member.fellows({ serving: false }, [B])
     member.answer('hand-over')
-    assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
+    assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'handing over'])
+    member.fellows({})
+    member.answerAll('hand-over', 'drain')
+  })
+
+  it('X22: an order lapses if it does not get the permit', () => {
+    const member = new ClusterMember()
+    member.fellows({ denies: true })
+    orderChecked(member)
     member.passes(300_000)
-    assert.equal(outcomeOf(member), 'lapsed')
+    assert.deepEqual([outcomeOf(member), member.peer.permit.asking], ['lapsed', 0])
   })
 
   it('X22: a crash or a kill fails the restart, and a second restart repairs the member under the same permit', () => {
@@ -167,21 +132,6 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
 })
 
 describe("a member's turn: a broken cluster (SPEC X23)", () => {
-  it('X23: a member that has been down for 10 s restarts without a permit or hooks, and counts as down until it has recovered', () => {
-    const member = new ClusterMember({ leader: true, beforeStop: true })
-    member.fellows({ serving: false, denies: true })
-    member.probe(false)
-    orderChecked(member, { onlyIfDown: true, unlessLeader: true })
-    member.passes(DOWN_MS - 1)
-    assert.deepEqual(member.pending, [])
-    member.passes(1)
-    member.answerAll('drain', 'start')
-    member.probe(true)
-    assert.deepEqual([member.shown.serving, member.peer.permit.asking], [false, 0])
-    stayReady(member)
-    assert.deepEqual([outcomeOf(member), member.shown.serving], ['done', true])
-  })
-
   it('X23: a member that was unready only for a moment declines an order for members that are down', () => {
     const member = new ClusterMember()
     member.probe(false)
@@ -190,21 +140,7 @@ describe("a member's turn: a broken cluster (SPEC X23)", () => {
     assert.deepEqual([outcomeOf(member), member.pending], ['not down', []])
   })
 
-  it("X23: a running server that is unready during another member's turn does not count as down, unless that turn has failed", () => {
-    const member = new ClusterMember()
-    member.fellows({ ...because('ready'), serving: false, holds: true, denies: true }, [B])
-    member.probe(false)
-    request(member)
-    member.passes(60_000)
-    assert.equal(turnOf(member)?.stage, 'waiting')
-    member.fellows({ serving: false, reason: 'its server is not ready', holds: true, denies: true }, [B])
-    member.passes(DOWN_MS)
-    assert.deepEqual([turnOf(member)?.stage, turnOf(member)?.basis], ['working', 'down'])
-    member.probe(true)
-    assert.equal(member.shown.serving, false, 'the work may still stop the server')
-  })
-
-  it('X23: the holder of a turn takes a rollback under its permit, but no ordinary upgrade', () => {
+  it('X23: the holder of a turn takes a rollback under its permit once its command is done, but no ordinary upgrade', () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
     member.fellows({ version: 2 })
@@ -213,9 +149,15 @@ describe("a member's turn: a broken cluster (SPEC X23)", () => {
     const next = member.release({ leader: true })
     member.assertWaits('turn')
     member.release({ leader: true }, [faulty, next])
+    member.assertWaits('turn')
+    member.probe(false)
+    request(member, null)
     member.install()
     member.probe(true)
-    assert.deepEqual([member.shown.version, member.peer.permit.asking, turnOf(member)?.stage], [4, asking, 'working'])
+    assert.deepEqual(
+      [member.shown.version, member.peer.permit.asking, turnOf(member)?.stage],
+      [4, asking, 'recovering']
+    )
   })
 })
 
@@ -237,16 +179,17 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
     stayReady(member)
   })
 
-  it('X21, P12: nothing that is up stops under a permit from the disk that the members do not confirm', () => {
+  it('X21, P12: nothing that runs stops under a permit from the disk that the members do not confirm', () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
     request(member)
     member.fellows({ version: 2, denies: true })
     member.reboot()
-    member.probe(true)
+    request(member, null)
     member.release({}, [faulty])
     member.prepare()
-    member.assertWaits('permit')
+    member.passes(60_000)
+    assert.deepEqual([member.pending, member.shown.serving], [[], false])
   })
 
   it('X21: it waits for an upgrade that holds the permit, and a withdrawn request leaves nothing behind', () => {
@@ -273,17 +216,6 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
       assert.equal(member.holdsPermit, true)
       stayReady(member)
     }
-  })
-
-  it('X21: a turn without a permit ends although it cannot reverse "beforeStop", and reports the hook', () => {
-    const member = new ClusterMember({ beforeStop: true })
-    request(member)
-    member.decline('hand-over')
-    request(member, { id: 'second', isForced: true })
-    assert.deepEqual([turnOf(member)?.basis, member.holdsPermit], ['forced', false])
-    request(member, null)
-    assert.notEqual(member.peer.objects.get(OBJECT)!.server!.reversal.unreversed, undefined)
-    stayReady(member)
   })
 
   it('X24: a backup runs no "beforeStop", and has no minimum time', () => {

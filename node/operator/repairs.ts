@@ -1,0 +1,63 @@
+/** Finds the repairs of servers that cannot get a permit, and says when it is right to force them (SPEC X5, X23). */
+import type { PublishedCondition } from '../../src/overlay/protocol/turn.ts'
+import { option, type RemedyOption, step, upstart } from '../../src/remedy.ts'
+import { isGone, isSwitching, nameOf } from './peer-status.ts'
+import type { PeerStatus, Status } from './status.ts'
+
+type Fleet = Pick<Status, 'peers' | 'log'>
+
+export const forceRestart = (
+  object: string,
+  when = 'only if the cluster no longer serves, and can recover from a stop of all its unready members'
+): RemedyOption => option('force', when, step('repair them without a permit', upstart`restart ${object} --force`))
+
+export const runsServer = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
+  log.find(({ version }) => version === objects[object]?.version)?.servers?.some((one) => one.object === object) ===
+  true
+
+/** Whether a member would stop a server that may still be serving, because its release takes no permit for an unready server. */
+export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): boolean =>
+  peer.repairsInTurn !== true &&
+  peer.group !== null &&
+  runsServer(status, peer, object) &&
+  !peer.objects[object]!.serving
+
+const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
+  log.some(({ version, replaces }) => version === objects[object]?.target && replaces.length > 0)
+
+/** A class or a program that keeps crashing needs the permit for its replacement, so it is in the position of a stalled server. */
+function conditionOf(status: Fleet, peer: PeerStatus, object: string): PublishedCondition | undefined {
+  const isCrashing = peer.objects[object]?.crashes !== undefined && !runsServer(status, peer, object)
+  return isCrashing && awaitsReplacement(status, peer, object) ? 'stalled' : peer.conditions?.[object]
+}
+
+/** Whether a member is waiting to restart an object that has something wrong with it, or to replace its version. */
+export function awaitsRepair(status: Fleet, peer: PeerStatus, object: string): boolean {
+  if (peer.missed || conditionOf(status, peer, object) === undefined) return false
+  return (
+    awaitsReplacement(status, peer, object) || (peer.turn?.stage === 'waiting' && peer.turn.order?.object === object)
+  )
+}
+
+/** Returns a clause that says why a member's repair will not get the permit, or undefined if it may. */
+export function findRepairObstacle(status: Fleet, member: PeerStatus, object: string): string | undefined {
+  const own = conditionOf(status, member, object)
+  if (member.group === null || own === undefined || own === 'stopped' || isSwitching(member.objects[object]!))
+    return undefined
+  for (const other of status.peers) {
+    if (other.peer === member.peer || other.group !== member.group || isGone(other)) continue
+    if (other.missed && other.turn?.stage !== 'working') return `${nameOf(other)} cannot be reached`
+    for (const [name, record] of Object.entries(other.objects)) {
+      const condition = conditionOf(status, other, name)
+      if (isSwitching(record)) continue
+      if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
+        return `${nameOf(other)} is not ready, and runs an earlier release`
+      // The other member's own repair comes first, unless each of the two is in the other's way.
+      if (own !== 'stalled' && awaitsRepair(status, other, name)) continue
+      if (condition === 'stalled') return `${nameOf(other)} has not recovered`
+      if (condition === 'stopped') return `${name} of ${nameOf(other)} has no process`
+      if (condition === 'unready' && member.objects[object]!.serving) return `${nameOf(other)} is not ready`
+    }
+  }
+  return undefined
+}

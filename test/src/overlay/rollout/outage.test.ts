@@ -1,0 +1,342 @@
+/** The machine for planned stops: who may skip the permit, and the way out of every stage. */
+import assert from 'node:assert/strict'
+import { STAGES, type Stage } from '../../../../src/overlay/rollout/outage-record.ts'
+import { LonePeer, OBJECT } from '../lone-peer.ts'
+import { B, C, ClusterMember } from './cluster-member.ts'
+import {
+  conditionOf,
+  crashRepeatedly,
+  DOWN_MS,
+  force,
+  orderChecked,
+  outcomeOf,
+  request,
+  stageOf,
+  stayReady,
+  turnOf
+} from './turn-steps.ts'
+
+const UNREADY = { serving: false, conditions: { [OBJECT]: 'unready' } } as const
+const DRAINS = { beforeStop: true, afterAbort: true } as const
+const UNIT = 'db.service'
+
+function unready(member = new ClusterMember({ leader: true, beforeStop: true })): ClusterMember {
+  member.probe(false)
+  member.passes(DOWN_MS)
+  return member
+}
+
+function completeRestart(member: ClusterMember): void {
+  member.answerAll('drain', 'start')
+  member.probe(true)
+  stayReady(member)
+}
+
+const reportOverdue = (member: ClusterMember, more = {}) =>
+  member.step({
+    type: 'readiness',
+    object: OBJECT,
+    version: member.shown.version,
+    ready: false,
+    overdue: true,
+    reason: 'no',
+    ...more
+  })
+
+describe('an outage: running is not down (SPEC X5, X23)', () => {
+  it('X5: a repair gets the permit although others are merely unready, runs no hook, and keeps the permit until it is ready', () => {
+    const member = unready()
+    member.fellows({ ...UNREADY, denies: true })
+    orderChecked(member, { onlyIfDown: true, unlessLeader: true })
+    assert.deepEqual([member.pending, conditionOf(member)], [[], 'unready'])
+    member.fellows(UNREADY)
+    member.answerAll('drain', 'start')
+    member.passes(3_600_000)
+    assert.deepEqual([member.holdsPermit, conditionOf(member)], [true, undefined])
+    reportOverdue(member)
+    assert.deepEqual([member.holdsPermit, conditionOf(member), outcomeOf(member)], [true, 'stalled', 'failed'])
+  })
+
+  for (const [what, prepare] of Object.entries<(member: ClusterMember) => unknown>({
+    'does not say that it runs': (one) => one.fellows({ serving: false }, [B]),
+    'has no process': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
+    'is in an outage': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stalled' } }, [B]),
+    'has begun to stop': (one) => one.fellows({ ...UNREADY, phase: 'draining' }, [B]),
+    'is not connected': (one) => one.step({ type: 'disconnected', peer: B })
+  }))
+    it(`X5: a repair waits for a member that ${what}`, () => {
+      const member = unready()
+      member.fellows(UNREADY)
+      prepare(member)
+      orderChecked(member)
+      assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
+    })
+
+  it('P8: a member that has connected again counts as down until it has sent its record', () => {
+    const member = new ClusterMember()
+    member.release()
+    for (const type of ['disconnected', 'connected'] as const) member.step({ type, peer: B })
+    member.answer('copy')
+    assert.equal(member.peer.permit.asking, 0)
+    member.exchange()
+    assert.deepEqual(member.pending, ['warm'])
+  })
+
+  it('X5: maintenance and the restart of a ready member are no repairs', () => {
+    const [maintained, ready] = [unready(), new ClusterMember()]
+    for (const member of [maintained, ready]) member.fellows(UNREADY)
+    request(maintained)
+    orderChecked(ready)
+    assert.deepEqual([maintained, ready].map(stageOf), ['waiting', 'waiting'])
+  })
+
+  it('X5: a server skips the permit between two crashes, and then counts as down until its outage is over', () => {
+    const member = new ClusterMember()
+    member.fellows({ serving: false, denies: true })
+    crashRepeatedly(member)
+    assert.equal(conditionOf(member), 'stopped')
+    orderChecked(member)
+    member.answer('start')
+    member.probe(true)
+    assert.deepEqual([turnOf(member)?.basis, member.shown.serving], ['down', false])
+    stayReady(member)
+  })
+
+  it('X5: a unit skips the permit only once its control group is known to be empty', () => {
+    const member = new ClusterMember({}, UNIT)
+    member.fellows({ denies: true })
+    crashRepeatedly(member)
+    request(member)
+    member.passes(60_000)
+    member.answer('start')
+    reportOverdue(member)
+    assert.equal(stageOf(member), 'waiting')
+    reportOverdue(member, { hasNoProcess: true })
+    assert.equal(turnOf(member)?.basis, 'down')
+  })
+
+  it('X5: a peer without an object waits for its turn if its host has a managed unit', () => {
+    const stages = [true, false].map((hasManagedUnit) => {
+      const lone = new LonePeer({ group: 'cluster' })
+      lone.state({ what: 'roster', group: 'cluster', number: 1, members: ['peer-a', B, C] })
+      lone.step({
+        type: 'turn',
+        request: { id: 'one', purpose: 'reboot', note: '', unlessLeader: false, isForced: false, hasManagedUnit }
+      })
+      return turnOf(lone)?.stage
+    })
+    assert.deepEqual(stages, ['waiting', 'working'])
+  })
+
+  it('X23: a forced order installs the pending repair', () => {
+    const member = new ClusterMember()
+    const faulty = member.upgrade()
+    unready(member).fellows({ serving: false, denies: true })
+    member.release(DRAINS, [faulty])
+    assert.deepEqual(member.pending, [])
+    force(member)
+    member.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+    member.probe(true)
+    stayReady(member)
+    assert.deepEqual([member.shown.version, outcomeOf(member)], [3, 'done'])
+  })
+
+  it('X23: a forced order spares a ready member, and cannot be replayed', () => {
+    const member = new ClusterMember()
+    force(member, 7)
+    force(unready(member), 7)
+    assert.deepEqual([member.pending, outcomeOf(member)], [[], 'not down'])
+  })
+})
+
+describe('an outage: a drain that takes long (SPEC X7)', () => {
+  function draining(hooks: { afterAbort?: true }, limit: { drainMs?: number }): ClusterMember {
+    const member = new ClusterMember()
+    member.release({ beforeStop: true, ...hooks })
+    member.prepare()
+    member.answer('warm')
+    for (let quarter = 0; quarter < 4; quarter++) {
+      const outcome = { ok: false, declined: true, reason: 'not yet', ...limit }
+      member.answer('hand-over', outcome)
+      assert.deepEqual(
+        [member.holdsPermit, member.shown.why?.kind, conditionOf(member)],
+        [true, 'beforeStop', undefined]
+      )
+      member.passes((limit.drainMs ?? 600_000) / 4)
+    }
+    return member
+  }
+
+  for (const limit of [{}, { drainMs: 20_000 }])
+    it(`X7: the member keeps the permit for ${limit.drainMs ?? 600_000} ms, reverses the drain, and lets the others go first`, () => {
+      const member = draining({ afterAbort: true }, limit)
+      assert.equal(member.holdsPermit, true)
+      member.answerAll('after-abort', 'copy')
+      member.passes(29_000)
+      assert.equal(member.peer.permit.asking, 0)
+      member.passes(1_000)
+      member.exchange()
+      member.answerAll('warm', 'hand-over', 'drain')
+    })
+
+  it('X7: without "afterAbort" it keeps asking, and reports that', () => {
+    const member = draining({}, {})
+    assert.deepEqual([member.pending, member.holdsPermit, conditionOf(member)], [['hand-over'], true, 'stalled'])
+  })
+})
+
+/** Each function brings a member into a stage that does not end by itself, and returns the way out. */
+const STUCK: Record<Stage, Record<string, (member: ClusterMember) => () => void>> = {
+  waiting: {
+    'a cancelled request': (member) => {
+      member.fellows({ denies: true })
+      request(member)
+      return () => request(member, null)
+    },
+    'a forced restart': (member) => {
+      unready(member).fellows({ denies: true })
+      orderChecked(member)
+      return () => {
+        force(member)
+        member.answer('check')
+        completeRestart(member)
+      }
+    }
+  },
+  'handing over': {
+    'an abort': (member) => {
+      const { hash } = member.release(DRAINS)
+      member.prepare()
+      member.answer('warm')
+      member.decline('hand-over')
+      return () => {
+        member.state({ what: 'abort', target: hash })
+        member.answerAll('after-abort', 'abandon')
+      }
+    },
+    'the end of the turn': (member) => {
+      request(member)
+      member.decline('hand-over')
+      assert.equal(member.peer.turn?.held, undefined)
+      return () => {
+        request(member, null)
+        member.answer('after-abort')
+      }
+    },
+    'a forced restart': (member) => {
+      orderChecked(member)
+      member.decline('hand-over')
+      return () => {
+        force(member)
+        member.answer('check')
+        completeRestart(member)
+      }
+    }
+  },
+  working: {
+    'the end of the turn': (member) => {
+      request(member)
+      member.answer('hand-over')
+      return () => {
+        request(member, null)
+        member.answer('after-abort')
+        stayReady(member)
+      }
+    }
+  },
+  reversing: {
+    'a restart': (member) => {
+      breakReversal(member)
+      return () => {
+        orderChecked(member)
+        member.answer('hand-over')
+        completeRestart(member)
+      }
+    },
+    'an ordinary version': (member) => {
+      breakReversal(member)
+      return () => {
+        member.upgrade()
+        stayReady(member)
+      }
+    }
+  },
+  recovering: {
+    'the restart of a member that flaps after its upgrade': (member) => {
+      member.minReady = { firstMs: 60_000, othersMs: 1_000 }
+      member.upgrade()
+      for (const isReady of [false, true, false, true, false, true]) member.probe(isReady)
+      assert.equal(conditionOf(member), 'stalled')
+      return () => {
+        orderChecked(member)
+        member.answerAll('drain', 'start')
+        member.probe(true, 60_000)
+        stayReady(member)
+      }
+    },
+    'the rollback of a member that is leaving after a failed restart': (member) => {
+      const faulty = member.upgrade()
+      orderChecked(member)
+      member.answerAll('drain', 'start')
+      reportOverdue(unready(member))
+      member.changeRoster([B, C])
+      // A peer that is leaving accepts no injection.
+      member.release({}, [faulty], 1)
+      member.state({ what: 'leave', peer: 'peer-a' })
+      return () => {
+        member.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+        member.probe(true)
+        stayReady(member)
+      }
+    }
+  }
+}
+
+function breakReversal(member: ClusterMember): void {
+  request(member)
+  member.answer('hand-over')
+  request(member, null)
+  member.answer('after-abort', { ok: false, reason: 'a typing error' })
+  assert.equal(conditionOf(member), 'stalled')
+}
+
+describe('an outage: the ways out (SPEC X21)', () => {
+  for (const stage of Object.keys(STAGES) as Stage[])
+    for (const [way, enter] of Object.entries(STUCK[stage]))
+      it(`X21: ${way} leads out of "${stage}", without a new permit`, () => {
+        const member = new ClusterMember(DRAINS)
+        const leave = enter(member)
+        const { attempt } = member.peer.permit
+        assert.deepEqual([stageOf(member), member.holdsPermit], [stage, stage !== 'waiting'])
+        leave()
+        assert.deepEqual(
+          [stageOf(member), member.peer.permit.asking, member.peer.permit.attempt],
+          ['waiting', 0, attempt]
+        )
+      })
+
+  it('X7: a server whose hook has not agreed and cannot be reversed keeps running, and keeps the permit', () => {
+    const member = new ClusterMember({ beforeStop: true })
+    request(member)
+    member.decline('hand-over')
+    request(member, null)
+    member.passes(86_400_000)
+    assert.deepEqual([member.pending, member.holdsPermit, conditionOf(member)], [[], true, 'stalled'])
+    force(member)
+    member.answer('check')
+    completeRestart(member)
+  })
+
+  it('X21, P12: a permit that a new roster cannot confirm is exchanged for a new one, so that a drained unit can restart', () => {
+    const member = new ClusterMember({ beforeStop: true }, UNIT)
+    request(member)
+    member.answer('hand-over')
+    member.changeRoster()
+    member.reboot()
+    member.probe(true)
+    assert.deepEqual([member.holdsPermit, member.shown.serving], [true, false])
+    request(member, null)
+    assert.deepEqual([member.holdsPermit, member.peer.permit.askedUnder], [true, 2])
+    completeRestart(member)
+  })
+})
