@@ -114,7 +114,7 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
 
 /** A peer does not wait for a peer that is waiting for it (SPEC X5). */
 const unlessBlocking = (verdict: Verdict, { isBlocking }: Facts): Verdict =>
-  !verdict.go && isBlocking !== undefined && verdict.reason.peers?.some(isBlocking)
+  !verdict.go && isBlocking !== undefined && verdict.reason.peers?.length && verdict.reason.peers.every(isBlocking)
     ? proceed(verdict.progress, undefined)
     : verdict
 

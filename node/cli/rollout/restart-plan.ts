@@ -91,7 +91,7 @@ export class RestartPlan {
     checkMembers(status, this.object, peers, isReload)
     const place = (peer: PeerStatus): string => `${peer.group ?? ''} ${nameOf(peer)}`
     this.#isForced = isForced
-    this.#members = (isForced ? selectForced(this.object, peers, isReload) : peers)
+    this.#members = (isForced ? selectForced(status, this.object, peers, isReload) : peers)
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
       .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
     const now = Date.parse(status.at)
@@ -332,14 +332,17 @@ export class RestartPlan {
   }
 }
 
-function selectForced(object: string, members: readonly PeerStatus[], isReload: boolean): PeerStatus[] {
+function selectForced(status: Status, object: string, members: readonly PeerStatus[], isReload: boolean): PeerStatus[] {
   if (isReload) throw new Refusal('Usage', 'a reload cannot be forced', { fix: 'omit --reload or --force' })
-  const unready = members.filter(
-    ({ missed, objects, conditions }) =>
-      !missed &&
-      (!objects[object]!.serving || objects[object]!.crashes !== undefined || conditions?.[object] === 'stalled')
-  )
+  const reachable = members.filter(({ missed }) => !missed)
+  const unready = reachable.filter((one) => {
+    const { serving, crashes } = one.objects[object]!
+    return !serving || (crashes !== undefined && !runsServer(status, one, object))
+  })
   if (unready.length > 0) return unready
+  // A ready server is never forced to stop together with another member.
+  const stalled = reachable.find(({ conditions }) => conditions?.[object] === 'stalled')
+  if (stalled !== undefined) return [stalled]
   throw new Refusal('Usage', `nothing was stopped, because ${object} is ready on all reachable members`, {
     fix: advise('repair', 'restart them one at a time', upstart`restart ${object}`)
   })

@@ -585,8 +585,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
    */
   #resume(now: number): number {
     // A unit that was stopped may have started since, and then needs the permit.
-    const lacksPermit =
-      this.server?.isUnit === true && this.host.outage.record?.basis === 'down' && !this.host.outage.keepsPermit
+    const { outage, turnLimit } = this.host
+    const lacksPermit = this.server?.isUnit && turnLimit && outage.record?.basis === 'down' && !outage.keepsPermit
     const isAllowed = this.state.current === null || (!lacksPermit && this.host.permit.mayResume(now))
     if (typeof isAllowed === 'number') {
       this.reason = 'waits until members of its group confirm the permit that it held before it restarted'

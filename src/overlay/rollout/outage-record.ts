@@ -19,7 +19,7 @@ export const STAGES: Readonly<Record<Stage, { next: readonly Stage[]; wayOut: st
   /** The phases of an upgrade, a restart, a reload or a command on the host are running. */
   working: { next: ['reversing'], wayOut: 'end the turn; other work ends by itself' },
   /** A server that is still drained runs `afterAbort`. Without that hook, it restarts if it has agreed to stop, and otherwise stays. */
-  reversing: { next: ['recovering', 'handing over', 'working'], wayOut: 'a restart, or any newer version' },
+  reversing: { next: ['recovering', 'handing over', 'working'], wayOut: 'a restart, forced if need be, or a version' },
   /** The objects that the work has affected have to stay ready for their minimum time. */
   recovering: { next: ['waiting', 'handing over', 'working'], wayOut: 'a repair, or the exclusion of the member' }
 }

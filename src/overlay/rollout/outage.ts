@@ -48,8 +48,8 @@ const DRAIN_MS = 600_000
 const DEFAULT_STAY_MS = 5_000
 /** The least time that a server gets to react to its reload signal, and the delay after a failed final probe. */
 const SETTLE_MS = 1_000
-/** An object that has lost its readiness this often is not expected to stay ready. */
-const MAX_LAPSES = 3
+/** An object that has lost its readiness this often is not expected to stay ready, until it has done so for this long. */
+const [MAX_LAPSES, CALM_MS] = [3, 60_000]
 const NEVER = Number.POSITIVE_INFINITY
 const EMPTY: StoredOutage = { results: [] }
 
@@ -139,10 +139,10 @@ export class Outage {
   /** Returns the reason under which the peer's record shows an object as down, or undefined if the outage does not change the record. */
   absenceOf(object: OutageObject): Reason | undefined {
     if (!this.affects(object) || isSwitching(object)) return undefined
-    const [{ purpose }, { permit, context }] = [this.record!, this.#host]
+    const [{ purpose, work }, { permit, context }] = [this.record!, this.#host]
     // The guards of every release read the kind `ready` as a normal start, and not as a fault.
     if (!object.isUp) {
-      const isStarting = purpose !== 'upgrade' && (object.service === 'stopped' || object.service === 'starting')
+      const isStarting = work !== 'upgrade' && (object.service === 'stopped' || object.service === 'starting')
       return isStarting && !this.#hasFault ? { kind: 'ready', sentence: 'is restarting' } : undefined
     }
     const isCovered = this.keepsPermit && permit.mayResume(context.time) === true
@@ -160,14 +160,14 @@ export class Outage {
     return { kind: 'turn', sentence: `waits until the ${this.record.purpose} on this host is over` }
   }
 
-  #mayTakeOver({ kind, objects, isForced, isRepair, supersedes }: Claim, { stage }: OutageRecord): boolean {
+  #mayTakeOver({ kind, objects, limit, isForced, isRepair, supersedes }: Claim, { stage }: OutageRecord): boolean {
     if (stage === 'handing over' || kind === 'backup' || (this.#running?.command ?? 'probe') !== 'probe') return false
     // A forced command is already running on the host, whatever the peer is doing.
     if (isForced === true) return stage !== 'working' || isOnHost(kind)
     if (stage === 'working') return false
     if (isRepair === true || (supersedes === true && stage === 'recovering')) return true
-    const isTroubled = this.#hasFault || this.#memory!.lapses > 0 || this.stall !== undefined
-    return isTroubled && objects.some((object) => this.affects(object))
+    if (this.#hasFault || this.#memory!.lapses > 0 || this.stall !== undefined) return true
+    return stage === 'recovering' && limit === null && !objects.some((object) => this.affects(object))
   }
 
   /** Returns what entitles the work to stop its objects now, or why it has to wait for the permit. */
@@ -261,6 +261,7 @@ export class Outage {
       else this.#onLapse(object, memory, { since: now + SETTLE_MS, probed: [] })
       return
     }
+    if (command === 'drain' && ok) this.#markDrained(object, undefined)
     if (command === 'drain' && this.isMeantToRun(object)) object.start()
     if (!ok || killed !== undefined) this.onFault(object, killed ?? reason)
   }
@@ -371,12 +372,12 @@ export class Outage {
     else this.#update({ purpose, work: purpose })
   }
 
-  /** Restarts an object. As after an upgrade, nothing is left to reverse. */
+  /** Restarts an object. As after an upgrade, nothing is left to reverse once it has stopped. */
   restart(object: OutageObject): void {
     assert(this.record?.stage === 'working', 'an object restarts only as the work of an outage')
-    this.#markDrained(object, undefined)
     if (object.stopForRestart()) this.#running = { command: 'drain', object: nameOf(object) }
     else object.start()
+    if (this.#running === undefined) this.#markDrained(object, undefined)
   }
 
   /** Runs a hook, and stays in the present stage until it has exited. Returns the time of the next run. */
@@ -458,12 +459,14 @@ export class Outage {
     }
     memory.steady ??= { since: now, probed: [] }
     memory.reason = { kind: 'minReady', sentence: 'has to stay ready for its minimum time' }
-    const [{ since, probed }, { purpose, order, outcome }] = [memory.steady, this.record!]
+    const [{ since, probed }, { purpose, work, order, outcome }] = [memory.steady, this.record!]
     // A new version has a minimum time of its own, which `isSettled` covers.
-    const watched = purpose === 'upgrade' ? [] : objects
+    const watched = purpose === 'upgrade' && work === 'upgrade' ? [] : objects
     const endsAt = since + Math.max(0, ...watched.map((object) => this.#stayMs(object)))
-    if (now < endsAt) return endsAt
-    if (!isSettled || this.#running !== undefined) return NEVER
+    if (now >= since + shortened(CALM_MS)) memory.stall = undefined
+    const calmAt = memory.stall === undefined ? NEVER : since + shortened(CALM_MS)
+    if (now < endsAt) return Math.min(endsAt, calmAt)
+    if (!isSettled || this.#running !== undefined) return calmAt
     // The last result of the `ready` hook may be several seconds old, so only a new probe proves that a server has stayed ready.
     const unproven = watched.find((one) => one.server?.readiness !== undefined && !probed.includes(nameOf(one)))
     if (unproven !== undefined) return this.run(unproven, hookOf('probe', unproven))

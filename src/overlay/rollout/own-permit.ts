@@ -140,9 +140,11 @@ export class OwnPermit {
   /** Returns why a permit that is held must not be used now. Members may have gone down since it was granted. */
   findObstacleToUse(limit: number, isRepair: boolean, now: number): Reason | undefined {
     const view = this.#viewFor(isRepair)
-    const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined) ?? []
+    // A permit for a higher limit does not exclude other holders, so the holder with the lowest id goes first.
+    const isAhead = (peer: string) => this.state.unavailable > limit && peer < view.self && view.record(peer)?.holding
+    const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined || isAhead(peer)) ?? []
     if (peers.length >= limit) {
-      const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer)}`).join(', ')
+      const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
       return { kind: 'permit', sentence: `holds its permit, but waits since ${causes}`, peers }
     }
     if (this.mayResume(now) === true) return undefined

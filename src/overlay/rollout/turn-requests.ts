@@ -21,7 +21,7 @@ import type { HostedObject } from './object-upgrade.ts'
 import { type Claim, conditionOf, hookOf, needsRepair, type Work } from './outage-work.ts'
 import type { ObjectHost } from './rollout-components.ts'
 
-/** An order lapses after waiting this long, so that nothing restarts long after the operator has interrupted the command. */
+/** An order lapses unless its hooks begin within this time, so that nothing restarts long after the operator has interrupted the command. */
 const LAPSE_MS = 300_000
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -126,8 +126,9 @@ export class TurnRequests {
     if (object === undefined) return this.#refuse(request, 'failed', 'this peer does not run it')
     if (order.isReload && object.server?.recipe === undefined)
       return this.#refuse(request, 'failed', 'only a server can be reloaded')
-    const isUnstable = isForced && (outage.affects(object) || object.record().crashes !== undefined)
-    if (onlyIfDown && object.isUp && !isUnstable) return this.#refuse(request, 'not down', '')
+    const isStuck = outage.affects(object) && (outage.stall ?? object.state.handedOver) !== undefined
+    const mayForce = isStuck || (object.server === undefined && object.record().crashes !== undefined)
+    if (onlyIfDown && object.isUp && !(isForced && mayForce)) return this.#refuse(request, 'not down', '')
     if (now >= request.lapsesAt) this.#refuse(request, 'lapsed', request.reason ?? '')
   }
 

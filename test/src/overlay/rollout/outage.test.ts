@@ -143,6 +143,10 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X23: a forced order spares a ready member, and cannot be replayed', () => {
     const member = new ClusterMember()
+    crashRepeatedly(member)
+    member.passes(1_000)
+    member.answer('start')
+    member.probe(true)
     force(member, 7)
     force(unready(member), 7)
     assert.deepEqual([member.pending, outcomeOf(member)], [[], 'not down'])
@@ -325,6 +329,14 @@ describe('an outage: the ways out (SPEC X21)', () => {
     force(member)
     member.answer('check')
     completeRestart(member)
+  })
+
+  it('X7: a unit stays marked as drained until it has stopped', () => {
+    const member = new ClusterMember(DRAINS, UNIT)
+    orderChecked(member)
+    member.answer('hand-over')
+    member.reboot()
+    assert.deepEqual([member.pending, member.holdsPermit], [['after-abort'], true])
   })
 
   it('X21, P12: a permit that a new roster cannot confirm is exchanged for a new one, so that a drained unit can restart', () => {
