@@ -56,7 +56,7 @@ const isFinishOverdue = ({ peer, object, kind, why, since }: Wait, status: Known
   kind === 'finish' &&
   why!.peers.length === 0 &&
   since !== undefined &&
-  Date.parse(status.at) - since * 1000 >= FINISHING_MS &&
+  Date.parse(status.at) - since * 1000 >= shortened(FINISHING_MS) &&
   isFinishing(status, peer, object)
 
 /**

@@ -55,7 +55,9 @@ export class Author {
         ...(ways.length > 0 && { ways: Object.fromEntries(ways) }),
         ...(version > 1 && service !== 'Toy' && { schedule }),
         // A canary that has joined late does not have the key that the migration drops.
-        ...(code.losesData && { rehearse: 'all' })
+        ...(code.losesData && { rehearse: 'all' }),
+        // Rehearsals run at the lowest priority, so on a busy machine they would take most of the time of a recovery.
+        ...(code.isCorrected && service !== 'Toy' && { rehearse: 'none' })
       }
       Object.assign(texts, files)
     }

@@ -5,7 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 const TICK_MS = 100
 let elapsedMs = 0
 
-export const slowdown = (): number => Math.max(1, loadavg()[0]! / availableParallelism())
+/** Most of every limit consists of timers, which the load does not delay, so the factor grows more slowly than the load. */
+export const slowdown = (): number => Math.max(1, Math.sqrt(loadavg()[0]! / availableParallelism()))
 
 // Ticks are counted, so the clock also stands still while this process is not scheduled.
 setInterval(() => {

@@ -5,12 +5,10 @@
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Breach } from './breach.ts'
 
-/** The number of looks for which the operator lets a remedy take effect. */
-const SETTLING_LOOKS = 3
-/** How long the operator waits for progress if the status says that the fleet is still moving. */
-const MOVING_MS = 15_000
-/** A fleet is stuck after this long without progress. That is ten minutes of the product's waiting times. */
-const STUCK_MS = 60_000
+/** The number of looks for which the operator awaits progress, and that number if the status says that the fleet is moving. */
+const [SETTLING_LOOKS, MOVING_LOOKS] = [3, 12]
+/** A fleet is stuck after this long without progress. That is fifteen minutes of the product's waiting times. */
+const STUCK_MS = 90_000
 const MAX_REMEDIES = 15
 
 export interface Look {
@@ -44,7 +42,7 @@ export async function heal(fleet: Recovery): Promise<Breach | undefined> {
     for (const one of builds) seen.add(one)
     const quietMs = fleet.now() - progressMs
     looks += 1
-    if (looks < SETTLING_LOOKS || (look.continuesByItself && quietMs < MOVING_MS)) continue
+    if (looks < (look.continuesByItself ? MOVING_LOOKS : SETTLING_LOOKS)) continue
     // A remedy for an outdated problem could hide that the problem does not end by itself.
     if (followed < MAX_REMEDIES && (await fleet.follow(current)))
       [progressMs, looks, followed] = [fleet.now(), 0, followed + 1]

@@ -66,7 +66,7 @@ export class FleetRecovery implements Recovery {
     // Without any peer, there is no status that could have a remedy.
     if (!hosts.members.some(isUp)) await hosts.start(hosts.members[0]!)
     toy.bootstrap()
-    await delay(LOOK_MS * Math.sqrt(slowdown()))
+    await delay(LOOK_MS * slowdown())
     const clients = hosts.members.flatMap((host) => this.#site.clientsOf(host))
     this.#builds.clear()
     await Promise.all(clients.map((client) => this.#probe(client)))

@@ -68,7 +68,7 @@ export class Site {
       while (host.role === 'member') {
         await client.write()
         await this.audit(client)
-        await delay(CLIENT_PAUSE_MS * Math.sqrt(slowdown()))
+        await delay(CLIENT_PAUSE_MS * slowdown())
       }
     }
     for (const client of this.clientsOf(host)) this.trace.watch(keepCalling(client))
