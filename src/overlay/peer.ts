@@ -368,7 +368,7 @@ export class Peer {
       case 'quarantined':
         return object?.onQuarantined(event.version, event.reason)
       case 'readiness':
-        return object?.onReadiness(event, this.now)
+        return object?.server?.onReadiness(event, this.now)
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)
       default:

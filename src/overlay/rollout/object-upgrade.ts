@@ -37,7 +37,6 @@ import type { Preparation, StateCopy } from './preparation.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { storedKill, withKill } from './server-kill.ts'
 import { ServerMember } from './server-member.ts'
-import type { ReadinessEvent } from './server-readiness.ts'
 import { chooseTarget, forbidden } from './target.ts'
 
 /** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
@@ -218,20 +217,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
   }
 
-  onReadiness(event: ReadinessEvent, now: number): void {
-    // The probe may have finished just before the server was told to stop.
-    const isStale = event.ready && this.service === 'stopped' && this.state.phase.name !== 'activating'
-    const [{ outage }, readiness] = [this.host, this.server?.readiness]
-    if (isStale || event.version !== this.state.current?.version) return
-    // A fault from before a reload is no news.
-    const isOld = outage.record?.work === 'reload' && typeof readiness?.reason === 'string'
-    // A stopped unit postpones its upgrade, and a faulty version may not keep running until the next try.
-    if (readiness?.hasNoProcess === true && event.hasNoProcess !== true) this.decision.endPostponement()
-    readiness?.onProbed(event, now)
-    if (event.overdue && this.isServing && !isOld) outage.onFault(this, `it is not ready: ${event.reason}`)
-    if (event.hasNoProcess === true) outage.onProcessEnded(this)
-  }
-
   onDone(event: Done, now: number): void {
     // The next transition makes a kill durable.
     if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
@@ -291,24 +276,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const absence = this.host.outage.absenceOf(this)
     const version = this.state.current?.version ?? 0
     const highest = this.#futures.highest(version)
-    return recordOf(
-      this,
-      absence ?? this.#publishedReason,
-      this.isUp && absence === undefined,
-      highest,
-      this.#current.crashes
-    )
-  }
-
-  /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
-  get #publishedReason(): string | Reason {
-    if (this.#preparation.name === 'handing over') return this.host.outage.reason ?? this.#reason
-    if (this.server === undefined || this.busy || this.service === 'stopped') return this.#reason
-    const { hold, reason: ofServer, isReady } = this.server
-    if (hold !== undefined) return hold
-    if (ofServer === undefined) return this.#reason
-    if (isReady) return this.reason === '' ? ofServer : this.#reason
-    return this.#why?.kind === 'downgrade' || this.#why?.kind === 'pause' ? this.#reason : ofServer
+    const handOver = this.#preparation.name === 'handing over' ? this.host.outage.reason : undefined
+    const reason = absence ?? handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
+    return recordOf(this, reason, this.isUp && absence === undefined, highest, this.#current.crashes)
   }
 
   /** Called after the current version has changed or was loaded from disk. */
@@ -407,14 +377,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return copy === undefined ? undefined : this.server?.orderFor(target)?.consider(copy.attempt, now)
   }
 
-  /** A server without a migration keeps its existing state directory (X3). */
   get #inPlace(): { inPlace?: number } {
-    const { current, object, phase } = this.state
-    if (this.server === undefined || current === null || !('entry' in phase)) return {}
-    const schema = this.host.log.schemaOf(phase.entry)
-    const target = schema.at(object, phase.target)
-    if (target === undefined || findServer(target.upgrade) === undefined) return {}
-    return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : {}
+    return this.server?.inPlace ?? {}
   }
 
   // ---- the copy of its state

@@ -13,18 +13,21 @@ import { propertiesOf } from '../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
+import type { OutageObject } from './outage-work.ts'
 import type { FellowMember } from './rollout-components.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
 import { describeOwnKill, findKillHalt, withoutRetriedKill } from './server-kill.ts'
 import { ServerOrder } from './server-order.ts'
-import { ServerReadiness } from './server-readiness.ts'
+import { type ReadinessEvent, ServerReadiness } from './server-readiness.ts'
 
-type Owner = FutureSosOwner & {
-  readonly isReplaced: boolean
-  readonly awaitsOthers: boolean
-  onFirstReady(now: number): void
-}
+type Owner = FutureSosOwner &
+  OutageObject & {
+    readonly decision: { endPostponement(): void }
+    readonly isReplaced: boolean
+    readonly awaitsOthers: boolean
+    onFirstReady(now: number): void
+  }
 
 export class ServerMember {
   /** This and the next two values are undefined unless the current version is a server. */
@@ -105,9 +108,36 @@ export class ServerMember {
     return this.#owner.isServing && (this.readiness?.isReady ?? true)
   }
 
-  /** The reason why a server is not ready or has not finished, or undefined if there is none. */
-  get reason(): string | Reason | undefined {
-    return this.isReady ? this.finish?.reason : this.readiness?.reason
+  /** A server without a migration keeps its existing state directory (X3). */
+  get inPlace(): { inPlace?: number } {
+    const { current, object, phase } = this.#owner.state
+    if (current === null || !('entry' in phase)) return {}
+    const schema = this.#owner.host.log.schemaOf(phase.entry)
+    const target = schema.at(object, phase.target)
+    if (target === undefined || findServer(target.upgrade) === undefined) return {}
+    return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : {}
+  }
+
+  /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
+  overrule(reason: string | Reason): string | Reason | undefined {
+    if (this.#owner.busy || this.#owner.service === 'stopped') return undefined
+    if (this.isReady) return this.hold ?? (reason === '' ? this.finish?.reason : undefined)
+    const isHeld = typeof reason !== 'string' && (reason.kind === 'downgrade' || reason.kind === 'pause')
+    return isHeld ? undefined : this.readiness?.reason
+  }
+
+  onReadiness(event: ReadinessEvent, now: number): void {
+    const [owner, { outage }, { readiness }] = [this.#owner, this.#owner.host, this]
+    // The probe may have finished just before the server was told to stop.
+    const isStale = event.ready && owner.service === 'stopped' && owner.state.phase.name !== 'activating'
+    if (readiness === undefined || isStale || event.version !== owner.state.current?.version) return
+    // A fault from before a reload is no news.
+    const isOld = outage.record?.work === 'reload' && typeof readiness.reason === 'string'
+    // A stopped unit postpones its upgrade, and a faulty version may not keep running until the next try.
+    if (readiness.hasNoProcess && event.hasNoProcess !== true) owner.decision.endPostponement()
+    readiness.onProbed(event, now)
+    if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
+    if (event.hasNoProcess === true) outage.onProcessEnded(owner)
   }
 
   /** @param fault why the server exited, or an empty string if the peer stopped it */
