@@ -1,7 +1,9 @@
 /** Keeps the calls of a gateway with their data, and finds the writes that may go to the wrong peer (SPEC N29, N30). */
+
 import type { Logger } from 'pino'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, type PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { formatRemedy, option, step } from '../../../src/remedy.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
@@ -89,7 +91,8 @@ export class Locality {
     if (current === null) return 'this peer'
     const sharing = this.#sharingOf(core.log.schemaOf(current.entry).at(object, current.version))
     // If the next version has separate data, it would never learn of the writes that other members took during the upgrade.
-    if (hosted.begun && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate') return 'this peer'
+    if (BEGUN.has(phase.name) && 'target' in phase && this.#sharingAt(object, phase.target) === 'separate')
+      return 'this peer'
     // The author of such a version may rely on fail-over, and had no way to declare that.
     if (sharing === 'undeclared') return hosted.service === 'failing' || hasDied(object) ? 'any peer' : 'this peer'
     return sharesData({ group, sharing }) ? 'its group' : 'this peer'
