@@ -52,7 +52,8 @@ export class RemedyFollower {
   #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
     // No version loses data on purpose.
     if (action === 'accept') return false
-    if (action === 'remove-peer') return this.#findHosts(peers).some(({ role }) => role !== 'member')
+    if (action === 'remove-peer')
+      return peers.length > 0 && this.#findHosts(peers).every(({ role }) => role !== 'member')
     // The hosts have neither systemd nor ssh.
     const isPossible = steps.every(
       ({ command }) =>
