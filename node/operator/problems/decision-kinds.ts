@@ -41,14 +41,19 @@ const groupsOf = (waits: readonly Wait[], by: (wait: Wait) => unknown): [Wait, .
   [...Map.groupBy(waits, by).values()] as [Wait, ...Wait[]][]
 
 /** Returns true if only an operator can end the object's wait, meaning that neither the passage of time nor another peer will end it. */
-function isHeld({ peer, group, kind, why, since }: Wait, { rosters, at }: Known): boolean {
+function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }: Known): boolean {
   if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
   const roster = rosters.find((one) => one.group === group)
   if (roster === undefined || roster.disputed === true) return true
   if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
   // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.
-  return since !== undefined && Date.parse(at) - since * 1000 >= shortened(ASKING_MS)
+  // Its own time includes the turns of the other members, so the time counts from the last change in the group.
+  const records = peers
+    .filter((one) => one.group === group && !isGone(one))
+    .flatMap(({ objects }) => Object.values(objects))
+  const changedAt = Math.max(...records.map((one) => one.since ?? 0))
+  return since !== undefined && Date.parse(at) - changedAt * 1000 >= shortened(ASKING_MS)
 }
 
 /** A member that waits for other members is not at fault itself. */

@@ -122,7 +122,7 @@ export const FLEET_KINDS = {
     concern: 'isolated',
     find: ({ status: { peers, rosters, peer, upMs } }) => {
       const roster = rosters.find((one) => one.group === peers[0]?.group)
-      const others = roster?.members.filter((member) => member !== peer) ?? []
+      const others = roster?.members.filter((member) => member !== peer && !roster.excluded?.includes(member)) ?? []
       if (peers.length > 1 || roster === undefined || others.length === 0 || upMs < shortened(JOINING_MS)) return []
       const facts = { group: roster.group, others: others.length }
       return [{ subject: { name: peer }, severity: 'bad', facts, peers: others }]
