@@ -254,6 +254,9 @@ export class ServerProcess implements ObjectProcess {
   /** Gives the processes that the server has left behind their signal and their time, and then reports the exit. */
   async #onExited(reason: string): Promise<void> {
     this.#leave()
+    this.#channel.watchAfterExit?.((hasNoProcess) =>
+      this.#init.onReadiness({ ready: false, overdue: false, reason: '', ...(hasNoProcess && { hasNoProcess }) })
+    )
     const killed = await this.#channel
       .stop()
       .catch((error: Error) => `its remaining processes were killed: ${error.message}`)

@@ -6,6 +6,7 @@ import { GRANTS_FILE } from '../agent/grants.ts'
 import { isRecord, parseJson } from '../agent/requests.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { LOCAL_SYSTEM, type QueriedSystem } from '../os/system-query.ts'
+import { isEmpty, type UnitActivity } from './unit-state.ts'
 
 /** Returns why a unit counts as running, or undefined if every managed unit is known to have no process. */
 export function describeActiveUnit(system = LOCAL_SYSTEM): string | undefined {
@@ -19,7 +20,7 @@ export function describeActiveUnit(system = LOCAL_SYSTEM): string | undefined {
   if (!isRecord(grants)) return unknown('is not a valid JSON object')
   for (const unit of Object.keys(grants)) {
     try {
-      if (hasProcess(system, unit)) return `${unit} is running`
+      if (!isEmpty(readActivity(system, unit))) return `${unit} is running`
     } catch (error) {
       return `${unit} may be running (${errorMessage(error)})`
     }
@@ -27,13 +28,17 @@ export function describeActiveUnit(system = LOCAL_SYSTEM): string | undefined {
   return undefined
 }
 
-/** With `KillMode=process`, even an inactive unit may have a process. @throws Error if systemd does not tell */
-function hasProcess(system: QueriedSystem, unit: string): boolean {
+/** @throws Error if systemd does not tell */
+function readActivity(system: QueriedSystem, unit: string): UnitActivity {
   const properties = '--property=ActiveState,SubState,ControlGroup,TasksCurrent'
   const { output, failure } = system.query(['systemctl', 'show', properties, '--', unit])
   const read = (name: string): string | undefined => new RegExp(`^${name}=(.*)$`, 'm').exec(output)?.[1]
   const state = read('ActiveState')
   if (failure !== undefined || state === undefined) throw new Error(failure ?? 'systemctl did not report its state')
-  const isDown = state === 'inactive' || state === 'failed' || read('SubState')?.startsWith('auto-restart') === true
-  return !(isDown && (read('ControlGroup') === '' || read('TasksCurrent') === '0'))
+  return {
+    ActiveState: state,
+    SubState: read('SubState') ?? '',
+    ControlGroup: read('ControlGroup'),
+    TasksCurrent: read('TasksCurrent')
+  }
 }

@@ -11,7 +11,7 @@ import type { Log } from '../host-protocol/log-throttle.ts'
 import { OutputTail } from '../runtime/server/output-tail.ts'
 import { AgentConnection, AgentLost, type ConnectToAgent, connectToAgent } from './agent-connection.ts'
 import type { HookRequest } from './hook-runner.ts'
-import { awaitsRestart, describeDown, isRunning, type UnitState, unitStateSchema } from './unit-state.ts'
+import { awaitsRestart, describeDown, isEmpty, isRunning, type UnitState, unitStateSchema } from './unit-state.ts'
 
 export interface ManagedUnitInit {
   name: string
@@ -63,6 +63,7 @@ export class ManagedUnit {
   #tail = new OutputTail()
   /** The run that was seen last. Its id is undefined if the peer has started the unit, and has not seen it run yet. */
   #run: { id: string | undefined; restarts: number; isReported: boolean } | undefined
+  #exitWatch: { wasEmpty: boolean; report(hasNoProcess: boolean): void } | undefined
   #isClosed = false
 
   constructor({ name, log, connect = connectToAgent }: ManagedUnitInit) {
@@ -102,6 +103,28 @@ export class ManagedUnit {
 
   async inspect(): Promise<UnitState> {
     return unitStateSchema.parse(await this.request('inspect', {}))
+  }
+
+  /** Reports whether the unit has a process while the peer waits to replace a runner, since systemd may start the unit at any time. */
+  async watchAfterExit(report: (hasNoProcess: boolean) => void, pauseMs: number): Promise<void> {
+    const watch = { wasEmpty: false, report }
+    const isOver = (): boolean => this.#exitWatch !== watch || this.#isClosed
+    this.#exitWatch = watch
+    for (; !isOver(); await delay(pauseMs, undefined, { ref: false })) {
+      // A state that cannot be read counts as running.
+      const hasNoProcess = await this.inspect().then(isEmpty, () => false)
+      if (isOver()) return
+      // The report is repeated, because the core forgets it when it learns of the exit or of a failed start.
+      if (hasNoProcess || watch.wasEmpty) report(hasNoProcess)
+      watch.wasEmpty = hasNoProcess
+    }
+  }
+
+  /** Withdraws the last report, because nothing keeps it up to date any more. */
+  endExitWatch(): void {
+    const watch = this.#exitWatch
+    this.#exitWatch = undefined
+    if (watch?.wasEmpty === true) watch.report(false)
   }
 
   #open(onLine?: (line: string) => void): AgentConnection {

@@ -185,7 +185,12 @@ export class UnitRunner implements ServerRunner {
     throw this.#leftStopped()
   }
 
+  watchAfterExit(report: (hasNoProcess: boolean) => void): void {
+    void this.#unit.watchAfterExit(report, this.#times.inactiveMs)
+  }
+
   launch(): Promise<undefined> {
+    this.#unit.endExitWatch()
     const launched = this.#launch().then(() => undefined)
     this.#launched = launched
     return launched

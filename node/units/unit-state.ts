@@ -21,19 +21,21 @@ export const unitStateSchema = z.object({
   ExecMainStatus: numberSchema
 })
 export type UnitState = z.infer<typeof unitStateSchema>
+/** The properties that tell whether a unit has a process. */
+export type UnitActivity = Pick<UnitState, 'ActiveState' | 'SubState' | 'ControlGroup' | 'TasksCurrent'>
 
 /** The value of `ExecMainCode` for a process that has exited by itself. Other values mean that `ExecMainStatus` is a signal. */
 const CLD_EXITED = 1
 const SIGKILL = 9
 
-export const awaitsRestart = ({ SubState }: UnitState): boolean => SubState.startsWith('auto-restart')
+export const awaitsRestart = ({ SubState }: UnitActivity): boolean => SubState.startsWith('auto-restart')
 
 /** Whether the unit has a process that may serve. A unit that waits for its automatic restart has none. */
-export const isRunning = (state: UnitState): boolean =>
+export const isRunning = (state: UnitActivity): boolean =>
   !['inactive', 'failed'].includes(state.ActiveState) && !awaitsRestart(state)
 
 /** Whether the unit is known to have no process. With `KillMode=process`, even an inactive unit may have one that serves. */
-export const isEmpty = (state: UnitState): boolean =>
+export const isEmpty = (state: UnitActivity): boolean =>
   !isRunning(state) && (state.ControlGroup === '' || state.TasksCurrent === '0')
 
 /** Whether the unit stays down until somebody starts it. */

@@ -335,6 +335,22 @@ describe('a server under its own unit', function () {
     assert.deepEqual(host.events, ['start 1', 'start 1'])
   })
 
+  it('X5: after a crash, the peer reports whether the unit has a process until the next runner is launched', async () => {
+    const isEmpty = () => readiness?.hasNoProcess === true
+    await takeOver()
+    host.end('signal')
+    await until(isEmpty)
+    host.start(1)
+    await until(() => !isEmpty())
+    host.end('signal')
+    await until(isEmpty)
+    const [next, hanging] = [await warm(1, true), Promise.withResolvers<undefined>()]
+    host.intercept = () => hanging.promise
+    next.serve()
+    await until(() => !isEmpty())
+    hanging.resolve(undefined)
+  })
+
   it('X35: a unit that an administrator has stopped stays stopped, is not ready, and postpones its upgrade', async () => {
     const first = await takeOver()
     host.end()
