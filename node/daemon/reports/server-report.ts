@@ -51,12 +51,13 @@ function buildReport({ objects, log }: Peer): ServerReport {
 }
 
 /** Reports the servers that keep running although a `beforeStop` hook may have drained them (SPEC X7). */
-export function* findUnreversed({ objects }: Peer): Iterable<Problem> {
+export function* findUnreversed({ objects, log }: Peer): Iterable<Problem> {
   for (const [object, hosted] of objects) {
     const [{ outage }, { version, isReported } = {}] = [hosted.host, hosted.state.handedOver]
     const stall = outage.record?.stage === 'reversing' ? outage.stall : undefined
     if (version === undefined || (stall === undefined && isReported !== true)) continue
     const hasHook = outage.canReverse(hosted)
+    const className = log.schema.versions(object).at(-1)?.upgrade.to ?? object
     const fault = { kind: 'unreversed', fields: { object, hasHook } }
     const outcome = stall ?? 'the server may still be drained'
     const cause = `the "beforeStop" hook of version ${version} has run, but the server was not upgraded; ${outcome}`
@@ -65,7 +66,7 @@ export function* findUnreversed({ objects }: Peer): Iterable<Problem> {
       value: object,
       grade: 'poor',
       cause,
-      ...withFix(remedyForUnreversed(object, hasHook)),
+      ...withFix(remedyForUnreversed(object, className, hasHook)),
       fault
     }
   }

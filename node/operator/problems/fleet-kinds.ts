@@ -21,7 +21,7 @@ const otherPeers = ({ peers }: Known) => peers.filter((one) => !one.self && !isG
 
 /** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
 const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
-  peers.length > 1 && peers.length === otherPeers(status).length
+  otherPeers(status).length > 1 && otherPeers(status).every(({ peer }) => peers.includes(peer))
 
 /** Warns about the tickets that expire soon. A peer reports its own expired ticket as a setting. */
 const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: string) => string, remedy: Remedy) =>
@@ -45,17 +45,25 @@ const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: st
   })
 
 /**
- * Returns the members that hold up a permit although nobody misses them. Such a member went down before the others last started, so
+ * Returns the members that count as down although nobody misses them. Such a member went down before the others last started, so
  * it has no record, or it went down with the permit after it had been told to leave.
  */
-function listUnseen({ peers, rosters, upMs }: Known): Pick<Known['peers'][number], 'peer' | 'objects' | 'unreached'>[] {
+function listUnseen({
+  peers,
+  rosters,
+  upMs,
+  log
+}: Known): Pick<Known['peers'][number], 'peer' | 'objects' | 'unreached'>[] {
   // A peer is certain to keep the records of only its own group.
   const roster = rosters.find(({ group }) => group === peers.find(({ self }) => self)?.group)
   if (roster === undefined || peers.length < 2 || upMs < shortened(JOINING_MS)) return []
   const awaited = peers
     .filter((one) => one.group === roster.group && !isGone(one))
     .flatMap(({ objects }) => Object.values(objects).flatMap(({ why }) => (why?.kind === 'permit' ? why.peers : [])))
-  return [...new Set(awaited)].flatMap((peer) => {
+  // Until its first version, a fleet is still being set up, and its roster may list peers that have yet to start.
+  const expected = log.length === 0 ? [] : roster.members.filter((member) => !roster.excluded?.includes(member))
+  const unrecorded = expected.filter((member) => !peers.some(({ peer }) => peer === member))
+  return [...new Set([...awaited, ...unrecorded])].flatMap((peer) => {
     const known = peers.find((one) => one.peer === peer)
     const isUnseen =
       known === undefined ? roster.members.includes(peer) : isGone(known) && !known.left && !known.excluded

@@ -8,7 +8,7 @@ import { onItsHost, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
 import { findMembers } from '../server-rollback.ts'
-import { replaceVersion } from '../version-remedies.ts'
+import { findNewestOf, replaceVersion } from '../version-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 
 export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
@@ -81,7 +81,8 @@ export const HOST_KINDS = {
       const versions = new Set(findMembers(status, object).map(({ objects }) => objects[object]!.version))
       const replace =
         versions.size > 1 ? [replaceVersion(status, Math.max(...versions), 'if no later version can begin')] : []
-      return [...remedyForUnreversed(object, facts.hasHook), ...replace]
+      const newest = findNewestOf(status, object)?.classes.find((one) => one.object === object)
+      return [...remedyForUnreversed(object, newest?.name ?? object, facts.hasHook), ...replace]
     },
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { hasHook: true } }
   }),
@@ -179,7 +180,8 @@ export const HOST_KINDS = {
   })
 }
 
-export function remedyForUnreversed(object: string, hasHook: boolean): Remedy {
+/** @param className the newest name of the object's class, which is the only one that `init` accepts */
+export function remedyForUnreversed(object: string, className: string, hasHook: boolean): Remedy {
   const reverse = step('reverse "beforeStop" by hand', null, ITS_HOST)
   const restart = [
     ...advise('repair', 'restart the server, which frees its group', upstart`restart ${object}`),
@@ -207,7 +209,7 @@ export function remedyForUnreversed(object: string, hasHook: boolean): Remedy {
       'replace',
       'if the hook is wrong',
       reverse,
-      step('generate the next version', upstart`init --running --class ${object}`),
+      step('generate the next version', upstart`init --running --class ${className}`),
       step('correct it and deploy it', upstart`deploy`)
     )
   ]

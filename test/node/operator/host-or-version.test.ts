@@ -108,6 +108,21 @@ describe('a problem of one host, or of the version', () => {
     assert.doesNotMatch(fixFor('unreversed', { object: 'A; reboot', hasHook: true }), /reboot/)
   })
 
+  it('X7: the remedy for a wrong "afterAbort" hook gives "init" the newest name of a renamed class', () => {
+    status.log.at(-1)!.classes = [{ name: 'ColorSet', object: 'IntSet', calls: {} }]
+    report(second, 'unreversed', { object: 'IntSet', hasHook: true })
+    assert.match(fixes(), /init --running --class ColorSet/)
+  })
+
+  it('C42: a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
+    const missing = ['missing-1', 'missing-2']
+    const members = [...status.peers.map(({ peer }) => peer), ...missing, 'excluded']
+    const rosters = [{ group: asked.group!, number: 1, members, excluded: ['excluded'] }]
+    const find = (change: Partial<Status>) =>
+      withProblems({ ...status, rosters, upMs: 120_000, ...change }).concerns!.map(({ kind, peers }) => [kind, peers])
+    assert.deepEqual([find({}), find({ upMs: 5_000 }), find({ log: [] })], [[['peer', missing]], [], []])
+  })
+
   it('C41: a dead host does not count as running', () => {
     third.missed = true
     const { run, well, unreachable } = health()[0]!.versions[0]!

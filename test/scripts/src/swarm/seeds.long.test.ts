@@ -10,6 +10,8 @@ SEEDS.push(3, 10, 21, 22, 74)
 // 51: a member without a record held up its group. 76: a member counted as up by its record from before a crash.
 // 240: a unit kept exiting with 0, and postponed its rollback. 275: "finish" was advised while it would be refused.
 SEEDS.push(2, 20, 51, 65, 76, 240, 275)
+// 90, 2051: a member was down, nobody waited for it, and the queried peer had no record of it.
+SEEDS.push(90, 2051)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
