@@ -97,6 +97,18 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(group.play(plan), ['a'])
   })
 
+  it('X23: a stalled server that is ready is forced alone, and only if no member is unready', () => {
+    const group = new Group()
+    group.servers = [{ object: 'Db' }]
+    for (const peer of group.peers) peer.objects['Db']!.crashes = 2
+    for (const peer of group.peers.slice(0, 2)) peer.conditions = { Db: 'stalled' }
+    const forced = () =>
+      group.step(new RestartPlan(group.status, { ...WISH, isForced: true })).orders.map(({ peer }) => peer)
+    assert.deepEqual(forced(), ['peer-a'])
+    group.peers[2]!.objects['Db']!.serving = false
+    assert.deepEqual(forced(), ['peer-c'])
+  })
+
   it('X5, X23: unready servers go one at a time, unless they have no process or are forced', () => {
     const firstOrders = (condition: 'unready' | 'stopped' | undefined, isForced = false) => {
       const group = new Group()

@@ -20,6 +20,8 @@ export class Onlooker {
   wasKnown = true
   fellows = { known: 100, run: 0 }
   signals = { known: 10, ready: 0 }
+  /** The peers that cannot upgrade before this peer has. */
+  blocked: string[] = []
   progress: Progress = {}
   readonly #condition: Condition
 
@@ -67,6 +69,7 @@ export class Onlooker {
       approved: false,
       served: () => this.served,
       others: () => others,
+      isBlocking: (peer) => this.blocked.includes(peer),
       now: 0,
       labels: this.labels,
       place: () => 0,

@@ -65,6 +65,16 @@ describe('canary schedules (SPEC S7 to S9)', () => {
     assert.ok(peer.goes(0), 'it stays so')
   })
 
+  it('X5: a peer goes ahead of the canaries only if it is in the way of all that it waits for', () => {
+    const goes = (states: VersionState[], blocked: number): boolean => {
+      const peer = tenth().see(...states)
+      peer.blocked = peer.lowest.slice(0, blocked).map((one) => one.peer)
+      return peer.goes(0)
+    }
+    assert.deepEqual([goes(['behind', 'behind'], 1), goes(['behind', 'behind'], 2)], [false, true])
+    assert.deepEqual([goes([], 0), goes(['runs'], 1)], [false, false])
+  })
+
   it('S8: the soak excludes the time before the canaries upgraded and the time while the peer was down', () => {
     const peer = tenth().see('behind')
     peer.after(0)

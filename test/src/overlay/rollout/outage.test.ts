@@ -1,6 +1,7 @@
 /** The machine for planned stops: who may skip the permit, and the way out of every stage. */
 import assert from 'node:assert/strict'
-import { STAGES, type Stage } from '../../../../src/overlay/rollout/outage-record.ts'
+import { OUTAGE, STAGES, type Stage } from '../../../../src/overlay/rollout/outage-record.ts'
+import type { Constraint, Schedule } from '../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 import { B, C, ClusterMember } from './cluster-member.ts'
 import {
@@ -19,6 +20,8 @@ import {
 const UNREADY = { serving: false, conditions: { [OBJECT]: 'unready' } } as const
 const DRAINS = { beforeStop: true, afterAbort: true } as const
 const UNIT = 'db.service'
+
+const scheduleOf = (...constraints: Constraint[]): Schedule => ({ when: { kind: 'immediately' }, constraints })
 
 function unready(member = new ClusterMember({ leader: true, beforeStop: true })): ClusterMember {
   member.probe(false)
@@ -113,6 +116,18 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     assert.equal(stageOf(member), 'waiting')
     reportOverdue(member, { hasNoProcess: true })
     assert.equal(turnOf(member)?.basis, 'down')
+  })
+
+  it('X5: during the back-off, a unit is stopped for as long as its control group is empty', () => {
+    const member = new ClusterMember({}, UNIT)
+    member.fellows({ serving: false, denies: true })
+    crashRepeatedly(member)
+    for (const hasNoProcess of [true, false, true]) {
+      reportOverdue(member, { overdue: false, hasNoProcess })
+      assert.equal(conditionOf(member), hasNoProcess ? 'stopped' : undefined)
+    }
+    orderChecked(member)
+    assert.deepEqual([turnOf(member)?.basis, member.pending], ['down', ['drain']])
   })
 
   it('X5: a peer without an object waits for its turn if its host has a managed unit', () => {
@@ -350,5 +365,108 @@ describe('an outage: the ways out (SPEC X21)', () => {
     request(member, null)
     assert.deepEqual([member.holdsPermit, member.peer.permit.askedUnder], [true, 2])
     completeRestart(member)
+  })
+})
+
+describe('an outage: what follows the work (SPEC X21)', () => {
+  /** Aborts a version without `afterAbort` while its `beforeStop` hook is running. */
+  function abortDuringDrain(member: ClusterMember, unavailable = 1): void {
+    const { hash } = member.inject(
+      scheduleOf({ kind: 'rolling', by: 'group', unavailable }, { kind: 'server', beforeStop: true })
+    )
+    member.exchange()
+    member.prepare()
+    member.answer('warm')
+    member.state({ what: 'abort', target: hash })
+  }
+
+  it('X7: the restart that reverses an aborted upgrade has a minimum ready time', () => {
+    const member = new ClusterMember()
+    abortDuringDrain(member)
+    member.answerAll('hand-over', 'abandon', 'drain')
+    assert.equal(member.shown.reason, 'is restarting')
+    member.answer('start')
+    member.probe(true)
+    assert.deepEqual([member.pending, member.holdsPermit], [[], true])
+    stayReady(member)
+  })
+
+  it('X21: of two drained members that hold permits at once, the one with the lower id restarts first', () => {
+    const [member, lower] = [new ClusterMember(), 'peer-0']
+    member.fellows({}, [lower])
+    member.changeRoster([lower, 'peer-a', B, C])
+    member.connect()
+    abortDuringDrain(member, 2)
+    member.fellows({ holds: true }, [lower])
+    member.answerAll('hand-over', 'abandon')
+    member.fellows({ holds: true }, [B])
+    assert.deepEqual([stageOf(member), member.pending], ['reversing', []])
+    member.fellows({}, [lower])
+    assert.deepEqual(member.pending, ['drain'])
+  })
+
+  it('X7: after a failed "beforeStop" without "afterAbort", only a forced restart gets past the hook', () => {
+    const member = new ClusterMember({ beforeStop: true })
+    for (let tries = 0; tries < 2; tries++) {
+      orderChecked(member)
+      member.answer('hand-over', { ok: false, reason: 'a typing error' })
+      assert.deepEqual([member.pending, member.holdsPermit, conditionOf(member)], [[], true, 'stalled'])
+    }
+    force(member)
+    member.answer('check')
+    completeRestart(member)
+  })
+
+  it('X21: a member that has flapped is no longer stalled after a steady minute, and declines a forced order', () => {
+    const member = new ClusterMember()
+    member.minReady = { firstMs: 3_600_000, othersMs: 1_000 }
+    member.upgrade()
+    for (const isReady of [false, true, false, true, false, true]) member.probe(isReady)
+    member.passes(59_000)
+    assert.equal(conditionOf(member), 'stalled')
+    member.passes(1_000)
+    force(member)
+    assert.deepEqual([conditionOf(member), member.holdsPermit, outcomeOf(member)], [undefined, true, 'not down'])
+  })
+
+  for (const needsPermit of [false, true])
+    it(`X21: next to an unready server, another object upgrades ${needsPermit ? 'under the permit once the server is overdue' : 'at once if it needs no permit'}`, () => {
+      const member = new ClusterMember()
+      const versionOfOther = (): number => {
+        for (member.exchange(); member.pending.length > 0; member.exchange()) member.answerNext()
+        return Object.entries(member.peer.objectRecords).find(([name]) => name !== OBJECT)![1].version
+      }
+      const releaseOther = (schedule: Schedule): number => {
+        const { bytes, version, manifest } = member.world.makeEntry({
+          lineages: ['B'],
+          schedule,
+          pieces: 1,
+          future: false,
+          past: false
+        })
+        if (version === 3) Object.assign(manifest.classes[0]!, { from: null, transform: null })
+        member.submit('entry', bytes)
+        return versionOfOther()
+      }
+      member.release()
+      member.install()
+      assert.equal(releaseOther(scheduleOf()), 3)
+      const schedule = needsPermit ? scheduleOf({ kind: 'rolling', by: 'group', unavailable: 1 }) : scheduleOf()
+      assert.equal(releaseOther(schedule), needsPermit ? 3 : 4)
+      reportOverdue(member)
+      assert.deepEqual([versionOfOther(), member.holdsPermit, conditionOf(member)], [4, true, 'stalled'])
+    })
+
+  it('X21: a unit without a group continues an upgrade of release 0.3.0, which has stored no outage', () => {
+    const [lone, schedule] = [new LonePeer(), scheduleOf({ kind: 'server' }, { kind: 'unit', name: UNIT })]
+    lone.past = false
+    lone.inject(schedule)
+    lone.answerAll('warm', 'transform', 'prove', 'serve', 'clean')
+    lone.inject(schedule)
+    lone.answerAll('warm', 'drain')
+    lone.durable.delete(OUTAGE)
+    lone.restart()
+    lone.answerAll('abandon', 'transform', 'prove', 'serve')
+    assert.equal(lone.peer.objectRecords[OBJECT]!.version, 2)
   })
 })
