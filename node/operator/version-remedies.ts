@@ -69,6 +69,12 @@ export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean
   )
 }
 
+/** Whether it is pointless to wait for a version. */
+export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= upgrade.version
+  return isAborted || hasFailed(status, upgrade) || isRefusedRollback(status, upgrade)
+}
+
 /** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   const isBlocked = status.fork.length > 0 || (findOpenAbort(status) ?? upgrade) !== upgrade
@@ -76,10 +82,20 @@ function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
 
+const hasOtherClasses = ({ log }: Known, { classes }: LoggedUpgrade): boolean =>
+  log.some((one) => one.classes.some(({ object }) => !classes.some((own) => own.object === object)))
+
 /** The class is named if the fleet has several, so that the command cannot hit a version that was deployed in the meantime. */
-function stepToUndo({ log }: Known, { classes }: LoggedUpgrade): RemedyStep {
-  const hasOthers = log.some((one) => one.classes.some(({ object }) => !classes.some((own) => own.object === object)))
-  return step('roll back', hasOthers ? upstart`undo ${classes[0]!.name}` : upstart`undo`)
+const stepToUndo = (status: Known, upgrade: LoggedUpgrade): RemedyStep =>
+  step('roll back', hasOtherClasses(status, upgrade) ? upstart`undo ${upgrade.classes[0]!.name}` : upstart`undo`)
+
+const currentNameOf = (status: Known, object: string): string =>
+  findNewestOf(status, object)!.classes.find((one) => one.object === object)!.name
+
+/** The class is named if the fleet has several, because the current directory may belong to another service. */
+export function stepToDeploy(status: Known, upgrade: LoggedUpgrade, text = DEPLOY.text): RemedyStep {
+  if (!hasOtherClasses(status, upgrade)) return step(text, DEPLOY.command)
+  return step(text, upstart`deploy --class ${currentNameOf(status, upgrade.classes[0]!.object)}`)
 }
 
 const stepToAbort = ({ version }: LoggedUpgrade): RemedyStep =>
@@ -88,28 +104,26 @@ const GENERATE = step('generate a replacement', upstart`init --running`)
 const DEPLOY = step('correct it and deploy it', upstart`deploy`)
 
 /** Returns the steps that ship a corrected copy of a version that has been rolled back. */
-export const stepsToRepeat = (version: number): RemedyStep[] => [
+export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] => [
   step(`copy version ${version}`, upstart`init --again ${version}`),
-  DEPLOY
+  deploy
 ]
 
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
   const { version, rollback, replaces, classes, servers = [] } = upgrade
+  const deploy = stepToDeploy(status, upgrade)
   // After a rollback, the corrected version is an ordinary upgrade, which has canaries and a rollback of its own. A server
   // is spared that downgrade, since it has no canaries and its replacement inherits the rollback.
   const isRepeatable = servers.length === 0 && replaces.length === 0 && !addsClass(status, upgrade)
   if (isRepeatable && rollback === true && mayUndo(status, upgrade))
-    return [stepToUndo(status, upgrade), ...stepsToRepeat(version)]
+    return [stepToUndo(status, upgrade), ...stepsToRepeat(version, deploy)]
   const aborted = findOpenAbort(status)
-  if (aborted !== undefined && aborted.version <= version) return [GENERATE, DEPLOY]
+  if (aborted !== undefined && aborted.version <= version) return [GENERATE, deploy]
   if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
-    return [stepToAbort(upgrade), GENERATE, DEPLOY]
+    return [stepToAbort(upgrade), GENERATE, deploy]
   // An abort would also hit the later versions of other services.
-  const flags = classes.flatMap(({ object }) => [
-    '--class',
-    findNewestOf(status, object)!.classes.find((one) => one.object === object)!.name
-  ])
-  return [step('generate the next version', upstart`init --running ${flags}`), DEPLOY]
+  const flags = classes.flatMap(({ object }) => ['--class', currentNameOf(status, object)])
+  return [step('generate the next version', upstart`init --running ${flags}`), deploy]
 }
 
 const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
@@ -137,7 +151,7 @@ export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: stri
   if (aborted === undefined && !needsReplacement(status, upgrade)) return option('roll-back', when, append)
   const stop = aborted !== undefined && aborted.version <= upgrade.version ? [] : [stepToAbort(upgrade)]
   const skip = step(`generate the version with which peers skip version ${upgrade.version}`, upstart`init --running`)
-  return option('roll-back', when, ...stop, append, skip, step('deploy it unchanged', upstart`deploy`))
+  return option('roll-back', when, ...stop, append, skip, stepToDeploy(status, upgrade, 'deploy it unchanged'))
 }
 
 /** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
@@ -146,9 +160,7 @@ export function leaveVersion(status: Known, version: number, when: string | null
   if (faulty === undefined || status.fork.length > 0) return [replaceVersion(status, version, when)]
   const last = findLastReplacement(status, faulty)
   if (last !== faulty) {
-    const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= last.version
-    if (isAborted || hasFailed(status, last) || isRefusedRollback(status, last))
-      return leaveVersion(status, last.version, when)
+    if (isStopped(status, last)) return leaveVersion(status, last.version, when)
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   const instead = replaceVersion(status, version, 'to correct it instead')

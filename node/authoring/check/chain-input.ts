@@ -1,4 +1,5 @@
 /** Unpacks the code of every version that a peer may serve after an upgrade, and the code of the rollback (SPEC Q39). */
+
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,6 +12,7 @@ import type { Hashed } from '../../bundles/rollback.ts'
 import { readRollback } from '../../bundles/rollback-code.ts'
 import { isInternal, isProgram } from '../pack/former-code.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
+import { findRestored } from '../pack/restored-class.ts'
 import { methodsForClients, typesFile } from '../types/client-plan.ts'
 import { signaturesIn } from '../types/method-types.ts'
 
@@ -166,8 +168,13 @@ async function planVersion({ source, upgrade }: Link, links: readonly Link[]): P
   let signatures = existsSync(types) ? signaturesIn(await readFile(types, 'utf8'), upgrade.to) : undefined
   // A rollback has no type declarations of its own, so it uses the declarations of the version that it restores.
   const undone = links.findIndex((one) => source.content.replaces?.includes(one.source.hash))
-  if (signatures === undefined && undone > 0)
-    signatures = (await planVersion(links[undone - 1]!, links)).methods as Record<string, Signature>
+  const original = findRestored(
+    { upgrade, entry: source },
+    links.map((one) => one.source)
+  )?.entry
+  const restored = links.find((one) => one.source === original) ?? links[undone - 1]
+  if (signatures === undefined && restored !== undefined)
+    signatures = (await planVersion(restored, links)).methods as Record<string, Signature>
   const names = methodsForClients(upgrade.interface, undefined).filter(({ name }) => !isInternal(upgrade, name))
   return {
     version: source.content.version,

@@ -3,6 +3,7 @@
  * refused if the parents do not form a chain that ends at the previous version, or if existing callers would break. Likely
  * mistakes only produce warnings. The file is written last, so a refused upgrade leaves no file.
  */
+
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -34,6 +35,7 @@ import { checkClass, forwardingWarnings, interceptionWarnings } from './interfac
 import { newPermissions } from './new-permissions.ts'
 import { buildLog, readParents, toLogEntry } from './parent-files.ts'
 import { addRehearsalSettings } from './rehearsal-settings.ts'
+import { findUndoing } from './restored-class.ts'
 import { addRoutingFile } from './routing-file.ts'
 import { warnAboutDetour } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
@@ -195,8 +197,7 @@ function entryNamed(name: string, earlier: readonly Envelope<Manifest>[]): Envel
  * to another version.
  */
 function findRollback(again: number, earlier: readonly Envelope<Manifest>[]): Manifest {
-  const { hash } = entryNamed(String(again), earlier)
-  const rollback = earlier.find(({ content }) => content.replaces?.includes(hash) === true)
+  const rollback = findUndoing(entryNamed(String(again), earlier), earlier)
   if (rollback !== undefined) return rollback.content
   throw new Refusal('Malformed', `"again: ${again}" in upgrade.ts: version ${again} was not rolled back`, {
     fix: 'remove "again", or pass the upgrade file of the rollback as --parent'

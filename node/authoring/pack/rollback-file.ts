@@ -78,7 +78,11 @@ function appended({ replaces: _, ...rollback }: Manifest, after: NonNullable<Rol
 /** Returns whether an upgrade is the rollback that was packed with the previous version. */
 export async function isRollback({ content }: Envelope<Manifest>, before: PackedUpgrade): Promise<boolean> {
   const found = await packedRollback(before)
-  return found !== undefined && isSameRollback(found.manifest, content)
+  if (found === undefined) return false
+  // An appended rollback has another number and parent, but the same bundle.
+  return content.replaces === undefined
+    ? content.bundle.sha256 === found.manifest.bundle.sha256
+    : isSameRollback(found.manifest, content)
 }
 
 /** Returns the upgrade's own rollback, or else the rollback that is inherited from the replaced version. */

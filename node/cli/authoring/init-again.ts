@@ -10,6 +10,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findUndoing } from '../../authoring/pack/restored-class.ts'
 import { unwritable } from '../../os/system-errors.ts'
 
 export interface BegunAgain {
@@ -76,7 +77,7 @@ function undoneVersion(service: string, upgrades: readonly Envelope<Manifest>[],
       `--again ${again}: there is no version ${again} among the known versions (${upgrades.map(({ content }) => content.version).join(', ')})`,
       { fix: 'specify the version that was rolled back' }
     )
-  if (upgrades.some(({ content }) => content.replaces?.includes(found.hash) === true)) return found
+  if (findUndoing(found, upgrades) !== undefined) return found
   throw new Refusal('Usage', `--again ${again}: version ${again} was not rolled back`, {
     fix: [
       ...(found === upgrades.at(-1) && again > 1
@@ -92,10 +93,10 @@ function undoneVersion(service: string, upgrades: readonly Envelope<Manifest>[],
 }
 
 /** Returns the classes in the rolled-back version that have been changed since the rollback. */
-function changedSince(upgrades: readonly Envelope<Manifest>[], { hash, content }: Envelope<Manifest>): string[] {
-  const rollback = upgrades.findIndex((one) => one.content.replaces?.includes(hash) === true)
+function changedSince(upgrades: readonly Envelope<Manifest>[], undone: Envelope<Manifest>): string[] {
+  const rollback = upgrades.indexOf(findUndoing(undone, upgrades)!)
   const later = upgrades.slice(rollback + 1).flatMap((one) => one.content.classes.map(({ to }) => to))
-  return [...new Set(later)].filter((name) => content.classes.some(({ from }) => from === name))
+  return [...new Set(later)].filter((name) => undone.content.classes.some(({ from }) => from === name))
 }
 
 /** Rewrites the text of `upgrade.ts` for the new version. */

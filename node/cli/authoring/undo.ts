@@ -12,16 +12,18 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import {
   appendRollback,
   findNewestOf,
   findOpenAbort,
-  leaveVersion,
+  isStopped,
   needsReplacement,
   replaceVersion,
-  stepsToRepeat
+  stepsToRepeat,
+  stepToDeploy
 } from '../../operator/version-remedies.ts'
 import { type Answer, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
@@ -103,8 +105,8 @@ function checkAppended(status: Status, undone: LoggedUpgrade, name: string, { ap
       `the newest version, ${newest.version}, belongs to ${namesOf(newest)}, and replacing version ${undone.version} of ${name} would abort it`,
       { fix }
     )
-  const isStopped = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= undone.version
-  if (!isStopped && needsReplacement(status, undone))
+  const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= undone.version
+  if (!isAborted && needsReplacement(status, undone))
     throw new Refusal(
       'Usage',
       `version ${undone.version} has not been rolled out completely, and an ordinary version cannot get past it`,
@@ -139,12 +141,16 @@ export async function undo(
 ): Promise<Answer> {
   if (options.append === true && name === undefined) throw conflict('--append needs the name of a class')
   return await withConnection(connect, options, async (connection) => {
-    const status = await connection.status()
+    const status = withProblems(await connection.status())
     const undone = findVersionToUndo(status, name)
     const upgrade = await connection.upgrade(undone.hash)
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
-    const before = await replacedBefore(status, undone, connection)
+    const earlier = status.log.filter(({ version }) => version < undone.version)
+    const before = await fetchIfKept(
+      earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
+      connection
+    )
     const open = (one: FetchedUpgrade) => ({ upgrade: one.envelope, bundle: streamBundle(one, terminal) })
     const isNewest = undone === status.log.at(-1)
     const classes = undone.classes
@@ -165,9 +171,11 @@ export async function undo(
       check: (entry) => lacksSignatures(trust, entry)
     })
     if (manifest === undefined) {
-      const isRepeated = before !== undefined && (await isRollback(upgrade.envelope, open(before)))
+      const previous =
+        before ?? (await fetchIfKept(findNewestOf({ log: earlier }, undone.classes[0]!.object), connection))
+      const isRepeated = previous !== undefined && (await isRollback(upgrade.envelope, open(previous)))
       throw isRepeated
-        ? refuseRepetition(status, undone)
+        ? refuseRepetition(status, undone, previous.envelope.content.version)
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
     const answer = await send(connection, trust, { path, manifest, undone: undone.version }, terminal)
@@ -181,8 +189,8 @@ export async function undo(
     const obstacles = await findUpgradeObstacles(connection, { hash: String(answer.json['hash']), content: manifest })
     // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
     const aborted = findOpenAbort(status)
-    const isStopped = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
-    const next = isStopped ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
+    const isAborted = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
+    const next = isAborted ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
     return withObstacles(withNextSteps(noted, next), obstacles)
   })
 }
@@ -200,13 +208,11 @@ function describeReturningCallers({ version, classes }: Manifest): string[] {
     )
 }
 
-/** Fetches the previous version, provided that the newest version replaced it and its bundle is still available. */
-async function replacedBefore(
-  { log }: Status,
-  { version, replaces }: LoggedUpgrade,
+/** Fetches an earlier version, provided that its bundle is still available. */
+async function fetchIfKept(
+  before: LoggedUpgrade | undefined,
   connection: Connection
 ): Promise<FetchedUpgrade | undefined> {
-  const before = log.find((one) => one.version === version - 1 && replaces.includes(one.hash))
   if (before === undefined) return undefined
   try {
     const found = await connection.upgrade(before.hash)
@@ -220,14 +226,18 @@ async function replacedBefore(
 }
 
 /** Builds the refusal for a version that is itself the result of `undo`. The user has probably run the command twice. */
-function refuseRepetition(status: Status, { version }: LoggedUpgrade): Refusal {
-  const ways = leaveVersion(status, version - 1, 'since it cannot reach all peers')
-  const fix: Remedy = ways.some(({ action }) => action === 'wait')
-    ? [
+function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: number): Refusal {
+  const { version } = rollback
+  const fix: Remedy = isStopped(status, rollback)
+    ? [replaceVersion(status, version, 'since it cannot reach all peers')]
+    : [
         ...advise('wait', 'see its progress', upstart`wait ${version}`),
-        option('replace', `to ship a corrected version ${version - 1}`, ...stepsToRepeat(version - 1))
+        option(
+          'replace',
+          `to ship a corrected version ${faulty}`,
+          ...stepsToRepeat(faulty, stepToDeploy(status, rollback))
+        )
       ]
-    : ways
   return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, { fix })
 }
 
@@ -241,7 +251,7 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
   const steps = [
     ...(aborted ? [] : [step(`stop version ${version}`, upstart`abort ${version}`)]),
     step('generate a rollback', upstart`init --running --undo`),
-    step('complete it and deploy it', upstart`deploy`)
+    stepToDeploy(status, undone, 'complete it and deploy it')
   ]
   return new Refusal('Usage', `${problem}, so its state cannot be converted back to the previous version`, {
     fix: [option('roll-back', null, ...steps)]

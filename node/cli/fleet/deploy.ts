@@ -48,6 +48,7 @@ import { type Invocation, Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions {
   for: number
+  class?: string
   strict: boolean
   effort?: string
   undo: boolean
@@ -93,6 +94,30 @@ function findService(contextFile: string | undefined): string {
   if (isVersionDirectory('.') || findNewestVersion('.') > 0) return '.'
   const services = Map.groupBy(listServices(contextFile), findNewestVersion)
   return chooseService(services.get(Math.max(...services.keys())) ?? [], (service) => upstart`deploy ${service}`)
+}
+
+/** Finds the sources to deploy. @param name a class that they must contain, which then also selects the service */
+async function selectSources(
+  path: string | undefined,
+  name: string | undefined,
+  contextFile: string | undefined
+): Promise<Sources> {
+  if (name === undefined) return await findSources(path ?? findService(contextFile))
+  const services = Map.groupBy(path === undefined ? listServices(contextFile) : [path], findNewestVersion)
+  for (const [, alike] of [...services].sort(([a], [b]) => b - a)) {
+    const found = (await Promise.all(alike.map(findSources))).filter(({ definition }) =>
+      definition.classes.some(({ from, to }) => from === name || to === name)
+    )
+    if (found.length === 0) continue
+    const chosen = chooseService(
+      found.map(({ service }) => service),
+      (service) => upstart`deploy ${service}`
+    )
+    return found.find(({ service }) => service === chosen)!
+  }
+  throw new Refusal('UnknownClass', `${name} is not in the newest version of ${path ?? 'any service here'}`, {
+    fix: 'correct the name, or pass the directory of its sources'
+  })
 }
 
 /**
@@ -449,7 +474,7 @@ export async function deploy(
   if (options.undoOnFailure === true && !options.undo)
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
-  const sources = await findSources(path ?? findService(invocation.context()?.file))
+  const sources = await selectSources(path, options.class, invocation.context()?.file)
   const { classes } = sources.definition
   if (options.undoOnFailure === true && forbidsRollback(classes) && classes.some(({ from }) => from !== null))
     throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)

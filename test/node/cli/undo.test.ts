@@ -91,6 +91,8 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     fake.trust = openTrust(await readFile(join(directory, 'root.json')))
     assert.equal((await inProcess(directory, ['inject', 'plain.upgrade'], 'upstart', fake.connect)).code, 0)
     const [hash] = fake.upgrades.keys()
+    assert.equal((await inProcess(directory, ['inject', 'v1.upgrade'], 'upstart', fake.connect)).code, 0)
+    fake.status.log[0]!.hash = [...fake.upgrades.keys()][1]!
     fake.status.log.push({ ...fake.status.log[0]!, version: 2, hash: hash! })
     const refused = await inProcess(directory, ['undo', '--sign', 'nobody'], 'upstart', fake.connect)
     assert.match(refused.error, /Usage: version 2 .*upstart init --running --undo/)

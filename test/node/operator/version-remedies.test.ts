@@ -38,6 +38,9 @@ describe('the ways on from a faulty version', () => {
 
   it('R9: abort no version of another service if all peers have installed the faulty one', () => {
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
-    assert.deepEqual(listWays({}, other), ['undo IntSet --append', 'init --running --class IntSet; deploy'])
+    assert.deepEqual(listWays({}, other), [
+      'undo IntSet --append',
+      'init --running --class IntSet; deploy --class IntSet'
+    ])
   })
 })

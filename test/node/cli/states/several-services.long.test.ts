@@ -1,5 +1,7 @@
 /** Tests `undo`, `init` and `deploy` in a fleet whose services each have their own directory (SPEC C37, R9). */
+
 import assert from 'node:assert/strict'
+import { removeDirectory } from '../../../harness/removal.ts'
 import { findOption } from '../follow-remedy.ts'
 import { CLASS, type Fault, SERVER, type Service, serverNamed } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
@@ -60,5 +62,11 @@ describe('a fleet with several services', function () {
     assert.deepEqual((await fleet.upstart('init balancer --running')).classes, ['Balancer'])
     assert.equal((await fleet.upstart('init --running --class Cart')).directory, 'shop/v5')
     assert.equal((await fleet.run(['deploy'])).error.remedy.length, 2)
+    // A repeated undo recognizes the appended rollback, and its remedy does not pick the balancer's draft.
+    removeDirectory(fleet.path('shop/v5'))
+    const [waiting, repeating] = (await fleet.run(['undo', 'Cart'])).error.remedy
+    assert.equal(waiting.action, 'wait')
+    await fleet.follow(repeating)
+    await fleet.untilAllRun(CLASS, 5)
   })
 })
