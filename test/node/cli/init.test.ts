@@ -224,7 +224,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
   it('R2: replaces a version that works on no peer, and lets the author decide if it works on some @long', async () => {
     const before = fleet.status
     const [first] = fleet.upgrades.keys()
-    const [one] = before.log
+    const one = { ...before.log[0]!, classes: [{ name: 'Cart', object: 'Cart', calls: {} }] }
     const health = {
       version: 1,
       run: 1,
@@ -253,7 +253,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     try {
       for (const [at, [what, more, objects, replaces, notes]] of states.entries()) {
         const peers = [{ ...before.peers[0]!, objects }]
-        fleet.status = { ...before, log: [{ ...one!, hash: first!, aborted: false }], health: versions(more), peers }
+        fleet.status = { ...before, log: [{ ...one, hash: first!, aborted: false }], health: versions(more), peers }
         const next = await json(`init state${at} --running`)
         assert.deepEqual(next.replaces, replaces, what)
         assert.match(next.notes.join(), notes, what)
