@@ -452,7 +452,3 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   ],
   'Monitor the peer': ['http', 'notify', 'reportIntervalMs', 'libp2pMetrics', 'logLevel', 'logArguments']
 }
-
-/** Returns whether other hosts can dial a listen address. */
-export const isBeyondLoopback = (address: string): boolean =>
-  !/^\/(ip4\/127\.|ip6\/::1\/|dns[46]?\/localhost\/)/.test(address)

@@ -11,3 +11,7 @@ export const hostAddresses = (): string[] =>
 export const withoutPeer = (address: string): string => address.replace(/\/p2p\/\w+$/, '')
 
 export const isLoopback = (address: string): boolean => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address)
+
+/** Returns whether other hosts can dial a listen address. */
+export const isBeyondLoopback = (address: string): boolean =>
+  !/^\/(ip4\/127\.|ip6\/::1\/|dns[46]?\/localhost\/)/.test(address)

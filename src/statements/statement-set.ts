@@ -5,7 +5,8 @@
  */
 
 import { memoize } from '../caches.ts'
-import type { Statement, StatementBody } from './statement.ts'
+import type { Statement } from './statement.ts'
+import { appliesTo, type PauseSubject } from './statement.ts'
 import { type Held, StatementIndex, type StatementKind, type StatementOf } from './statement-index.ts'
 
 export class StatementSet {
@@ -219,21 +220,6 @@ const signedAt = ({ body, expires }: Statement): number =>
 
 const countRetriesFor = (retries: readonly StatementOf<'retry'>[], peer: string): number =>
   retries.reduce((count, { body }) => (body.peer === null || body.peer === peer ? count + 1 : count), 0)
-
-/** One object on one peer, described by the fields that the scope of a pause can match. */
-export interface PauseSubject {
-  peer: string
-  labels: Readonly<Record<string, string>>
-  /** The object's class names before and after the upgrade. */
-  classes: readonly (string | null)[]
-}
-
-type PauseScope = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
-
-export const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
-  (scope.peer === undefined || scope.peer === subject.peer) &&
-  (scope.class === undefined || subject.classes.includes(scope.class)) &&
-  Object.entries(scope.labels ?? {}).every(([label, value]) => subject.labels[label] === value)
 
 export interface Roster {
   group: string

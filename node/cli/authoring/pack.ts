@@ -155,6 +155,9 @@ async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport>
   return await typeErrors(dirname(upgrade), [`./${basename(upgrade)}`, ...modules])
 }
 
+/** The condition of the option that `deploy` rewrites for its own flags. */
+export const WITHOUT_ROLLBACK = 'to release it without a rollback'
+
 /**
  * Returns whether the version can be rolled back.
  * @throws Refusal `CheckFailed` if it cannot and `--require-undo` was given. The upgrade file is removed in that case.
@@ -169,7 +172,7 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   const why = lack ?? 'it replaces another version, so its rollback has to be written in the directory "undo"'
   throw new Refusal('CheckFailed', `version ${manifest.version} has no rollback, so no file was written: ${why}`, {
     fix: [
-      option('force', 'to release it without a rollback', step('omit --require-undo')),
+      option('force', WITHOUT_ROLLBACK, step('omit --require-undo')),
       ...(lack === undefined
         ? [
             option(

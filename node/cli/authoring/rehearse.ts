@@ -1,4 +1,3 @@
-/** Implements `upstart rehearse` (SPEC Q20), which runs an upgrade on a copy of real state before the upgrade is injected. */
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import type { Command } from 'commander'
@@ -11,7 +10,6 @@ import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgr
 import { listInvalidVariables } from '../../library/program/host-variables.ts'
 import { type Answer, type Terminal, withAction } from '../command-output.ts'
 import { collect, readBounded } from '../options.ts'
-import { rehearsalText } from './rehearsal-text.ts'
 
 interface RehearseOptions {
   state?: string
@@ -51,6 +49,7 @@ async function rehearseCommand(upgrade: string, options: RehearseOptions, termin
     progress: (text, share) => terminal.progress?.(text, share)
   })
   const ok = results.every((one) => one.ok && one.rollback?.ok !== false)
+  const { rehearsalText } = await import('./rehearsal-text.ts')
   const lines = results.map((one) => rehearsalText(one))
   let hash: string | null = null
   if (options.record === true) {

@@ -36,6 +36,7 @@ import {
 } from '../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../authoring/init-history.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
+import { WITHOUT_ROLLBACK } from '../authoring/pack.ts'
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
@@ -156,8 +157,14 @@ function isSameUpgrade(a: Manifest, b: Manifest): boolean {
  * Rewrites the advice for a failed check to use the flags of `deploy`. The original advice mentions `pack` flags that `deploy`
  * does not have.
  */
-function adviseDeployFlags(error: unknown): never {
+function adviseDeployFlags(error: unknown, { undoOnFailure }: DeployOptions): never {
   if (!(error instanceof Refusal) || error.code !== 'CheckFailed') throw error
+  const waiver = error.remedy?.find(({ when }) => when === WITHOUT_ROLLBACK)
+  if (waiver !== undefined) {
+    const steps = [step(`pass --no-undo${undoOnFailure === true ? ' instead of --undo-on-failure' : ''}`)]
+    const fix = error.remedy!.map((one) => (one === waiver ? { ...one, steps } : one))
+    throw new Refusal('CheckFailed', error.problem, { fix, cause: error })
+  }
   const fix =
     'with "upstart deploy", use --no-strict to allow a change that callers notice, or --no-undo to deploy without a rollback'
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
@@ -348,7 +355,7 @@ class Deployment {
       this.#steps.say(`> upstart ${quoteWords(['pack', directory, ...flags, '-o', this.#file])}`)
       const { text, json } = await this.#steps
         .runSilently(['pack', directory, ...flags, '-o', draft])
-        .catch(adviseDeployFlags)
+        .catch((error: unknown) => adviseDeployFlags(error, this.#options))
       this.#steps.sayResult(withShortHash(text.replaceAll(draft, this.#file), json))
       const packed = (await readIntactEntry(draft))!.content
       const existing = await readIntactEntry(this.#file)

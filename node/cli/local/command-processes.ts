@@ -12,7 +12,7 @@ const readStatus = (pid: number): ProcessStatus | null =>
   process.platform === 'linux' ? unlessUnreadable(() => statusOf(pid)) : null
 
 /**
- * The command shares the process group of `maintain`. Node.js could give it a group of its own only together with a new session,
+ * The command shares the process group of `maintain`. Node could give it a group of its own only together with a new session,
  * in which it would lose its terminal. Its processes therefore have to be told apart from the caller's, such as the other commands
  * of a pipeline. An orphan of unknown origin counts as the command's. That can only prolong a wait, since nothing here is signalled.
  *

@@ -26,7 +26,6 @@ import {
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
 import { findFinished, predictEffect, settledAnswer } from './command-effect.ts'
-import { findObstacles, findUpgradeObstacles, withObstacles } from './obstacles.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -71,6 +70,7 @@ async function injectUpgrade(
   options: ConnectionOptions,
   terminal: Terminal
 ): Promise<Answer> {
+  const { findUpgradeObstacles, withObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   await using file = await openUpgradeFile(path)
   const fetchTrust = checkOffline(() => openEntry(openTrust(rootBytes), path, file))
@@ -93,6 +93,7 @@ async function injectRoot(
   bytes: Uint8Array,
   options: ConnectionOptions
 ): Promise<Answer> {
+  const { findObstacles, withObstacles } = await import('./obstacles.ts')
   const { version, hash } = ofFile(path, () => parseRoot(bytes))
   return await withConnection(connect, options, async (connection) => {
     const trust = await connection.trust()
@@ -104,6 +105,7 @@ async function injectRoot(
 }
 
 async function injectDocument(connect: Connect, path: string, options: ConnectionOptions): Promise<Answer> {
+  const { findObstacles, withObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or the next root')
   if (isRoot(bytes)) return await injectRoot(connect, path, bytes, options)

@@ -31,7 +31,6 @@ import {
   writeWhole
 } from '../options.ts'
 import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
-import { findObstacles, withObstacles } from './obstacles.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -212,6 +211,7 @@ export async function makeStatement(
       connection === null || options.out !== undefined
         ? undefined
         : settledAnswer(said, predictEffect(said, await ask()))
+    const { findObstacles, withObstacles } = await import('./obstacles.ts')
     const warn = async (answer: Answer) => withObstacles(answer, await findObstacles(connection!, said, await ask()))
     if (settled !== undefined) return settled.json['already'] === true ? await warn(settled) : settled
     const common = { format: 1, fleet: openTrust(rootBytes).fleet, sequence: sequenceAt(now), note: options.note }

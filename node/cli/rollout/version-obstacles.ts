@@ -16,7 +16,7 @@ import {
 import { unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import { type Condition, childrenOf } from '../../../src/schedule/schedule.ts'
 import { commandToLift, isHold } from '../../../src/statements/describe.ts'
-import { appliesTo } from '../../../src/statements/statement-set.ts'
+import { appliesTo } from '../../../src/statements/statement.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { isGone, isPlacedElsewhere, namesIn } from '../../operator/peer-status.ts'

@@ -9,7 +9,6 @@ import { type Answer, printMessage, type Terminal, withAction } from '../command
 import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { conflict, durationOption, wholeNumber, withFleet } from '../options.ts'
-import { warnAboutUntargetedWrite } from './untargeted-write.ts'
 
 interface CallOptions extends ConnectionOptions {
   at: number
@@ -108,6 +107,7 @@ async function call(
     // keep retrying until it timed out.
     const status = await connection.status()
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
+    const { warnAboutUntargetedWrite } = await import('./untargeted-write.ts')
     const warning = to === 'any' ? await warnAboutUntargetedWrite(connection, status, request, args) : undefined
     // The warning comes first, because a call that fails may have been executed too.
     if (warning !== undefined) printMessage(terminal, `warning: ${warning.text}; ${warning.fix}`)

@@ -9,7 +9,6 @@ import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { describeProgress, verdictOf } from '../../operator/headline.ts'
 import { nameOf } from '../../operator/peer-status.ts'
-import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { lacksRollback } from '../../operator/service-summary.ts'
@@ -123,7 +122,7 @@ function peersText(status: Status, columns: number, all: boolean): string {
 
 export function statusText(told: Status, layout: StatusLayout = {}): string {
   const { columns = Number.POSITIVE_INFINITY, all = false, verbose = false } = layout
-  const status = inOneLine(withRemedies(told))
+  const status = inOneLine(told)
   const sections = [
     wrapped([verdictLine(status), ...newestLines(status)].join('\n'), columns),
     problemLines(status, columns, layout).join('\n'),

@@ -10,7 +10,6 @@ import type { StatementBody } from '../../../src/statements/statement.ts'
 import { acceptanceTarget, FINDING_LEVELS } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
 import type { HistoryItem } from '../../operator/history.ts'
-import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import type { Status } from '../../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
 import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal, withAction } from '../command-output.ts'
@@ -40,9 +39,15 @@ interface StatusOptions extends ConnectionOptions {
   json?: boolean
 }
 
+/** The table of problems is loaded only for a peer of an earlier release. */
+const complete = async (told: Status): Promise<Status> =>
+  told.continuesByItself === undefined
+    ? (await import('../../operator/problems/earlier-releases.ts')).withRemedies(told)
+    : told
+
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
   if (options.watch) return watch(connect, terminal, options)
-  const found = withRemedies(await fetchStatus(connect, options))
+  const found = await fetchStatus(connect, options).then(complete)
   return {
     json: { ...found },
     text: statusText(found, {
@@ -66,7 +71,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
   const names = await keyNamesFor(options)
   return connected(connect, rootBytes, options.peer, async (connection) => {
     while (terminal.closed?.aborted !== true) {
-      const found = await connection.status().then(withRemedies, toUnreachable)
+      const found = await connection.status().then(complete, toUnreachable)
       if (!(found instanceof Refusal)) last = found
       if (last === undefined) throw found
       if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))

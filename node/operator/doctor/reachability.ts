@@ -6,7 +6,7 @@
 
 import { peersInReason } from '../../../src/format.ts'
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { isBeyondLoopback } from '../../config/settings.ts'
+import { isBeyondLoopback } from '../../network/address-strings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
 import { hostOf, onItsHost, removePeer, reviveStep } from '../peer-remedies.ts'
 import { isGone } from '../peer-status.ts'

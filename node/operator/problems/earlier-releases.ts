@@ -47,7 +47,6 @@ export function withProblems(status: Status): Status {
  * their times and details. A problem that this release does not derive keeps the peer's sentence as its remedy.
  */
 export function withRemedies(told: Status): Status {
-  if (told.continuesByItself !== undefined) return told
   const status = withProblems(told)
   const derived = assess(status, ownProblemsIn(status))
   const complete = <One extends { fix: string; remedy?: Remedy }>(one: One, same: One | undefined): One => ({

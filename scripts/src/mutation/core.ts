@@ -12,7 +12,7 @@ const BOUND_MS = 20 * 60_000
 const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = [
   ['a member grants one more than k', 'others.length >= unavailable || ', 'others.length > unavailable || '],
   ['a quorum is one grant too small', '/ (unavailable + 1)) + 1', '/ (unavailable + 1))'],
-  ['a grant is forgotten at a restart', "this.#context.outbox.persist('permit', next)", ''],
+  ['a grant is forgotten at a restart', "this.#context.outbox.persist('permit', state)", ''],
   [
     'a permit is released in the middle of an upgrade',
     'if (state.asking === 0 || wish.begun)',

@@ -339,7 +339,15 @@ describe('upstart', function () {
 
   it('status prints the JSON of the peer unchanged, and its text shows why the peer waits', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS]
-    assert.deepEqual(await json('status', ...rest), JSON.parse(JSON.stringify(fleet.status)))
+    const told = JSON.parse(JSON.stringify(fleet.status))
+    assert.partialDeepStrictEqual(
+      await json('status', ...rest),
+      { ...told, continuesByItself: true },
+      'of an earlier release'
+    )
+    fleet.status.continuesByItself = false
+    assert.deepEqual(await json('status', ...rest), { ...told, continuesByItself: false })
+    delete fleet.status.continuesByItself
     const { out } = await upstart('status', '--verbose', ...rest)
     for (const part of [
       'version 1: sets (IntSet)',

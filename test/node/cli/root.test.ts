@@ -180,7 +180,10 @@ describe('upstart root', () => {
     const keys = [(await readSigner(at('new'))).keyid]
     for (let n = 0; n < MAX_VOUCHED + 5; n++)
       fleet.signed.push({ what: 'roster', hash: `f${n.toString(16).padStart(63, '0')}`, keys })
-    assert.match(await refused('Oversize', ...rotate, '--operator', pub('carl')), /one root without new keys: .*--vouch/)
+    assert.match(
+      await refused('Oversize', ...rotate, '--operator', pub('carl')),
+      /one root without new keys: .*--vouch/
+    )
     const first = await json(...rotate, '--vouch')
     // The statement that lapsed earlier is among them, because a later root can still vouch for it.
     assert.deepEqual([first.complete, first.statements.length, first.left], [true, MAX_VOUCHED, 6])

@@ -56,7 +56,7 @@ describe('the summary of the status', () => {
       dueAt: null
     }))
     status.rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps }]
-    const text = statusText(status, { columns: 100 })
+    const text = statusText(withProblems(status), { columns: 100 })
     const lines = text.split('\n')
     assert.ok(lines.length <= 30 && lines.every((line) => line.length <= 100), text)
     assert.equal(text.split('3 of 40 rows').length, 2, text)

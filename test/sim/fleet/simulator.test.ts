@@ -184,9 +184,9 @@ describe('sim/fleet/simulator', () => {
     assert.deepEqual([result.upgraded.peers, result.waiting], [5, {}])
   })
 
-  it('M11: six seeds with faults: safe at every event, and everything converges once faults stop', () => {
+  it('M11: seven seeds with faults: safe at every event, and everything converges once faults stop', () => {
     // These seeds run quickly. They include failed upgrades, and groups in which two members may be down.
-    const results = [3, 4, 6, 7, 10, 38].map(runDrawn)
+    const results = [3, 4, 6, 7, 10, 38, 42].map(runDrawn)
     assert.deepEqual(report(results), [])
     assert.ok(results.some((result) => (result.alarms['UpgradeFailed'] ?? 0) > 0))
     assert.ok(results.some((result) => result.groupDownMax === 2))

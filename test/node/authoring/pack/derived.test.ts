@@ -26,7 +26,7 @@ const succession = ({ own = {}, old = {}, form = {}, future = null }: Record<str
   object: { interface: LINKED, statics: { form: { number: 2, through: {}, laws, ...form } } },
   future,
   before: {
-    upgrade: { object: 'notes.js', interface: LINKED, past: null, future: null, ...old },
+    upgrade: { to: 'Notes', object: 'notes.js', interface: LINKED, past: null, future: null, ...old },
     entry: { content: { version: 1 } }
   },
   former: { files: new Map([['notes.js', new Uint8Array()]]), form: undefined }
@@ -50,7 +50,12 @@ describe('modules that are derived from a form', () => {
   for (const [title, change, lacks, note] of [
     ['the old class needs more', { old: { needs: NETWORK } }, 'past', /needs network, .*"needs".* past: 'form'/],
     ['the new class needs more', { own: { needs: NETWORK } }, 'future', /needs network, .* at version 1 /],
-    ['an earlier release packed the old class', { old: { interface: OWN } }, 'future', /upstart init --repack/],
+    [
+      'an earlier release packed the old class',
+      { old: { interface: OWN } },
+      'future',
+      /upstart init --running --repack --class Notes/
+    ],
     ['the transform is written by hand', { own: { transform: './t.ts' } }, 'future', /\.\/t\.ts .*"future"/]
   ] as const)
     it(`${title}: no ${lacks} adapter is derived, and a note gives the fix`, () => {
