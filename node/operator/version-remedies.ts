@@ -163,7 +163,7 @@ export function leaveVersion(status: Known, version: number, when: string | null
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
-  const instead = replaceVersion(status, version, 'to correct it instead')
+  const instead = replaceVersion(status, version, 'to ship a correction')
   if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]
   const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)
   // The status tells only for the newest version whether it has a rollback. If this one has none, `undo` names the other way.

@@ -106,7 +106,7 @@ export function bar(share: number): string {
 
 /** The colours of output lines, chosen by the first pattern that matches. Colour never carries information that the text does not. */
 const COLOURS: readonly [pattern: RegExp, colour: Parameters<typeof styleText>[0]][] = [
-  [/^[A-Z]+( {2,}[A-Z][A-Z\d ]*)+$|: steps to version \d+$/, 'bold'],
+  [/^[A-Z]+( {2,}[A-Z][A-Z\d ]*)+$|: steps to version \d+$|^\d+ things? needs? you /, 'bold'],
   [
     /^upstart: |^wrong: |^waits for you: |^BAD |^violates |^FORK |^ROOT .* EXPIRED|^alarm |^problem: |^failed: |^ {2}halted |FAILED|went back|rolled back|: failed at /,
     'red'

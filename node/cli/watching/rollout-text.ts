@@ -14,7 +14,7 @@ function stepsText(
     const run = peers === null ? '' : ` (${peers.run} of ${peers.known} run it)`
     // The problems and the rows of the peers already say why a step waits.
     const detail = describeDue(step, Date.parse(status.at)) ?? (verbose ? reason : '')
-    return [`  ${state}`, `${text}${run}${detail === '' ? '' : `: ${detail}`}`]
+    return [`  ${state}`, `${verbose ? text : text.split('; ')[0]}${run}${detail === '' ? '' : `: ${detail}`}`]
   })
   return `${className}: steps to version ${version}\n${wrappedTable(rows, columns)}`
 }
