@@ -26,7 +26,7 @@ const listConditions = ({ peers }: Pick<Status, 'peers'>) =>
 export const TURN_KINDS = {
   'repair-blocked': derivedKind({
     title: 'the repair of a server cannot get a permit',
-    concern: 'version',
+    concern: 'held',
     find: ({ status }) =>
       listConditions(status).flatMap(({ host, object, condition }) => {
         // A restart that has failed gives the remaining members no order.
