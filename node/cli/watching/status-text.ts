@@ -45,7 +45,10 @@ function verdictLine(status: Status): string {
 function newestLines(status: Status): string[] {
   const newest = status.log.at(-1)
   if (newest === undefined) return []
-  return [`version ${newest.version}: ${newest.description}${lacksRollback(status) ? '; it has no rollback' : ''}`]
+  const classes = newest.classes.map(({ name }) => name).join(', ')
+  return [
+    `version ${newest.version}: ${newest.description} (${classes})${lacksRollback(status) ? '; it has no rollback' : ''}`
+  ]
 }
 
 function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES }: StatusLayout): string[] {

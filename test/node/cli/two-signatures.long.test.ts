@@ -1,6 +1,8 @@
 /** Runs the commands that sign in a fleet whose second root keeps the first keys, and requires two signatures in each role (SPEC T14). */
+
 import assert from 'node:assert/strict'
 import type { RunningPeer } from '../../../node/index.ts'
+import { formatCommand, type Remedy } from '../../../src/remedy.ts'
 import { until } from '../../harness/fleet.ts'
 import { ContextFleet } from './context-fleet.ts'
 
@@ -18,7 +20,9 @@ describe('a rotated root that requires two signatures', function () {
     const { error } = await upstart(line, 1)
     assert.equal(error.name, 'UnderThreshold', line)
     assert.match(error.message, /1 of the 2 signatures/)
-    await follow([...error.message.matchAll(/"(upstart [^"]+)"/g)].map(([, command]) => command))
+    await follow(
+      (error.remedy as Remedy).flatMap(({ steps }) => steps.flatMap(({ command }) => command ?? [])).map(formatCommand)
+    )
   }
 
   before(async () => {
