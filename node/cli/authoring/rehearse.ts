@@ -1,3 +1,4 @@
+/** Implements `upstart rehearse` (SPEC Q20), which runs an upgrade on a copy of real state before the upgrade is injected. */
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import type { Command } from 'commander'
