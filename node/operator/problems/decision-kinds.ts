@@ -25,7 +25,7 @@ interface Wait extends ObjectRecord {
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
-/** A `finish` hook may run for a day, and may respond "not yet" for ever. After this long, the operator is told. */
+/** A `finish` hook may run for a day, and may respond "not yet" forever. After this long, the operator is told. */
 const FINISHING_MS = 30 * 60_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
