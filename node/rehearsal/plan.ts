@@ -32,6 +32,10 @@ export interface RehearsalPlan {
   isIsolated: boolean
   /** Stops the rehearsal, which then reports what it has compared so far. */
   signal?: AbortSignal | undefined
+  /** The time from the start of the rehearsal until `signal` aborts. The sample shrinks to fit it. @default no limit */
+  limitMs?: number | undefined
+  /** Receives a report after each step, for a caller that may have to kill the rehearsal before it returns. */
+  interim?(report: RehearsalReport): void
   /** Reports progress, without users' data. @param share the completed fraction of the step, from 0 to 1 */
   step?(name: string, share?: number): void
 }

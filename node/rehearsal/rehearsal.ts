@@ -337,6 +337,8 @@ class Rehearsal {
     }
     return {
       findings: findings.sort((a, b) => Number(b.halts) - Number(a.halts)),
+      coverage: { equal: [], different: [], notCompared: [] },
+      obstacle: null,
       compared: this.#countCompared(judgement),
       skipped: [...this.#skipped, ...this.#listUnreached(), ...this.#listGaps(judgement)],
       ignored: judgement.ignored,

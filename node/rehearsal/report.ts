@@ -72,12 +72,55 @@ export interface Compared {
   rollback: boolean
 }
 
-/** Only `compared`, `skipped`, and the findings without their examples are free of users' data. */
+/** Something that a rehearsal compares. */
+export interface Place {
+  /** `data` and `responses` stand for everything of that sort that has no entry of its own. Their name is empty. */
+  kind: 'table' | 'prefix' | 'file' | 'route' | 'data' | 'responses'
+  /** The name that a finding about this place has as its subject. */
+  name: string
+  /** A column, a field, a header or an element of a page. Without it, the place is whatever has no entry of its own. */
+  element?: string
+}
+
+export type Cause =
+  /** The rehearsal ran out of time, the host lacked space or memory, or a step failed. */
+  | 'time'
+  | 'space'
+  | 'error'
+  /** The place differs without any upgrade. */
+  | 'varies'
+  /** The rehearsal cannot read the format, or the value is too large. */
+  | 'format'
+  /** The rehearsal is not meant to compare the place, or has nothing to compare it with. */
+  | 'scope'
+
+/** A place that was not compared, or not completely. */
+export interface Gap extends Place {
+  cause: Cause
+  /** A clause that can follow "because". It never contains users' data. */
+  reason: string
+}
+
+/** Every place is in exactly one of these sets. A difference outranks a gap, and a gap outranks equality. */
+export interface Coverage {
+  equal: Place[]
+  /** The places of the findings, including the findings that do not halt. */
+  different: Place[]
+  notCompared: Gap[]
+}
+
+/** What kept a rehearsal from comparing stored data that it should have compared. */
+export type Obstacle = Extract<Cause, 'time' | 'space' | 'error'>
+
+/** Only `coverage`, `compared`, `skipped`, and the findings without their examples are free of users' data. */
 export interface RehearsalReport {
   /** The findings that halt come first. */
   findings: Finding[]
+  coverage: Coverage
+  /** Null unless a lack of time or space, or an error, kept some of the stored data from being compared. */
+  obstacle: Obstacle | null
   compared: Compared
-  /** What was not compared, and why. */
+  /** `coverage.notCompared` in words, with the most serious gaps first. */
   skipped: string[]
   /** The fields in which a version differs from itself, and which were therefore ignored. */
   ignored: string[]
