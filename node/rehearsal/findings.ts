@@ -2,7 +2,9 @@
  * What a rehearsal finds. A finding keeps counts and names apart from its examples. Counts and names may be logged and gossiped,
  * whereas examples are users' data.
  */
+import { sha256 } from '../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
+import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Declared } from './settings.ts'
 
 export type FindingKind =
@@ -16,6 +18,8 @@ export type FindingKind =
   | 'disallowed'
   | 'status'
   | 'response'
+  /** The markup of a page differs, but no value that a user sees or submits. */
+  | 'presentation'
   /** A list has the same items in another order. */
   | 'order'
   /** Rows, entries or files are missing. */
@@ -59,6 +63,47 @@ const SHOWN_FIELDS = 5
 export const isAboutResponses = ({ kind, unit }: Finding): boolean =>
   kind !== 'failure' && (unit === 'request' || unit === 'call')
 
+const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
+  lost: 'data',
+  changed: 'data',
+  constraint: 'data',
+  'round trip': 'data',
+  law: 'data',
+  unmatched: 'data',
+  failure: 'failures',
+  fails: 'failures',
+  disallowed: 'failures',
+  succeeds: 'values',
+  status: 'values',
+  response: 'values',
+  order: 'values',
+  presentation: 'presentation'
+}
+
+export const rankOf = ({ kind }: Pick<Finding, 'kind'>): FindingRank => RANKS[kind]
+
+/** Orders findings so that those that halt come first, and the worst of them first. */
+export const worstFirst = (a: Finding, b: Finding): number =>
+  Number(b.halts) - Number(a.halts) || FINDING_RANKS.indexOf(rankOf(a)) - FINDING_RANKS.indexOf(rankOf(b))
+
+const ID_HASH_LENGTH = 8
+
+/**
+ * Returns the id by which an operator accepts a finding, such as `Shop:fails:GET:/checkout`. It is the same on every peer, and
+ * needs no quotes in a shell. Columns are part of a table's subject, so that accepting a dropped column accepts no lost row.
+ */
+export function findingId(service: string, { kind, after, subject, fields, unit }: Finding): string {
+  const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
+  const columns = unit === 'row' ? fields.toSorted() : []
+  const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
+  parts.push(...(unit === 'row' ? [subject] : subject.split(' ')), ...columns)
+  const plain = parts.map((part) => part.replaceAll(/[^\w./-]+/g, '_')).join(':')
+  if (plain === parts.join(':') && plain.length <= MAX_FINDING_ID) return plain
+  // The hash keeps the subjects apart that differ only in what was replaced or cut off.
+  const hash = sha256(JSON.stringify(parts)).slice(0, ID_HASH_LENGTH)
+  return `${plain.slice(0, MAX_FINDING_ID - ID_HASH_LENGTH - 1)}@${hash}`
+}
+
 export const excused = (finding: Finding, excuse: string): Finding =>
   finding.halts ? { ...finding, halts: false, excuse } : finding
 
@@ -86,6 +131,7 @@ const EFFECTS: Readonly<Record<Exclude<FindingKind, 'failure' | 'unmatched' | 'c
   disallowed: 'got Disallowed from an adapter',
   status: 'got a different status',
   response: 'got a different response',
+  presentation: 'got a page with a different template',
   order: 'got a list in a different order',
   lost: 'went missing',
   changed: 'changed',
@@ -108,7 +154,7 @@ export function summarize({ kind, after, subject, fields, count, of, unit, excus
 }
 
 /** Returns the field of `upgrade.ts` that can declare a finding as intended, or undefined if it cannot be intended. */
-function listFor(finding: Finding): keyof Declared | undefined {
+function listFor(finding: Finding): 'changes' | 'loses' | undefined {
   if (['failure', 'law', 'unmatched'].includes(finding.kind)) return undefined
   return isAboutResponses(finding) ? 'changes' : 'loses'
 }

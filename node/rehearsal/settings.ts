@@ -10,7 +10,12 @@ import { tryParseJson } from '../../src/text-decoding.ts'
 
 export const SETTINGS_FILE = 'upstart-rehearsal.json'
 
+/** The edition of the rules that this release packs versions for. */
+export const CURRENT_RULES = 2
+
 const settingsSchema = z.object({
+  /** The edition of the rules that decide what halts. It is missing if release 0.3.0 packed the version. */
+  rules: z.number().optional(),
   /** The peers that rehearse. It is missing if the version was not packed for rehearsals on peers. */
   peers: z.enum(['canaries', 'all', 'none']).optional(),
   /** The time limit of a peer's rehearsal, if the author has set one. */
@@ -26,18 +31,22 @@ const settingsSchema = z.object({
 const fileSchema = z.object({ classes: z.record(z.string(), settingsSchema) })
 
 export type RehearsalSettings = z.infer<typeof settingsSchema>
-export type Declared = Pick<RehearsalSettings, 'changes' | 'loses'>
+export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'rules'>
+
+/** Whether a version is judged by today's rules. A version that release 0.3.0 packed keeps the rules of that release. */
+export const hasCurrentRules = ({ rules = 1 }: Pick<Declared, 'rules'>): boolean => rules >= CURRENT_RULES
 
 /** @param classes the settings by the class's name in the new version */
 export const encodeRehearsalSettings = (classes: Record<string, RehearsalSettings>): Uint8Array =>
   new TextEncoder().encode(JSON.stringify({ classes }))
 
 /**
- * Reads the settings of one class. A bundle without a readable file has no settings, so peers do not rehearse it.
+ * Reads the settings of one class. A bundle without a readable file has no settings, so peers do not rehearse it, and
+ * `upstart rehearse` applies today's rules.
  * @param bundle the directory of the unpacked bundle
  */
 export async function readRehearsalSettings(bundle: string, className: string): Promise<RehearsalSettings> {
   const text = await readFile(join(bundle, SETTINGS_FILE), 'utf8').catch(onCode('', 'ENOENT', 'EISDIR'))
   const classes = fileSchema.safeParse(tryParseJson(text)).data?.classes ?? {}
-  return Object.hasOwn(classes, className) ? classes[className]! : { changes: [], loses: [] }
+  return Object.hasOwn(classes, className) ? classes[className]! : { rules: CURRENT_RULES, changes: [], loses: [] }
 }

@@ -23,6 +23,12 @@ export type RehearsalScope = (typeof REHEARSAL_SCOPES)[number]
 export const FINDING_LEVELS = ['responses', 'data'] as const
 export type FindingLevel = (typeof FINDING_LEVELS)[number]
 
+/** How bad a finding is, with the worst first: lost data, failing requests or steps, changed values, and presentation. */
+export const FINDING_RANKS = ['data', 'failures', 'values', 'presentation'] as const
+export type FindingRank = (typeof FINDING_RANKS)[number]
+
+export const MAX_FINDING_ID = 80
+
 /** The limits on a result, which keep an annex small. */
 export const [MAX_RESULT_LINES, MAX_RESULT_TEXT] = [3, 160]
 

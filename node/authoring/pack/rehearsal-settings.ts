@@ -2,7 +2,12 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { encodeRehearsalSettings, type RehearsalSettings, SETTINGS_FILE } from '../../rehearsal/settings.ts'
+import {
+  CURRENT_RULES,
+  encodeRehearsalSettings,
+  type RehearsalSettings,
+  SETTINGS_FILE
+} from '../../rehearsal/settings.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 
 /**
@@ -24,7 +29,7 @@ export function addRehearsalSettings(
     const chosen = rehearse ?? (isRehearsed ? { peers: 'canaries' as const } : undefined)
     if (chosen === undefined && changed.length + loses.length === 0) continue
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
-    settings[to] = { ...chosen, hasForm, changes: changed, loses: [...loses] }
+    settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, changes: changed, loses: [...loses] }
   }
   if (Object.keys(settings).length === 0) return
   if (built.modules.has(SETTINGS_FILE))
