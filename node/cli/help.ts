@@ -376,9 +376,14 @@ const ROLL_OUT: Record<string, Entry> = {
       rehearsals: 'for each object, what was `compared`, the `findings`, the `failures`, and what was `skipped`'
     }
   },
-  accept: statement('accept the findings of a rehearsal', {
-    'accept 2 --sign operator': 'continue the roll-out of version 2, because its differences are intended'
-  }),
+  accept: statement(
+    'accept the findings of a rehearsal',
+    {
+      'accept 2 --only Shop:response:GET:/cart --wait': 'accept one intended difference, and wait for the roll-out',
+      'accept 2 --sign operator': 'accept all findings about version 2, including those that no peer has made yet'
+    },
+    { 'accepted?': 'the ids of the accepted findings', 'wait?': 'with `--wait`, the result of `wait`' }
+  ),
   undo: {
     summary: 'roll back the newest version',
     examples: {

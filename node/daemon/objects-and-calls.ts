@@ -96,6 +96,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   upcalls.on('run', (command) => objects.run(command))
   const rehearsals = new RehearsalService({ ...below, objects })
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
+  annex.addFields(() => rehearsals.space.poll())
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)

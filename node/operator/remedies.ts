@@ -3,11 +3,18 @@
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
+import type { RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { describeFault, healthOfVersion } from './fleet-health.ts'
 import { hostOf, peerArgument, reviveStep, seeExplanation, seeOutput, signRoster } from './peer-remedies.ts'
 import { isDown, nameIn } from './peer-status.ts'
-import { isHaltedByRehearsal } from './rehearsal-status.ts'
+import {
+  countUnlisted,
+  isHaltedByRehearsal,
+  isOnlyIncomplete,
+  listHalting,
+  listOpenFindings
+} from './rehearsal-status.ts'
 import { isFinishing } from './server-rollback.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
@@ -25,12 +32,67 @@ export function remedyForKill(status: Status, version: number): Remedy {
     : [option('retry', null, check, step('continue', upstart`retry ${version}`))]
 }
 
+/** The findings of these ranks are never offered for acceptance together with any other finding. */
+const ACCEPTED_ALONE: Partial<Record<RankedFinding['rank'], string>> = {
+  data: 'if this change of the data is intended',
+  failures: 'if this failure is intended',
+  unknown: 'to upgrade without the comparison'
+}
+/** A problem's remedy offers at most this many acceptances. */
+const MAX_ACCEPTANCES = 6
+
+/**
+ * Returns one option for each serious finding, and one for all others.
+ * @param isAll whether nothing else halts the version, in which case the last command also waits for the roll-out
+ */
+export function acceptFindings(version: number, findings: readonly RankedFinding[], isAll: boolean): Remedy {
+  const isSerious = ({ rank }: RankedFinding): boolean => rank in ACCEPTED_ALONE
+  const others = findings.filter((one) => !isSerious(one))
+  const groups = [...findings.filter(isSerious).map((one) => [one]), ...(others.length === 0 ? [] : [others])]
+  return groups.map((group, at) => {
+    const ids = group.map(({ id }) => id)
+    const command =
+      isAll && at === groups.length - 1
+        ? upstart`accept ${version} --only ${ids} --wait`
+        : upstart`accept ${version} --only ${ids}`
+    const when = ACCEPTED_ALONE[group[0]!.rank]
+    return option(
+      'accept',
+      when ?? 'if the changed values are intended',
+      step(when ? 'accept it' : 'accept them', command)
+    )
+  })
+}
+
+/** Returns the options that accept what halts a version. @param accepted the ids that the status does not yet show as accepted */
+export function offerAcceptance(status: Status, version: number, accepted: readonly string[] = []): Remedy {
+  const halting = listHalting(status, version)
+  const open = listOpenFindings(halting).filter(({ id }) => !accepted.includes(id))
+  const earlier = halting.find(({ result }) => result.totals === undefined)
+  const cut = halting.find((one) => countUnlisted(one) > 0)
+  const options = acceptFindings(version, open, earlier === undefined && cut === undefined)
+  if (cut !== undefined || options.length > MAX_ACCEPTANCES) {
+    const list = upstart`findings ${peerArgument(status, (cut ?? halting[0]!).peer.peer)}`
+    return [...options.slice(0, MAX_ACCEPTANCES), ...advise('inspect', 'list the other findings', list)]
+  }
+  // The plain command covers the findings of all peers, so it is offered only after those that have ids are decided.
+  if (open.length > 0 || earlier === undefined) return options
+  const when = `if all that ${nameIn(status, earlier.peer.peer)} found is intended (release 0.3.0 cannot accept single findings)`
+  return [option('accept', when, step('accept it on all peers', upstart`accept ${version} --wait`))]
+}
+
 /** @param peer a peer whose rehearsal has halted the version */
-export const remedyForFinding = (status: Status, version: number, peer: string): Remedy => [
-  ...advise('inspect', 'see examples', upstart`findings ${peerArgument(status, peer)}`),
-  ...leaveVersion(status, version, IF_FAULTY),
-  option('accept', 'if the difference is intended', step('accept it', upstart`accept ${version}`))
-]
+export function remedyForFinding(status: Status, version: number, peer: string): Remedy {
+  const details = upstart`findings ${peerArgument(status, peer)}`
+  const hasGap = listOpenFindings(listHalting(status, version)).some(({ rank }) => rank === 'unknown')
+  const retry = hasGap
+    ? [option('retry', 'once the cause is gone', step('rehearse again', upstart`retry ${version}`))]
+    : []
+  const [leave, accept] = [leaveVersion(status, version, IF_FAULTY), offerAcceptance(status, version)]
+  return isOnlyIncomplete(status, version)
+    ? [...advise('inspect', 'see the cause', details), ...retry, ...accept, ...leave]
+    : [...advise('inspect', 'see examples', details), ...leave, ...retry, ...accept]
+}
 
 export const remedyForPause = (pause: Pick<PauseStatus, 'hash' | 'of' | 'note'>): Remedy =>
   advise('proceed', isHold(pause) ? 'end the hold' : 'lift the pause', commandToLift(pause))

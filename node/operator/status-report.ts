@@ -23,6 +23,7 @@ import { namer, readableObjects } from './peer-status.ts'
 import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
 import { toSettings } from './problems/setting-problems.ts'
+import { readRehearsals } from './rehearsal-status.ts'
 import { withHaltedReasons } from './rollout-halts.ts'
 import { rolloutSteps } from './rollout-steps.ts'
 import { quantileMs, type ServedCount } from './served-counts.ts'
@@ -304,7 +305,7 @@ function peerStatus(
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
   const { takesTurns, repairsInTurn, conditions, turn, restarts } = peer.annexOf(record.peer)
-  const { ports, rehearsals, previousStates, appliesMinReady, backupAt } = peer.annexOf(record.peer)
+  const { ports, previousStates, appliesMinReady, backupAt } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -331,7 +332,7 @@ function peerStatus(
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
-    ...(rehearsals === undefined ? {} : { rehearsals }),
+    ...readRehearsals(peer.annexOf(record.peer)),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),

@@ -13,7 +13,7 @@ import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
 import type { Remedy } from '../../src/remedy.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
-import type { RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
+import type { RankedFinding, RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
 import type { SettingProblem } from '../config/setting-problems.ts'
 import type { DialCause } from '../network/dial-failure.ts'
 import type { Relayed } from '../network/relay-server.ts'
@@ -149,8 +149,10 @@ export interface PeerStatus {
    * releases omit this field.
    */
   finish?: Record<string, FinishStep>
-  /** The result of each object's last rehearsal. Omitted if the peer has not rehearsed. */
-  rehearsals?: Record<string, RehearsalResult>
+  /** The result of each object's last rehearsal, with the worst findings and gaps first. Omitted if the peer has not rehearsed. */
+  rehearsals?: Record<string, RehearsalResult & { ranked?: RankedFinding[]; notCompared?: string[] }>
+  /** For each object whose rehearsal would not fit on the peer's disk, the free space that it needs in MiB. */
+  rehearsalNeedsMib?: Record<string, number>
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */

@@ -97,6 +97,10 @@ export function findingId(service: string, { kind, after, subject, fields, unit 
   const columns = unit === 'row' ? fields.toSorted() : []
   const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
   parts.push(...(unit === 'row' ? [subject] : subject.split(' ')), ...columns)
+  return formatId(parts)
+}
+
+export function formatId(parts: readonly string[]): string {
   const plain = parts.map((part) => part.replaceAll(/[^\w./-]+/g, '_')).join(':')
   if (plain === parts.join(':') && plain.length <= MAX_FINDING_ID) return plain
   // The hash keeps the subjects apart that differ only in what was replaced or cut off.
@@ -175,8 +179,12 @@ function toPattern(declaration: string, isField: boolean): RegExp {
   return new RegExp(`^${parts.join('[^/ ]*')}${isField ? '(?:$|[.[])' : '$'}`)
 }
 
+/** A declaration for a path also covers each of its operations, such as `POST /rpc#balance`. */
+const namesOf = (subject: string): string[] =>
+  /^[A-Z]+ \/.*#/.test(subject) ? [subject, subject.split('#')[0]!] : [subject]
+
 export const isDeclared = (declarations: readonly string[], subject: string): boolean =>
-  declarations.some((one) => toPattern(one, false).test(subject))
+  declarations.some((one) => namesOf(subject).some((name) => toPattern(one, false).test(name)))
 
 export const DECLARED = 'upgrade.ts declares this'
 
@@ -188,6 +196,8 @@ export function applyDeclarations(finding: Finding, declared: Declared): Finding
   if (isDeclared(declared[list], subject)) return excused(finding, DECLARED)
   const patterns = declared[list].map((one) => toPattern(one, true))
   const ofFields = patterns.filter((one) => !one.test(subject))
-  const open = fields.filter((field) => !ofFields.some((one) => one.test(`${subject} ${field}`)))
+  const open = fields.filter(
+    (field) => !ofFields.some((one) => namesOf(subject).some((name) => one.test(`${name} ${field}`)))
+  )
   return open.length === 0 && fields.length > 0 ? excused(finding, DECLARED) : { ...finding, fields: open }
 }

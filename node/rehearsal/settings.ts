@@ -22,6 +22,8 @@ const settingsSchema = z.object({
   limitMs: z.number().positive().optional(),
   /** Whether the class may have a new form, whose round trip can be tested. */
   hasForm: z.boolean().optional(),
+  /** Whether the author has written a migration. A peer then does not upgrade by itself unless it has compared its data. */
+  hasMigration: z.boolean().optional(),
   /** The methods and routes whose responses change on purpose. */
   changes: z.array(z.string()).default([]),
   /** The tables, key prefixes and files that lose data on purpose. */

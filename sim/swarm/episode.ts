@@ -35,7 +35,9 @@ export interface Maintenance {
 export type Deed =
   /** With `replaces`, the operator first aborts the newest version. An interruption kills the peer that receives the version. */
   | { what: 'deploy'; code: Code; replaces: boolean; isInterrupted: boolean }
-  | { what: 'undo' | 'abort' | 'retry' | 'accept' | 'hasten' | 'finish' | 'retire' | 'pause' | 'resume' }
+  | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'retire' | 'pause' | 'resume' }
+  /** With `only`, the operator accepts the findings of these ranks by their ids. */
+  | { what: 'accept'; only?: ('data' | 'values')[] }
   | { what: 'restart' | 'reload' | 'roster' | 'join' }
   /** `lose` destroys a host for good. `exclude` does the same, and tells the fleet. */
   | { what: 'hold' | 'restore' | 'leave' | 'lose' | 'exclude' | 'kill-server'; node: number }
@@ -111,6 +113,10 @@ function drawDeed(random: Generator, what: Deed['what'], setting: Setting): Deed
     case 'cut-power':
     case 'stop-unit':
       return { what, node, downMs: random.pick([500, 15_000, 120_000, null]) }
+    case 'accept':
+      return node === 0
+        ? { what }
+        : { what, only: node === 1 ? ['values'] : node === 3 ? ['data'] : ['data', 'values'] }
     case 'break-hook':
       return { what, ...drawWrongHook(random, setting.quirks, setting.members) }
     case 'hold':

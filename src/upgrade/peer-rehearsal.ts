@@ -4,7 +4,8 @@
  */
 import { z } from 'zod'
 import { sha256 } from '../canonical-json.ts'
-import { versionSchema } from '../names.ts'
+import { shortenAtWord } from '../format.ts'
+import { countSchema, versionSchema } from '../names.ts'
 
 /** What the author of a version asks peers to rehearse. The daemon reads it from the version's bundle. */
 export interface RehearsalWish {
@@ -29,8 +30,23 @@ export type FindingRank = (typeof FINDING_RANKS)[number]
 
 export const MAX_FINDING_ID = 80
 
+/** An id becomes an argument of a command that operators run, so it can be neither an option nor anything that a shell expands. */
+export const findingIdSchema = z
+  .string()
+  .max(MAX_FINDING_ID)
+  .regex(/^\w[\w./:@-]*$/)
+
 /** The limits on a result, which keep an annex small. */
 export const [MAX_RESULT_LINES, MAX_RESULT_TEXT] = [3, 160]
+
+export const MAX_GAP_TEXT = 400
+
+/** Fits a list into a field of a result. */
+export function fitLines(all: readonly string[]): string[] {
+  const shown = all.length <= MAX_RESULT_LINES ? all : all.slice(0, MAX_RESULT_LINES - 1)
+  const more = all.length - shown.length
+  return [...shown.map((line) => shortenAtWord(line, MAX_RESULT_TEXT)), ...(more === 0 ? [] : [`and ${more} more`])]
+}
 
 const lines = z.array(z.string().max(MAX_RESULT_TEXT)).max(MAX_RESULT_LINES)
 
@@ -46,10 +62,49 @@ export const rehearsalResultSchema = z.object({
   /** The differences that do not halt the roll-out. */
   notes: lines,
   /** What was not compared, and why. */
-  skipped: lines
+  skipped: lines,
+  /** The number of findings of each rank that are neither accepted nor excused. Release 0.3.0 lacks this field. */
+  counts: z
+    .object({ data: countSchema, failures: countSchema, values: countSchema, presentation: countSchema })
+    .optional(),
+  /** The lengths of the peer's lists, of which the annex may hold only a part. Release 0.3.0 lacks this field. */
+  totals: z.object({ open: countSchema, accepted: countSchema, notCompared: countSchema }).optional()
 })
 
 export type RehearsalResult = Readonly<z.infer<typeof rehearsalResultSchema>>
+
+/** A finding that halts unless it is accepted, as a peer publishes it. */
+export const rankedFindingSchema = z.object({
+  id: findingIdSchema,
+  /** `unknown` means that the data of a hand-written migration could not be compared. */
+  rank: z.enum([...FINDING_RANKS, 'unknown']),
+  /** It is omitted if the annex has no room for it. */
+  text: z.string().max(MAX_RESULT_TEXT).optional(),
+  accepted: z.literal(true).optional()
+})
+
+export type RankedFinding = Readonly<z.infer<typeof rankedFindingSchema>>
+
+export interface HaltingFinding extends Pick<RankedFinding, 'id' | 'rank'> {
+  readonly text: string
+  readonly level: FindingLevel
+}
+
+/** The complete lists behind a result, with the worst item first. The peer stores them, and publishes as much as fits. */
+export interface RehearsalLists {
+  readonly findings: readonly HaltingFinding[]
+  readonly notCompared: readonly string[]
+}
+
+/** Returns the released fields of a result that these findings halt. */
+export function haltedBy(findings: readonly HaltingFinding[]): Pick<RehearsalResult, 'level' | 'findings'> {
+  const level = FINDING_LEVELS.findLast((one) => findings.some((finding) => finding.level === one))
+  return { ...(level && { level }), findings: fitLines(findings.map(({ text }) => text)) }
+}
+
+interface Approvals {
+  approved(target: string): boolean
+}
 
 /**
  * Returns the target of the statement that `upstart accept` signs. That statement is an `approve`, which every release stores
@@ -60,11 +115,26 @@ export function acceptanceTarget(entryHash: string, level: FindingLevel): string
 }
 
 /** Whether an operator has accepted the findings of a level. Accepting lost data accepts changed responses too. */
-export function isAccepted(
-  statements: { approved(target: string): boolean },
-  entryHash: string,
-  level: FindingLevel
-): boolean {
+export function isAccepted(statements: Approvals, entryHash: string, level: FindingLevel): boolean {
   const isApproved = (one: FindingLevel): boolean => statements.approved(acceptanceTarget(entryHash, one))
   return isApproved('data') || (level === 'responses' && isApproved('responses'))
 }
+
+const findingTarget = (entryHash: string, id: string): string => sha256(`accept only ${id} ${entryHash}`)
+
+/**
+ * Returns the statement that `upstart accept --only` signs for one finding. No earlier release looks for its target, so those
+ * peers relay it and do nothing else. The note repeats the id for readers of the history, and peers ignore it.
+ */
+export const acceptanceOf = (entryHash: string, id: string, note = '') =>
+  ({ what: 'approve', target: findingTarget(entryHash, id), note: `only ${id}${note && `; ${note}`}` }) as const
+
+/** Whether an `approve` statement accepts some or all findings about an entry. */
+export function isAcceptance({ target, note = '' }: { target: string; note?: string }, entryHash: string): boolean {
+  const id = /^only ([^;]+)/.exec(note)?.[1]
+  if (id !== undefined && findingTarget(entryHash, id) === target) return true
+  return FINDING_LEVELS.some((level) => acceptanceTarget(entryHash, level) === target)
+}
+
+export const isFindingAccepted = (statements: Approvals, entryHash: string, { id, level }: HaltingFinding): boolean =>
+  statements.approved(findingTarget(entryHash, id)) || isAccepted(statements, entryHash, level)

@@ -28,6 +28,8 @@ export interface BuiltUpgrade extends Built {
   former: ReadonlyMap<string, BundledFiles>
   /** The new names of the classes that have a hand-written transform function. */
   convertedByHand: ReadonlySet<string>
+  /** Those classes, and the classes that have such a function only for a replaced version. */
+  migratedByHand: ReadonlySet<string>
   /**
    * The older versions that must be retired before this upgrade, because their derived simulation objects cannot run on top of
    * the new version. The key is the class's new name.
@@ -46,6 +48,9 @@ export interface BuiltTransform {
   module: string
   files: BundledFiles
 }
+
+const hasMigration = ({ transform, ways }: ClassDefinition): boolean =>
+  transform !== null || ways.some((way) => way.transform !== null)
 
 /** The classes that the upgrade replaces, by their old names. */
 export type ClassesBefore = ReadonlyMap<string, ClassInForce>
@@ -115,6 +120,7 @@ export async function buildUpgrade(
     untried,
     undo,
     convertedByHand,
+    migratedByHand: new Set(classes.filter(hasMigration).map(({ to }) => to)),
     stranded,
     again: definition.again
   }
@@ -254,6 +260,7 @@ export async function buildTexts(
     former: new Map(),
     untried: new Map(),
     convertedByHand: new Set(),
+    migratedByHand: new Set(),
     stranded: new Map(),
     undo: new Map()
   }

@@ -29,7 +29,8 @@ export function addRehearsalSettings(
     const chosen = rehearse ?? (isRehearsed ? { peers: 'canaries' as const } : undefined)
     if (chosen === undefined && changed.length + loses.length === 0) continue
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
-    settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, changes: changed, loses: [...loses] }
+    const hasMigration = built.migratedByHand.has(to)
+    settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
   }
   if (Object.keys(settings).length === 0) return
   if (built.modules.has(SETTINGS_FILE))

@@ -44,7 +44,7 @@ import type { FleetOptions } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
 import { describeMinReadyGaps, describeMissingRollbacks } from '../rollout/server-summary.ts'
 import { adviseOnListeners } from './missing-listeners.ts'
-import { warnOfMissingGuards, withRehearsals } from './rehearsal-verdict.ts'
+import { warnOfMissingGuards, warnOfMissingSpace, withRehearsals } from './rehearsal-verdict.ts'
 import { type Invocation, Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions {
@@ -212,6 +212,8 @@ class Deployment {
       return await this.#withVerdict(await this.#awaitOutcome(), manifest)
     }
     for (const warning of describeMissingRollbacks(this.#sources.definition, this.#status))
+      this.#steps.say(`warning: ${warning}`)
+    for (const warning of warnOfMissingSpace(this.#sources.definition, this.#status))
       this.#steps.say(`warning: ${warning}`)
     await this.#pack()
     const incomplete = await this.#sign()

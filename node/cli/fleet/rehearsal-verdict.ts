@@ -1,10 +1,19 @@
 /** The parts of the output of `deploy` that concern the rehearsals on peers. */
 import { formatCount, formatSome } from '../../../src/format.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
+import { peerArgument } from '../../operator/peer-remedies.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
-import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
+import {
+  countUnlisted,
+  formatCounts,
+  listHalting,
+  listOpenFindings,
+  listRehearsals,
+  type PeerRehearsal
+} from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 
@@ -25,6 +34,27 @@ export function warnOfMissingGuards(definition: UpgradeDefinition, { classes }: 
     )
 }
 
+/** Returns a warning for each class that some hosts lack the disk space to rehearse. */
+export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }: Status): string[] {
+  return definition.classes.flatMap(({ from, to, transform, ways }) => {
+    const object = log.flatMap(({ classes }) => classes).findLast(({ name }) => name === from)?.object
+    if (object === undefined || isSwitchedOff(definition, to)) return []
+    const short = peers.filter((one) => !isGone(one) && one.rehearsalNeedsMib?.[object] !== undefined)
+    if (short.length === 0) return []
+    const needed = Math.max(...short.map((one) => one.rehearsalNeedsMib![object]!)).toLocaleString('en')
+    const hasMigration = transform !== null || ways.some((way) => way.transform !== null)
+    const effect = hasMigration ? 'halts the roll-out until you decide' : 'upgrades without a rehearsal'
+    return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there`
+  })
+}
+
+/** Describes the rehearsals that halt a version. */
+export const describeHalts = (status: Status, version: number): string[] =>
+  [...Map.groupBy(listHalting(status, version), ({ object }) => object)].flatMap(([object, own]) => [
+    `rehearsal of ${object}:`,
+    ...describeRehearsals(status, own)
+  ])
+
 /** Adds to the outcome of a roll-out what was compared, on which peer, and what was not. */
 export function withRehearsals(answer: Answer, status: Status, definition: UpgradeDefinition): Answer {
   const { version } = definition
@@ -39,7 +69,7 @@ export function withRehearsals(answer: Answer, status: Status, definition: Upgra
     const why = upgrade!.ordered?.includes('hasten') === true ? 'the version was hastened' : undefined
     if (own.length === 0) return others.length === 0 ? [] : [`${to} was not rehearsed: ${why ?? UNREPORTED}`]
     const rest = others.length === 0 ? [] : [`  not rehearsed on ${formatSome(others)}`]
-    return [`rehearsal of ${to}:`, ...describeRehearsals(own), ...rest]
+    return [`rehearsal of ${to}:`, ...describeRehearsals(status, own), ...rest]
   })
   const rehearsals = all.map(({ peer: { peer, name = null }, object, result }) => ({ peer, name, object, ...result }))
   return {
@@ -59,18 +89,41 @@ function listUnrehearsed({ peers }: Status, object: string, version: number, reh
     .map(nameOf)
 }
 
-function describeRehearsals(rehearsals: readonly PeerRehearsal[]): string[] {
-  const lines = rehearsals.slice(0, MAX_SHOWN).flatMap(({ peer, result }) => {
-    const { compared = 'nothing', scope, level, findings, notes, skipped } = result
-    const limits = scope === 'data' ? ['responses, which this version is allowed to change'] : []
-    return [
-      `  ${nameOf(peer)}: compared ${compared}`,
-      ...findings.map((one) => `    ${level === undefined ? 'overridden by an operator' : 'FOUND'}: ${one}`),
-      ...notes.map((one) => `    note: ${one}`),
-      ...[...limits, ...skipped].map((one) => `    not compared: ${one}`)
-    ]
+function describeFindings({ level, findings, ranked }: PeerRehearsal['result']): string[] {
+  const label = level === undefined ? 'overridden by an operator' : 'FOUND'
+  if (ranked === undefined || ranked.length === 0) return findings.map((one) => `${label}: ${one}`)
+  return ranked.map(
+    ({ id, rank, text = id, accepted }) =>
+      `${accepted ? 'accepted' : rank === 'unknown' ? 'INCOMPLETE' : label}: ${text}`
+  )
+}
+
+function describeRehearsal(status: Status, rehearsal: PeerRehearsal): string[] {
+  const { peer, result } = rehearsal
+  const { compared = 'nothing', scope, counts, totals, notes, skipped, notCompared = skipped } = result
+  const limits = scope === 'data' ? ['responses, which this version is allowed to change'] : []
+  const list = formatCommand(upstart`findings ${peerArgument(status, peer.peer)}`)
+  const more = (count: number): string[] => (count > 0 ? [`${count} more; list them: ${list}`] : [])
+  const gaps = [...limits, ...notCompared, ...more((totals?.notCompared ?? 0) - notCompared.length)]
+  const lines = [
+    ...(counts !== undefined && Object.values(counts).some((count) => count > 0) ? [formatCounts(counts)] : []),
+    ...describeFindings(result),
+    ...more(countUnlisted(rehearsal)).map((one) => `FOUND: ${one}`),
+    ...notes.map((one) => `note: ${one}`),
+    ...gaps.map((one) => `not compared: ${one}`)
+  ]
+  return [`  ${nameOf(peer)}: compared ${compared}`, ...lines.map((line) => `    ${line}`)]
+}
+
+function describeRehearsals(status: Status, rehearsals: readonly PeerRehearsal[]): string[] {
+  // The printed commands cover the findings of all peers, so a peer with a finding of its own is always shown.
+  const seen = new Set<string>()
+  const { shown = [], rest = [] } = Object.groupBy(rehearsals, (one, at) => {
+    const before = seen.size
+    for (const { id } of listOpenFindings([one])) seen.add(id)
+    return at < MAX_SHOWN || seen.size > before ? 'shown' : 'rest'
   })
-  const rest = rehearsals.slice(MAX_SHOWN)
+  const lines = shown.flatMap((one) => describeRehearsal(status, one))
   if (rest.length === 0) return lines
   const count = (has: (result: PeerRehearsal['result']) => boolean): number =>
     rest.filter(({ result }) => has(result)).length

@@ -7,10 +7,13 @@
 import { access } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
+import { rankedFindingSchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { readFindings } from '../../daemon/rehearsal/findings-socket.ts'
 import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
+import { formatCounts } from '../../operator/rehearsal-status.ts'
+import { acceptFindings } from '../../operator/remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import type { Answer } from '../command-output.ts'
@@ -44,22 +47,33 @@ export async function showFindings(
     peer === undefined
       ? await readLocalFindings(options.data)
       : await (await import('../watching/remote-findings.ts')).readRemoteFindings(connect, peer, options)
-  return { json: { rehearsals }, text: rehearsals.flatMap(describeDetails).join('\n') || NONE }
+  return {
+    json: { rehearsals, remedy: rehearsals.flatMap(remedyFor) },
+    text: rehearsals.flatMap(describeDetails).join('\n') || NONE
+  }
+}
+
+function remedyFor({ version, findings }: RehearsalDetails): Remedy {
+  const halting = findings.flatMap(({ id, rank, halts }) =>
+    halts ? (rankedFindingSchema.safeParse({ id, rank }).data ?? []) : []
+  )
+  return acceptFindings(version, halting, true)
 }
 
 function describeDetails(details: RehearsalDetails): string[] {
-  const { object, version, compared, findings, failures, skipped, ignored } = details
+  const { object, version, compared, counts, findings, failures, skipped, ignored } = details
   const indented = (texts: readonly string[]): string[] => texts.map((text) => text.replaceAll(/^/gm, '    '))
   return [
     `${object}, version ${version}: compared ${compared}`,
-    ...findings.flatMap(({ summary, halts, examples, declaration }) => [
-      `  ${halts ? 'FOUND' : 'note'}: ${summary}`,
-      ...indented(examples),
-      ...indented(declaration === null ? [] : [`if this is intended, write in upgrade.ts: ${declaration}`])
+    ...(counts === undefined ? [] : [`  ${formatCounts(counts)}`]),
+    ...findings.flatMap(({ id, rank, summary, halts, examples }) => [
+      `  ${rank === 'unknown' ? 'INCOMPLETE' : halts ? 'FOUND' : 'note'}: ${summary}`,
+      ...indented([...(halts && id !== undefined ? [`id: ${id}`] : []), ...examples])
     ]),
     ...failures.flatMap(({ step, reason, output }) => [`  failed (${step}): ${reason}`, ...indented(output)]),
     ...skipped.map((one) => `  not compared: ${one}`),
-    ...(ignored.length === 0 ? [] : [`  ignored, because they differ between two runs: ${ignored.join(', ')}`])
+    ...(ignored.length === 0 ? [] : [`  ignored, because they differ between two runs: ${ignored.join(', ')}`]),
+    ...remedyFor(details).map((one) => `  ${formatOption(one)}`)
   ]
 }
 

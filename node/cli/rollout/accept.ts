@@ -1,44 +1,177 @@
-/** Implements `accept`, which lets a roll-out continue after a rehearsal has halted it. */
+/** Implements `accept`, which lets a roll-out continue after a rehearsal has halted it (SPEC L24). */
+import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
-import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
-import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
+import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
+import {
+  acceptanceOf,
+  acceptanceTarget,
+  findingIdSchema,
+  type RankedFinding
+} from '../../../src/upgrade/peer-rehearsal.ts'
 import { nameOf } from '../../operator/peer-status.ts'
-import { listRehearsals } from '../../operator/rehearsal-status.ts'
-import type { Answer } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
+import {
+  countUnlisted,
+  formatCounts,
+  listHalting,
+  listOpenFindings,
+  listRehearsals,
+  RANK_NAMES
+} from '../../operator/rehearsal-status.ts'
+import { offerAcceptance } from '../../operator/remedies.ts'
+import type { Status } from '../../operator/status.ts'
+import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
+import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
+import { describeHalts } from '../fleet/rehearsal-verdict.ts'
+import { conflict } from '../options.ts'
+import { remedyLines } from '../remedy-text.ts'
+import { type WaitOptions, wait } from '../watching/wait.ts'
 import { settledAnswer } from './command-effect.ts'
-import { findEntryHash, makeStatement, type StatementOptions } from './statement.ts'
+import {
+  type Content,
+  findEntryHash,
+  type Making,
+  makeStatement,
+  type Settled,
+  type StatementOptions
+} from './statement.ts'
+
+export interface AcceptOptions extends StatementOptions, WaitOptions {
+  only?: string[]
+  wait?: boolean
+}
+
+/** The upgrade whose findings are accepted. Its version is 0 if the peer does not know it. */
+interface Subject {
+  status: Status
+  hash: string
+  version: number
+}
 
 const CONSEQUENCES = {
   responses: 'peers no longer compare its responses, but lost data still halts it',
   data: 'peers no longer rehearse it'
 } as const
 
-export async function accept(connect: Connect, upgrade: string, options: StatementOptions): Promise<Answer> {
-  const answer = await makeStatement(connect, options, async (ask, { describe }) => {
-    const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
-    const version = status.log.find((one) => one.hash === hash)?.version ?? 0
-    const found = listRehearsals(status, version).filter(({ result }) => result.findings.length > 0)
-    const halting = found.filter(({ result }) => result.level !== undefined)
-    const level = halting.some(({ result }) => result.level === 'data') ? 'data' : 'responses'
-    const command = { what: 'approve', target: acceptanceTarget(hash, level) } as const
-    if (halting.length === 0) {
-      const effect =
-        found.length > 0
-          ? { already: `the findings about version ${version} no longer halt it` }
-          : { none: `no known peer has a finding about version ${version === 0 ? shortHash(hash) : version}` }
-      return { settled: settledAnswer(command, effect)! }
-    }
-    const lines = [
-      `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`,
-      ...halting.flatMap(({ peer, result }) => result.findings.map((one) => `  ${nameOf(peer)}: ${one}`))
-    ]
-    describe(lines.join('\n'))
-    return command
+const describeFinding = ({ id, rank, text = id }: RankedFinding): string => `  ${RANK_NAMES[rank]}: ${text}`
+
+function acceptAll({ status, hash, version }: Subject, { describe }: Making): Content | Settled {
+  const halting = listHalting(status, version)
+  const level = halting.some(({ result }) => result.level === 'data') ? 'data' : 'responses'
+  const command = { what: 'approve', target: acceptanceTarget(hash, level) } as const
+  if (halting.length === 0) {
+    const effect = listRehearsals(status, version).some(({ result }) => result.findings.length > 0)
+      ? { already: `the findings about version ${version} no longer halt it` }
+      : { none: `no known peer has a finding about version ${version || shortHash(hash)}` }
+    return { settled: settledAnswer(command, effect)! }
+  }
+  const unlisted = halting.flatMap((one) => {
+    const { totals, counts, findings } = one.result
+    if (totals === undefined || counts === undefined) return findings.map((text) => `  ${nameOf(one.peer)}: ${text}`)
+    const more = countUnlisted(one)
+    return more > 0 ? [`  and ${more} more on ${nameOf(one.peer)}, which counts ${formatCounts(counts)}`] : []
   })
-  if (answer.json['injected'] !== true) return answer
-  const wait = upstart`wait ${upgrade}`
-  const json = { ...answer.json, remedy: advise('wait', 'follow the roll-out', wait) }
-  return { ...answer, json, next: [formatCommand(wait)] }
+  const title = `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`
+  describe([title, ...listOpenFindings(halting).map(describeFinding), ...unlisted].join('\n'))
+  return command
+}
+
+/** Peers keep statements forever, so nothing is sent if an id is certainly mistyped. */
+function acceptSome(
+  { status, hash, version }: Subject,
+  ids: string[],
+  note: string,
+  making: Making
+): Content | Settled {
+  const rehearsals = listRehearsals(status, version)
+  const known = rehearsals.flatMap(({ result }) => result.ranked ?? [])
+  const unknown = ids.filter((id) => !known.some((one) => one.id === id))
+  const isCut = rehearsals.some(
+    ({ result: { totals, ranked = [] } }) => totals !== undefined && ranked.length < totals.open + totals.accepted
+  )
+  const first = acceptanceOf(hash, ids[0]!, note)
+  if (unknown.length > 0 && !isCut) {
+    const offered = offerAcceptance(status, version)
+    const none = `no known peer reports the finding ${unknown.join(' or ')} about version ${version || shortHash(hash)}`
+    return { settled: settledAnswer(first, { none, ...(offered.length > 0 && { remedy: offered }) })! }
+  }
+  const fresh = ids.filter((id) => unknown.includes(id) || known.some((one) => one.id === id && one.accepted !== true))
+  if (fresh.length === 0)
+    return {
+      settled: settledAnswer(first, { already: `these findings about version ${version} are already accepted` })!
+    }
+  const listed = listOpenFindings(rehearsals).filter(({ id }) => fresh.includes(id))
+  const others = fresh.filter((id) => !listed.some((one) => one.id === id)).map((id) => `  ${id}`)
+  const title = `accepted ${formatCount(fresh.length, 'finding')} about version ${version}; any other finding still halts it`
+  making.describe([title, ...listed.map(describeFinding), ...others].join('\n'))
+  if (unknown.length > 0)
+    making.note(`the status omits some findings, so ${formatCount(unknown.length, 'id')} could not be checked`)
+  for (const id of fresh.slice(1)) making.also(acceptanceOf(hash, id, note))
+  return acceptanceOf(hash, fresh[0]!, note)
+}
+
+function checkOptions({ only = [], out, wait: isWaiting }: AcceptOptions): void {
+  const malformed = only.find((id) => !findingIdSchema.safeParse(id).success)
+  if (malformed !== undefined)
+    throw new Refusal('Usage', `--only ${JSON.stringify(malformed)}: this is not the id of a finding`, {
+      fix: advise('inspect', 'see the ids', upstart`status`)
+    })
+  if (out === undefined) return
+  if (isWaiting === true) throw conflict('--wait follows the roll-out, but --out sends nothing')
+  if (only.length > 1)
+    throw new Refusal('Usage', 'each finding needs a statement of its own, but --out writes only one', {
+      fix: 'run the command once for each id'
+    })
+}
+
+export async function accept(
+  connect: Connect,
+  upgrade: string,
+  options: AcceptOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  checkOptions(options)
+  const ids = options.only && [...new Set(options.only)]
+  let subject!: Subject
+  const made = await makeStatement(connect, options, async (ask, making) => {
+    const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
+    subject = { status, hash, version: status.log.find((one) => one.hash === hash)?.version ?? 0 }
+    return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, options.note, making)
+  })
+  const isSent = made.json['injected'] === true
+  if (!isSent && made.json['already'] !== true) return made
+  const { status, version } = subject
+  const accepted = ids ?? listOpenFindings(listHalting(status, version)).map(({ id }) => id)
+  const answer = { ...made, json: { ...made.json, accepted } }
+  if (options.wait === true) return await follow(connect, version, options, terminal, answer)
+  const rest: Remedy = ids === undefined ? [] : offerAcceptance(status, version, ids)
+  if (rest.length > 0) {
+    const lines = [
+      answer.text,
+      `other findings still halt version ${version}:`,
+      ...remedyLines(rest, terminal.columns?.() || Number.POSITIVE_INFINITY, '  ')
+    ]
+    return { json: { ...answer.json, remedy: rest }, text: lines.join('\n') }
+  }
+  if (!isSent) return answer
+  const command = upstart`wait ${upgrade}`
+  const json = { ...answer.json, remedy: advise('wait', 'follow the roll-out', command) }
+  return { ...answer, json, next: [formatCommand(command)] }
+}
+
+/** Waits for the roll-out, and shows the findings if a rehearsal halts it again. */
+async function follow(
+  connect: Connect,
+  version: number,
+  options: AcceptOptions,
+  terminal: Terminal,
+  accepted: Answer
+): Promise<Answer> {
+  if (options.json !== true) printMessage(terminal, accepted.text)
+  const waited = await wait(connect, String(version), options, terminal)
+  const answer = { ...waited, json: { ...accepted.json, wait: waited.json, remedy: waited.json['remedy'] } }
+  if (waited.json['outcome'] === 'done') return answer
+  const status = await fetchStatus(connect, options).catch(toUnreachable)
+  if (status instanceof Refusal) return withNotes(answer, [`the rehearsals were not checked: ${status.problem}`])
+  return { ...answer, text: [...describeHalts(status, version), answer.text].join('\n') }
 }

@@ -8,7 +8,7 @@ import type { z } from 'zod'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { statementBodySchema } from '../../../src/statements/statement.ts'
-import { acceptanceTarget, FINDING_LEVELS } from '../../../src/upgrade/peer-rehearsal.ts'
+import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
@@ -68,9 +68,7 @@ export const findFinished = (command: Content, { log }: Pick<Status, 'log'>): Lo
 
 /** Like `findFinished`, but for the `approve` that `upstart accept` sends. */
 export const findAccepted = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
-  command.what === 'approve'
-    ? log.find(({ hash }) => FINDING_LEVELS.some((one) => acceptanceTarget(hash, one) === command.target))
-    : undefined
+  command.what === 'approve' ? log.find(({ hash }) => isAcceptance(command, hash)) : undefined
 
 function effectUnlessEnded(status: Status, { hash }: LoggedUpgrade): CommandEffect {
   const end = findEnd(status, hash)

@@ -144,8 +144,10 @@ export async function findObstacles(
   }
 }
 
+/** The kinds of failures that `accept` either clears or reports by itself. */
+const ACCEPTED = new Set(['rehearsal-finding', 'rehearsal-incomplete'])
 /** The kinds of failures that a retry clears. */
-const RETRIED = new Set(['rolled-back', 'rehearsal-finding', 'killed'])
+const RETRIED = new Set(['rolled-back', ...ACCEPTED, 'killed'])
 
 /** Finds what still holds a version back, apart from what the decision itself clears. */
 async function findAfterDecision(
@@ -158,7 +160,7 @@ async function findAfterDecision(
   const accepted = findAccepted(command, status)
   if (accepted !== undefined) {
     const found = await findOnTheWay(source, status, accepted.hash)
-    return found.filter(({ kind, version }) => kind !== 'rehearsal-finding' || version !== accepted.version)
+    return found.filter(({ kind, version }) => !ACCEPTED.has(kind) || version !== accepted.version)
   }
   const { what, target } = command
   if (what === 'retry') {

@@ -13,7 +13,7 @@ import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'
-import { statementBodySchema } from '../../../src/statements/statement.ts'
+import { type StatementBody, statementBodySchema } from '../../../src/statements/statement.ts'
 import { parseStatement, signStatement } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
@@ -55,6 +55,8 @@ export interface Making {
   follows(text: string): void
   /** Replaces the usual description of the statement after it has been sent. */
   describe(text: string): void
+  /** Signs and sends a further statement along with the command's own. The command must refuse `--out`, which holds only one. */
+  also(content: Content): void
 }
 
 /** The result to print instead of making a statement that would change nothing. */
@@ -131,24 +133,50 @@ export function chooseSigningTime({ at }: Status, notes: string[]): number {
   return theirs
 }
 
-/** If only other people's signatures are missing, writes the statement to `path`, so that they can add them. @throws Refusal */
-async function checkSignatures(trust: Trust, bytes: Uint8Array, path: string): Promise<void> {
+interface Signed {
+  body: StatementBody
+  bytes: Uint8Array
+  hash: string
+}
+
+/** @throws Refusal */
+function sign(
+  fields: object,
+  { expires: time }: StatementOptions,
+  now: number,
+  signers: Parameters<typeof signStatement>[2]
+): Signed {
+  const body = statementBodySchema.safeParse(fields)
+  if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
+  const expires = expiry(time, now)
+  if (body.data.what === 'pause' && expires <= now)
+    throw new Refusal('Usage', `--expires ${time}: this time is in the past, so nothing would be paused`, {
+      fix: 'specify a later time'
+    })
+  const bytes = signStatement(body.data, expires, signers)
+  return { body: body.data, bytes, hash: parseStatement(bytes).hash }
+}
+
+/** If only other people's signatures are missing, writes the statements to files, so that they can add them. @throws Refusal */
+async function checkSignatures(trust: Trust, statements: readonly Signed[]): Promise<void> {
   const refusal = attempt(() => {
-    trust.openStatement(bytes)
-    refuseLapsed(trust, 'statement', bytes)
+    for (const { bytes } of statements) {
+      trust.openStatement(bytes)
+      refuseLapsed(trust, 'statement', bytes)
+    }
   })
   if (!(refusal instanceof Refusal)) return
   if (refusal.code !== 'UnderThreshold') throw refusal
-  await writeWhole(path, bytes)
+  const pathOf = ({ body, hash }: Signed): string => `${body.what}-${shortHash(hash)}.json`
+  for (const one of statements) await writeWhole(pathOf(one), one.bytes)
+  const steps = statements
+    .map(pathOf)
+    .flatMap((path) => [
+      step('have another key holder sign it', upstart`sign ${path} --key KEYFILE`),
+      step('send it', upstart`inject ${path}`)
+    ])
   throw new Refusal('UnderThreshold', `${refusal.problem}, so it was not sent`, {
-    fix: [
-      option(
-        'proceed',
-        null,
-        step('have another key holder sign it', upstart`sign ${path} --key KEYFILE`),
-        step('send it', upstart`inject ${path}`)
-      )
-    ]
+    fix: [option('proceed', null, ...steps)]
   })
 }
 
@@ -156,6 +184,7 @@ async function checkSignatures(trust: Trust, bytes: Uint8Array, path: string): P
 class Remarks {
   readonly notes: string[] = []
   readonly consequences: string[] = []
+  readonly further: Content[] = []
   description: string | undefined
   readonly #remedy: Remedy = []
 
@@ -165,6 +194,7 @@ class Remarks {
       this.#remedy.push(...(remedy ?? []))
     },
     follows: (text) => void this.consequences.push(text),
+    also: (content) => void this.further.push(content),
     describe: (text) => {
       this.description = text
     }
@@ -214,17 +244,13 @@ export async function makeStatement(
     const { findObstacles, withObstacles } = await import('./obstacles.ts')
     const warn = async (answer: Answer) => withObstacles(answer, await findObstacles(connection!, said, await ask()))
     if (settled !== undefined) return settled.json['already'] === true ? await warn(settled) : settled
-    const common = { format: 1, fleet: openTrust(rootBytes).fleet, sequence: sequenceAt(now), note: options.note }
-    const body = statementBodySchema.safeParse({ ...common, ...said })
-    if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
-    const expires = expiry(options.expires, now)
-    if (body.data.what === 'pause' && expires <= now)
-      throw new Refusal('Usage', `--expires ${options.expires}: this time is in the past, so nothing would be paused`, {
-        fix: 'specify a later time'
-      })
-    const bytes = signStatement(body.data, expires, signers)
-    const { hash } = parseStatement(bytes)
-    const json = { what: body.data.what, hash, statement: body.data }
+    const common = { format: 1, fleet: openTrust(rootBytes).fleet, note: options.note }
+    const sequence = sequenceAt(now)
+    const signed = [said, ...remarks.further].map((one, at) =>
+      sign({ ...common, sequence: sequence + at, ...one }, options, now, signers)
+    )
+    const { body, bytes, hash } = signed[0]!
+    const json = { what: body.what, hash, statement: body }
     if (options.out !== undefined) {
       await writeWhole(options.out, bytes)
       const text = `${options.out} written: statement ${hash}, ${formatCount(signers.length, 'signature')}`
@@ -232,15 +258,16 @@ export async function makeStatement(
     }
     // These checks mirror the peer's checks, so that an invalid statement is never sent.
     const trust = await connection!.trust()
-    if (body.data.what === 'revoke' && !trust.isPrivate)
+    if (body.what === 'revoke' && !trust.isPrivate)
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
-        fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${body.data.peer}`)
+        fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${body.peer}`)
       })
-    await checkSignatures(trust, bytes, `${body.data.what}-${shortHash(hash)}.json`)
+    await checkSignatures(trust, signed)
     const answer = await connection!.injectStatement(bytes)
+    for (const one of signed.slice(1)) await connection!.injectStatement(one.bytes)
     const { log } = await ask()
     const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
-    const what = describeStatement(body.data, versionOf, findFinished(said, { log })?.version)
+    const what = describeStatement(body, versionOf, findFinished(said, { log })?.version)
     const parts = [withoutHash(answer), ...remarks.consequences, `statement ${shortHash(hash)}`]
     const text = remarks.description ?? `${what}: ${parts.join('; ')}`
     return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))

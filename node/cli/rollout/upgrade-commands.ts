@@ -9,7 +9,8 @@ import { leaveVersion } from '../../operator/version-remedies.ts'
 import { type Terminal, withAction } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
-import { intervalOption, waitOption } from '../options.ts'
+import { intervalOption, settleOption, waitOption } from '../options.ts'
+import type { AcceptOptions } from './accept.ts'
 import type { FinishOptions } from './finish.ts'
 import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
@@ -166,6 +167,20 @@ async function describeEffect(
   else if (objects.length > 0) making.follows(CONSEQUENCES[what]!({ ...shown, objects }))
 }
 
+function acceptCommand(program: Command, terminal: Terminal, connect: Connect): void {
+  withAction<AcceptOptions>(
+    statementCommand(program, 'accept', 'accept the findings of a rehearsal, and let the roll-out continue')
+      .argument('<upgrade>', 'version or entry hash')
+      .option('--only <id...>', 'accept only these findings, so that any other finding still halts the version')
+      .option('--wait', 'then wait for the roll-out, with the exit codes of "upstart wait"')
+      .addOption(waitOption())
+      .addOption(intervalOption())
+      .addOption(settleOption()),
+    terminal,
+    async (options, [upgrade]) => (await import('./accept.ts')).accept(connect, upgrade!, options, terminal)
+  )
+}
+
 export function statementCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const statement = statementAdder(program, terminal, connect)
   const decisions = {
@@ -201,14 +216,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
       '--discard-future',
       'delete the state of future adapters that missed calls, and rebuild it from the current object'
     )
-  withAction<StatementOptions>(
-    statementCommand(program, 'accept', 'accept the findings of a rehearsal, and let the roll-out continue').argument(
-      '<upgrade>',
-      'version or entry hash'
-    ),
-    terminal,
-    async (options, [upgrade]) => (await import('./accept.ts')).accept(connect, upgrade!, options)
-  )
+  acceptCommand(program, terminal, connect)
   statement<RetireOptions>(
     'retire',
     'stop serving this version and older ones: their adapters are stopped, and calls to these versions fail',

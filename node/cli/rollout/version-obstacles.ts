@@ -195,7 +195,7 @@ function findUnfinished({ log }: Status, pending: readonly Installation[]): Obst
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'rolled-back', 'rehearsal-finding', 'blocked', 'postponed'])
+const STOPPING = new Set(['halted', 'rolled-back', 'rehearsal-finding', 'rehearsal-incomplete', 'blocked', 'postponed'])
 
 /** @param fellows the members of the groups whose permits the installations need */
 function findFailures(status: Status, pending: readonly Installation[], fellows: readonly PeerStatus[]): Obstacle[] {

@@ -7,7 +7,7 @@ import { shortHash } from '../../../src/names.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
-import { acceptanceTarget, FINDING_LEVELS } from '../../../src/upgrade/peer-rehearsal.ts'
+import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
 import type { HistoryItem } from '../../operator/history.ts'
 import type { Status } from '../../operator/status.ts'
@@ -122,9 +122,7 @@ const timeText = ({ at }: Pick<HistoryItem, 'at'>): string =>
 /** Returns undefined unless the statement is the special `approve` that `upstart accept` sends. */
 function describeAcceptance(body: StatementBody, versions: ReadonlyMap<string, number>): string | undefined {
   if (body.what !== 'approve') return undefined
-  const accepted = [...versions].find(([hash]) =>
-    FINDING_LEVELS.some((one) => acceptanceTarget(hash, one) === body.target)
-  )
+  const accepted = [...versions].find(([hash]) => isAcceptance(body, hash))
   return accepted && `the findings of the rehearsals of upgrade ${accepted[1]} are accepted`
 }
 

@@ -29,7 +29,7 @@ import {
   isStayingReady,
   namer
 } from '../../operator/peer-status.ts'
-import { isHaltedByRehearsal } from '../../operator/rehearsal-status.ts'
+import { isHaltedByRehearsal, isOnlyIncomplete } from '../../operator/rehearsal-status.ts'
 import { remedyForKill } from '../../operator/remedies.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/traffic-status.ts'
@@ -110,7 +110,11 @@ interface Hosted {
 export function readOutcome(status: Status, name: string): Reading {
   const { verdict, cause, remedy = [], notes = [], covered, ...reading } = determineOutcome(status, name)
   const canaries = (status.canaries ?? []).filter(({ version }) => version === reading.version)
-  const halt = status.halts?.find(({ version }) => version === reading.version) ?? null
+  const guard = status.halts?.find(({ version }) => version === reading.version) ?? null
+  // Guards count an incomplete rehearsal as a failed attempt, but it is no reason to roll the version back.
+  const isUntested =
+    guard?.cause === 'rolled-back' && reading.outcome === 'waits for you' && isOnlyIncomplete(status, guard.version)
+  const halt = isUntested ? { ...guard, blamesVersion: false } : guard
   const named = namer(status.peers)
   const parts: Description = {
     verdict: named(verdict),
@@ -167,8 +171,32 @@ function determineOutcome(status: Status, name: string): Progress {
 const findConcern = ({ concerns = [] }: Status, kind: Concern['kind'], version?: number): Concern | undefined =>
   concerns.find((one) => one.kind === kind && (version === undefined || one.version === version))
 
-const describeFailure = ({ peer, object }: Hosted, version: number): string =>
-  `${isHaltedByRehearsal(peer, object, version) ? 'did not install' : 'failed to install'} version ${version}`
+/** Describes the failure that keeps an object from the wanted version, or returns undefined if there is none. */
+function describeFailure(
+  status: Status,
+  behind: readonly Hosted[],
+  wanted: number
+): (Description & Pick<Progress, 'outcome' | 'covered'>) | undefined {
+  const failures = behind.flatMap((one) => {
+    const failure = findBlockingFailure(status, one, wanted)
+    return failure ? [{ ...failure, one, isRehearsal: isHaltedByRehearsal(one.peer, one.object, failure.version) }] : []
+  })
+  if (failures.length === 0) return undefined
+  const covered = findConcern(status, 'failed', failures[0]!.version)
+  const described = failures.find(
+    ({ one, isRehearsal }) => isRehearsal && one.peer.peer === covered?.peers[0] && one.object === covered.object
+  )
+  const { one, version, reason, isRehearsal } = described ?? failures[0]!
+  const isUntested = failures.every((each) => each.isRehearsal && isOnlyIncomplete(status, each.version))
+  return {
+    outcome: isUntested ? 'waits for you' : 'rolled back',
+    verdict: `${describeObject(one)} ${isRehearsal ? 'did not install' : 'failed to install'} version ${version}`,
+    // The reason in the record also names the findings that have been accepted since.
+    cause: described === undefined ? reason : `rehearsal on ${covered!.cause}`,
+    remedy: [...(covered === undefined ? [] : remedyOf(covered)), seeExplain(one.peer)],
+    covered
+  }
+}
 
 function measureProgress(status: Status, { version, classes }: LoggedUpgrade): Omit<Progress, 'version' | 'hash'> {
   const objects = new Set(classes.map((one) => one.object))
@@ -218,14 +246,8 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
     if (harm !== undefined) return despite(harm)
     return answer('done', share, { notes: unobservedIn(status).map(({ text }) => text) })
   }
-  for (const one of behind) {
-    const failure = findBlockingFailure(status, one, version)
-    if (failure === undefined) continue
-    const verdict = `${share}; ${describeObject(one)} ${describeFailure(one, failure.version)}`
-    const covered = findConcern(status, 'failed', failure.version)
-    const remedy = [...(covered === undefined ? [] : remedyOf(covered)), seeExplain(one.peer)]
-    return answer('rolled back', verdict, { cause: failure.reason, remedy, covered })
-  }
+  const failed = describeFailure(status, behind, version)
+  if (failed !== undefined) return { ...failed, verdict: `${share}; ${failed.verdict}`, done, of }
   const stuck = findStuckStop(status, objects)
   if (stuck !== undefined) return despite(stuck)
   // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.

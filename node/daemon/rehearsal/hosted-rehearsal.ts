@@ -7,8 +7,8 @@ import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { type PeerRehearsalInit, rehearseOnPeer } from './peer-rehearsal.ts'
-import { describeSkipped, type Rehearsed } from './results.ts'
+import { type PeerRehearsalInit, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
+import { describeInterrupted, type Rehearsed } from './results.ts'
 
 const MIB = 1024 * 1024
 /**
@@ -31,14 +31,19 @@ export async function rehearseHosted(
   { options, host, sandbox, core, loop, logs, objects }: RehearsingPeer,
   { entry: hash, directory, ...order }: RehearsalOrder
 ): Promise<Rehearsed> {
-  const { object, scope } = order
+  const { object } = order
   const { data, group } = options
   const [entry, hosted, running] = [core.log.get(hash)!, core.objects.get(object)!, objects.serving(object)]
   const { current, futures, withheld } = hosted.state
-  const skip = (why: string): Rehearsed => describeSkipped({ object, version: entry.version, scope }, why)
-  if (running === undefined || current === null) return skip('the old version is not serving')
+  const hasSandbox = sandbox.bwrap !== null
+  const subject = subjectOf({ ...order, entry, hasSandbox })
+  if (running === undefined || current === null)
+    return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: 'error' })
   if (core.log.at(current.version)?.hash !== current.entry)
-    return skip('the old version belongs to another branch of the upgrade log')
+    return describeInterrupted(subject, {
+      why: 'the old version belongs to another branch of the upgrade log',
+      obstacle: null
+    })
   const from = objects.directoryOf(object, running.attempt)
   return await rehearseOnPeer({
     ...order,
@@ -59,7 +64,7 @@ export async function rehearseHosted(
       maxResidentBytes: options.memoryLimitMib * MIB,
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
     },
-    hasSandbox: sandbox.bwrap !== null,
+    hasSandbox,
     sample: objects.sampleOf(object),
     log: (message) => logs.objects.info({ object }, message),
     snapshot: (to, signal, onInstant) =>

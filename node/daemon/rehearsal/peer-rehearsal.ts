@@ -1,6 +1,7 @@
 /**
  * Rehearses the upgrade of one object on a snapshot of its state, while the object keeps serving. The live service has priority:
- * the rehearsal is skipped or ended if the host is short of space or memory, and a rehearsal that cannot run halts nothing.
+ * the rehearsal is skipped or ended if the host is short of space or memory. What it has found until then still counts, and a
+ * hand-written migration whose data was not compared waits for an operator.
  *
  * A busy host must not upgrade untested, so a rehearsal that starves at its low CPU priority starts again at the normal priority.
  * It has to start again, because only root can raise the priority of a running process.
@@ -20,19 +21,19 @@ import { freeBytes, packagesIn, sizeOf } from '../../files/state-files.ts'
 import type { BundlePath } from '../../host/chain-plan.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
+import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { RehearsalSettings } from '../../rehearsal/settings.ts'
+import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
 import { NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
-import { describeReport, describeSkipped, type Rehearsed, type Subject } from './results.ts'
+import { describeInterrupted, describeReport, type Interruption, type Rehearsed, type Subject } from './results.ts'
 import { StarvationWatch } from './starvation.ts'
 
 const MIB = 1024 * 1024
-/** The disk space and the memory that a rehearsal leaves to the live service. */
-const [RESERVE_BYTES, RESERVE_MEMORY_BYTES] = [128 * MIB, 128 * MIB]
-/** The number of copies of the state that exist at the same time, including the snapshot. */
-const COPIES: Readonly<Record<RehearsalScope, number>> = { all: 4, data: 4, conversions: 2 }
+/** The memory that a rehearsal leaves to the live service. */
+const RESERVE_MEMORY_BYTES = 128 * MIB
 const WATCH_MS = 100
 /** How long writes are collected after the snapshot. There is no wait unless the object was written to within `WRITTEN_MS`. */
 const [COLLECT_MS, WRITTEN_MS] = [3_000, 60_000]
@@ -72,7 +73,32 @@ export interface PeerRehearsalInit {
 }
 
 /** Ends a rehearsal early. The message says why, and contains no users' data. */
-class Skipped extends Error {}
+class Skipped extends Error {
+  readonly obstacle: Obstacle | null
+
+  constructor(obstacle: Obstacle | null, message: string, options?: ErrorOptions) {
+    super(message, options)
+    this.obstacle = obstacle
+  }
+}
+
+function explainEnd(error: unknown): Interruption {
+  if (error instanceof Skipped)
+    return { why: error.message, obstacle: error.obstacle, cause: (error.cause as Error | undefined)?.message }
+  const cause = errorMessage(error)
+  const isFull = lacksSpace(error) || (error instanceof Refusal && error.code === 'NoSpace')
+  return isFull
+    ? { why: NO_SPACE, obstacle: 'space', cause }
+    : { why: 'the rehearsal could not be run', obstacle: 'error', cause }
+}
+
+export function subjectOf(
+  init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'hasSandbox'>
+): Subject {
+  const scope = init.hasSandbox ? init.scope : 'conversions'
+  const mustCompareData = scope !== 'conversions' && init.settings.hasMigration === true
+  return { object: init.object, version: init.entry.version, scope, mustCompareData }
+}
 
 const STARVED = Symbol('starved')
 
@@ -82,6 +108,8 @@ interface Run {
   begun: number
   /** Whether the run has a low CPU priority. */
   isYielding: boolean
+  /** The last report that the process sent while it was running. */
+  interim?: RehearsalReport
 }
 
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
@@ -95,23 +123,20 @@ export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed
 }
 
 async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | typeof STARVED> {
-  const { object, entry, hasSandbox, host } = init
-  const subject: Subject = { object, version: entry.version, scope: hasSandbox ? init.scope : 'conversions' }
+  const { host } = init
+  const subject = subjectOf(init)
   const ended = new AbortController()
   const signal = AbortSignal.any([init.signal, ended.signal])
   try {
     await removeRehearsal(host.directory)
     makeDirectories(host.directory)
-    using _ = watchBounds(init, run, (why) => ended.abort(new Skipped(why)))
+    using _ = watchBounds(init, run, (why) => ended.abort(why))
     signal.throwIfAborted()
     return await compare(init, run, subject, signal, () => ended.abort(STARVED))
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
     if (cause === STARVED) return STARVED
-    if (cause instanceof Skipped)
-      return describeSkipped(subject, cause.message, (cause.cause as Error | undefined)?.message)
-    const isFull = lacksSpace(cause) || (cause instanceof Refusal && cause.code === 'NoSpace')
-    return describeSkipped(subject, isFull ? NO_SPACE : 'the rehearsal could not be run', errorMessage(cause))
+    return describeInterrupted(subject, explainEnd(cause), run.interim)
   } finally {
     // Other peers wait for the result only until the time limit, so a slow removal must not delay it.
     const leftMs = Math.max(0, Math.floor(run.begun + init.limitMs - performance.now()))
@@ -119,19 +144,20 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
   }
 }
 
-function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: string) => void): Disposable {
+function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: Skipped) => void): Disposable {
   const endsAt = begun + limitMs
   const timer = setInterval(() => {
-    if (performance.now() > endsAt) end(`the rehearsal did not finish within ${exactDuration(limitMs)}`)
-    else if (freemem() < RESERVE_MEMORY_BYTES) end('the host has too little free memory')
-    else if (!hasSpace(host.directory, 0)) end(NO_SPACE)
+    if (performance.now() > endsAt)
+      end(new Skipped('time', `the rehearsal did not finish within ${exactDuration(limitMs)}`))
+    else if (freemem() < RESERVE_MEMORY_BYTES) end(new Skipped('space', 'the host has too little free memory'))
+    else if (!hasSpace(host.directory, neededBytes(0))) end(new Skipped('space', NO_SPACE))
   }, WATCH_MS)
   return { [Symbol.dispose]: () => clearInterval(timer) }
 }
 
 function hasSpace(directory: string, bytes: number): boolean {
   try {
-    return freeBytes(directory) >= bytes + RESERVE_BYTES
+    return freeBytes(directory) >= bytes
   } catch {
     // This runs in a timer, so it must not throw. A disk that cannot be asked is not used.
     return false
@@ -140,22 +166,27 @@ function hasSpace(directory: string, bytes: number): boolean {
 
 async function compare(
   init: PeerRehearsalInit,
-  { begun, isYielding }: Run,
+  run: Run,
   subject: Subject,
   signal: AbortSignal,
   onStarved: () => void
 ): Promise<Rehearsed> {
   const { object, peer, group, from, settings, host, limitMs } = init
   const { scope } = subject
+  const { begun, isYielding } = run
   const stopsAt = begun + COMPARING_SHARE * limitMs
   const limits =
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
-  if (scope === 'conversions' && settings.hasForm !== true) throw new Skipped(limits[0] ?? 'the class has no form')
+  if (scope === 'conversions' && settings.hasForm !== true)
+    throw new Skipped(null, limits[0] ?? 'the class has no form')
   const stateBytes = await sizeOf(from.directory, packagesIn(from.directory))
-  if (!hasSpace(host.directory, COPIES[scope] * stateBytes)) throw new Skipped(NO_SPACE)
+  if (!hasSpace(host.directory, neededBytes(stateBytes, scope))) throw new Skipped('space', NO_SPACE)
 
   // The process imports its code while the snapshot is taken.
   const child = await RehearsalProcess.start(host.directory, isYielding)
+  child.onInterim((report) => {
+    run.interim = report
+  })
   signal.addEventListener('abort', () => child.kill(), { once: true })
   using _ = isYielding ? new StarvationWatch(STARVING_SHARE * limitMs).follow(child.pid, onStarved) : undefined
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
@@ -164,11 +195,24 @@ async function compare(
   makeDirectories(work)
   signal.throwIfAborted()
   const priority = isYielding ? { sessionNiceness: NICENESS } : {}
+  const leftMs = Math.max(0, stopsAt - performance.now())
   child.send({
     host: { ...host, ...PATIENT, ...priority, codeDirectories: [...(host.codeDirectories ?? []), code] },
-    plan: { object, peer, group, snapshot, work, ...versions, reads, writes, declared: settings, scope }
+    plan: {
+      object,
+      peer,
+      group,
+      snapshot,
+      work,
+      ...versions,
+      reads,
+      writes,
+      declared: settings,
+      scope,
+      limitMs: leftMs
+    }
   })
-  const timer = setTimeout(() => child.send('stop'), stopsAt - performance.now())
+  const timer = setTimeout(() => child.send('stop'), leftMs)
   const outcome = await child.outcome.finally(() => clearTimeout(timer))
   signal.throwIfAborted()
   if ('error' in outcome) throw new Error(outcome.error)
@@ -199,7 +243,7 @@ async function takeSnapshot(
   await snapshot(to, signal, onInstant).catch((error: unknown) => {
     const isRefused = error instanceof Refusal && error.code === 'Usage'
     throw isRefused
-      ? new Skipped('no snapshot could be taken with only a short pause of the service', { cause: error })
+      ? new Skipped('time', 'no snapshot could be taken with only a short pause of the service', { cause: error })
       : error
   })
   if (writes !== undefined && performance.now() - sample.writtenAt < WRITTEN_MS)

@@ -2,6 +2,7 @@
  * The entry point of the process in which a peer rehearses. The processes of the rehearsed versions inherit its
  * niceness. Comparing a large state would block the daemon, and a crash here must not take the peer down.
  */
+import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { HostOptions } from '../../host/options.ts'
@@ -17,13 +18,15 @@ import { type Isolation, prepareIsolation } from './isolation.ts'
 export interface RehearsalJob {
   /** `allowed` has the permissions of the live service. The rehearsal gets only a part of them. */
   host: HostOptions
-  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step'>
+  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'interim'>
 }
 
 /** `stop` asks for a report of what has been compared so far. */
 export type ToRehearsal = RehearsalJob | 'stop'
 /** `error` may contain users' data. */
-export type FromRehearsal = { report: RehearsalReport } | { error: string }
+export type Outcome = { report: RehearsalReport } | { error: string }
+/** `interim` keeps the findings so far from being lost if the process is killed. */
+export type FromRehearsal = Outcome | { interim: RehearsalReport }
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
 
@@ -49,14 +52,16 @@ async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSign
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost(options, isolation)
+  // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
+  const withExcuses = (report: RehearsalReport): RehearsalReport => ({
+    ...report,
+    findings: report.findings.map((one) =>
+      isolation.isWithheld && one.kind === 'failure' ? excused(one, WITHHELD) : one
+    )
+  })
+  const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   try {
-    const report = await rehearseObject({ ...plan, host, isIsolated: true, signal })
-    if (!isolation.isWithheld) return report
-    // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
-    return {
-      ...report,
-      findings: report.findings.map((one) => (one.kind === 'failure' ? excused(one, WITHHELD) : one))
-    }
+    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, signal, interim }))
   } finally {
     await host.close()
   }
@@ -74,3 +79,5 @@ process.on('message', (message: ToRehearsal) => {
 })
 // The daemon has died. The processes of the rehearsed versions exit together with this process.
 process.on('disconnect', () => process.exit(1))
+// The daemon kills this process, so the cache would never be written at its exit.
+flushCompileCache()

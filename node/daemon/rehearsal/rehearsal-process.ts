@@ -8,8 +8,9 @@ import { unlessCode } from '../../../src/error-codes.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
 import { lowerSessionPriority } from '../../os/session-priority.ts'
+import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { LOADING } from '../../startup/loading.ts'
-import type { FromRehearsal, ToRehearsal } from './rehearsal-main.ts'
+import type { FromRehearsal, Outcome, ToRehearsal } from './rehearsal-main.ts'
 
 /** With this niceness, a rehearsal gets about a tenth of a CPU that the live service wants too. */
 export const NICENESS = 10
@@ -18,7 +19,7 @@ const MAX_HEAP_MIB = 512
 /** The process is recorded in the rehearsal's directory, so that `removeRehearsal` ends it even after a crash of the daemon. */
 export class RehearsalProcess {
   /** Resolves with the report, or with the reason why there is none. */
-  readonly outcome: Promise<FromRehearsal>
+  readonly outcome: Promise<Outcome>
   readonly #child: ChildProcess
 
   /** @param isYielding whether the process runs at a low CPU priority */
@@ -46,7 +47,9 @@ export class RehearsalProcess {
   private constructor(child: ChildProcess) {
     this.#child = child
     this.outcome = new Promise((resolve) => {
-      child.once('message', resolve)
+      child.on('message', (message: FromRehearsal) => {
+        if (!('interim' in message)) resolve(message)
+      })
       child.on('error', (error) => resolve({ error: error.message }))
       child.once('close', (code, signal) => resolve({ error: `its process exited with ${signal ?? code}` }))
     })
@@ -54,6 +57,12 @@ export class RehearsalProcess {
 
   get pid(): number {
     return this.#child.pid!
+  }
+
+  onInterim(receive: (report: RehearsalReport) => void): void {
+    this.#child.on('message', (message: FromRehearsal) => {
+      if ('interim' in message) receive(message.interim)
+    })
   }
 
   send(message: ToRehearsal): void {

@@ -8,8 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
 import type { RehearsalScope, RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
+import { findServer } from '../../../src/upgrade/server.ts'
 import { type RehearsalSettings, readRehearsalSettings } from '../../rehearsal/settings.ts'
 import type { RehearsingPeer } from './hosted-rehearsal.ts'
+import { SpaceWatch } from './needed-space.ts'
 import type { RehearsalDetails } from './results.ts'
 
 const DEFAULT_LIMIT_MS = 300_000
@@ -17,10 +19,11 @@ const DEFAULT_LIMIT_MS = 300_000
 const TRY_AGAIN_MS = 5_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
-type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result'>
+type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists'>
 
 /** Runs one rehearsal at a time, and keeps the details of each object's last rehearsal in memory. */
 export class RehearsalService {
+  readonly space: SpaceWatch
   readonly #init: RehearsingPeer
   readonly #directory: string
   readonly #pending = new Map<number, AbortController>()
@@ -33,6 +36,27 @@ export class RehearsalService {
     this.#init = init
     this.#directory = join(init.options.data, 'host', 'rehearsal')
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
+    const warn = (reason: string) =>
+      init.logs.objects.warn({ reason }, 'the space for a rehearsal could not be measured')
+    this.space = new SpaceWatch({ data: init.options.data, states: () => this.#listStates(), warn })
+  }
+
+  #listStates(): [object: string, directory: string][] {
+    const { core, objects, sandbox } = this.#init
+    if (sandbox.bwrap === null) return []
+    return [...core.objects].flatMap(
+      ([
+        object,
+        {
+          state: { current }
+        }
+      ]): [string, string][] => {
+        const upgrade = current && core.log.schema.at(object, current.version)?.upgrade
+        return upgrade && findServer(upgrade) === undefined
+          ? [[object, objects.directoryOf(object, current.attempt)]]
+          : []
+      }
+    )
   }
 
   perform(effect: Requested): void {
@@ -107,14 +131,14 @@ export class RehearsalService {
     const { limitMs = DEFAULT_LIMIT_MS } = settings
     const order = { object, entry, scope, settings, limitMs, signal, directory: this.#directory }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
-    const { result, details } = await rehearseHosted(this.#init, order)
+    const { result, lists, details } = await rehearseHosted(this.#init, order)
     if (signal.aborted) return {}
     // A result from a mixture of two releases says nothing about the version.
     checkRelease()
     await this.#offer(details)
     // The result is nested, because its `level` would replace the level of the log entry.
     logs.objects.info({ object, result }, 'the rehearsal has ended')
-    return { result }
+    return { result, lists }
   }
 
   async #offer(details: RehearsalDetails): Promise<void> {

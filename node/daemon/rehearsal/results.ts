@@ -1,20 +1,48 @@
 /** Splits the report of a rehearsal into the result that is gossiped, and the details that only operators may read. */
 import { shortenAtWord } from '../../../src/format.ts'
-import { MAX_RESULT_LINES, MAX_RESULT_TEXT, type RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
-import { declarationFor, isAboutResponses, summarize } from '../../rehearsal/findings.ts'
-import { describeCompared, type RehearsalReport } from '../../rehearsal/report.ts'
+import {
+  type FindingRank,
+  fitLines,
+  type HaltingFinding,
+  haltedBy,
+  MAX_GAP_TEXT,
+  MAX_RESULT_TEXT,
+  type RehearsalLists,
+  type RehearsalResult
+} from '../../../src/upgrade/peer-rehearsal.ts'
+import {
+  declarationFor,
+  type Finding,
+  findingId,
+  formatId,
+  isAboutResponses,
+  rankOf,
+  summarize,
+  worstFirst
+} from '../../rehearsal/findings.ts'
+import { describeCompared, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
 
 /** The last lines of the code's output that the details include for a failed step. */
 const MAX_OUTPUT_LINES = 20
-const MAX_DETAILED = 50
+/** The number of findings that keep their examples, and the number that the details list at all. */
+const [MAX_DETAILED, MAX_LISTED] = [50, 500]
 const MAX_EXAMPLE_LENGTH = 1_000
+
+interface DetailedFinding extends Partial<Pick<HaltingFinding, 'id' | 'rank'>> {
+  summary: string
+  halts: boolean
+  examples: string[]
+  declaration: string | null
+}
 
 /** What `upstart findings` shows. The examples and the failures are users' data. */
 export interface RehearsalDetails {
   object: string
   version: number
   compared: string
-  findings: { summary: string; halts: boolean; examples: string[]; declaration: string | null }[]
+  /** The worst come first. Peers of release 0.3.0 report no ids, ranks or counts. */
+  findings: DetailedFinding[]
+  counts?: Record<FindingRank, number>
   failures: { step: string; reason: string; output: string[] }[]
   skipped: string[]
   /** The fields in which the old version differs from itself. */
@@ -23,41 +51,82 @@ export interface RehearsalDetails {
 
 export interface Rehearsed {
   result: RehearsalResult
+  lists: RehearsalLists
   details: RehearsalDetails
 }
 
 export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   object: string
+  /** Whether the upgrade waits for an operator if an obstacle keeps the data from being compared. */
+  mustCompareData: boolean
 }
 
 const clip = (text: string, most = MAX_RESULT_TEXT): string => shortenAtWord(text, most)
 
-function fitLines(lines: readonly string[]): string[] {
-  const shown = lines.length <= MAX_RESULT_LINES ? lines : lines.slice(0, MAX_RESULT_LINES - 1)
-  const more = lines.length - shown.length
-  return [...shown.map((line) => clip(line)), ...(more === 0 ? [] : [`and ${more} more`])]
+const clipExample = (text: string): string => clip(text, MAX_EXAMPLE_LENGTH)
+
+const OBSTACLES: Readonly<Record<Obstacle, string>> = {
+  time: 'the rehearsal ran out of time',
+  space: 'the host has too little disk space or memory',
+  error: 'a step of the rehearsal failed'
 }
 
-/** @param limits what the peer left out before the comparison began, and why */
-export function describeReport(
-  { object, version, scope }: Subject,
-  report: RehearsalReport,
-  limits: string[]
-): Rehearsed {
-  const { findings, ignored, oldFailure, upgrade, rollback } = report
-  const halting = findings.filter(({ halts }) => halts)
-  const [compared, skipped] = [describeCompared(report), [...limits, ...report.skipped]]
-  const hasCompared = Object.values(report.compared).some((count) => typeof count === 'number' && count > 0)
+/** Why a rehearsal ended before it was complete. */
+export interface Interruption {
+  /** The reason, without users' data. */
+  why: string
+  /** Null if this peer is not meant to compare the data. */
+  obstacle: Obstacle | null
+  /** The message of the error behind it, which may contain users' data. */
+  cause?: string | undefined
+}
+
+interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'ignored'> {
+  findings: readonly Finding[]
+  /** Undefined if nothing was compared. */
+  compared: string | undefined
+  obstacle: Obstacle | null
+}
+
+function conclude({ object, version, scope, mustCompareData }: Subject, observed: Observed): Rehearsed {
+  const { compared, obstacle, failures, skipped, ignored } = observed
+  const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
+  const halting: HaltingFinding[] = []
+  const detailed: DetailedFinding[] = []
+  for (const one of observed.findings.toSorted(worstFirst)) {
+    const [id, rank, summary, { halts }] = [findingId(object, one), rankOf(one), summarize(one), one]
+    if (halts || rank === 'presentation') counts[rank] += 1
+    if (halts) halting.push({ id, rank, text: clip(summary), level: isAboutResponses(one) ? 'responses' : 'data' })
+    const examples = detailed.length < MAX_DETAILED ? one.examples.map(clipExample) : []
+    detailed.push({ id, rank, summary, halts, examples, declaration: (halts && declarationFor(one)) || null })
+  }
+  if (mustCompareData && obstacle !== null) {
+    const id = formatId([object, 'not-compared', obstacle])
+    const text = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
+    const at = counts.data + counts.failures
+    halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
+    detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
+  }
   const result: RehearsalResult = {
     version,
     scope,
-    ...(halting.length === 0 ? {} : { level: halting.every(isAboutResponses) ? 'responses' : 'data' }),
-    ...(hasCompared ? { compared: clip(compared) } : {}),
-    findings: fitLines(halting.map(summarize)),
-    notes: fitLines(findings.filter(({ halts }) => !halts).map(summarize)),
-    skipped: fitLines(skipped)
+    ...haltedBy(halting),
+    ...(compared !== undefined && { compared: clip(compared) }),
+    notes: fitLines(detailed.flatMap(({ halts, summary }) => (halts ? [] : [summary]))),
+    skipped: fitLines(skipped),
+    counts
   }
-  const clipExample = (text: string): string => clip(text, MAX_EXAMPLE_LENGTH)
+  const findings = detailed.slice(0, MAX_LISTED)
+  return {
+    result,
+    lists: { findings: halting, notCompared: skipped.map((one) => clip(one, MAX_GAP_TEXT)) },
+    details: { object, version, compared: compared ?? 'nothing', findings, counts, failures, skipped, ignored }
+  }
+}
+
+function observe(report: RehearsalReport): Observed {
+  const { findings, obstacle, skipped, ignored, oldFailure, upgrade, rollback } = report
+  const hasCompared = Object.values(report.compared).some((count) => typeof count === 'number' && count > 0)
   const failed = [
     ['the old version', oldFailure],
     ['the upgrade', upgrade.failure],
@@ -68,25 +137,32 @@ export function describeReport(
     const output = failure.said.slice(-MAX_OUTPUT_LINES).map(clipExample)
     return [{ step: `${side}, ${failure.step}`, reason: clipExample(failure.reason), output }]
   })
-  const detailed = findings.slice(0, MAX_DETAILED).map((one) => ({
-    summary: summarize(one),
-    halts: one.halts,
-    examples: one.examples.map(clipExample),
-    declaration: (one.halts && declarationFor(one)) || null
-  }))
-  return { result, details: { object, version, compared, findings: detailed, failures, skipped, ignored } }
+  return {
+    findings,
+    compared: hasCompared ? describeCompared(report) : undefined,
+    obstacle,
+    failures,
+    skipped,
+    ignored
+  }
 }
 
-/**
- * Describes a rehearsal that has compared nothing.
- * @param why the reason, without users' data
- * @param cause the message of the error behind it, which may contain users' data
- */
-export function describeSkipped({ object, version, scope }: Subject, why: string, cause?: string): Rehearsed {
-  const reason = cause && clip(cause, MAX_EXAMPLE_LENGTH)
-  const failures = reason === undefined ? [] : [{ step: 'the rehearsal itself', reason, output: [] }]
-  return {
-    result: { version, scope, findings: [], notes: [], skipped: [clip(why)] },
-    details: { object, version, compared: 'nothing', findings: [], failures, skipped: [why], ignored: [] }
-  }
+/** @param limits what the peer left out before the comparison began, and why */
+export const describeReport = (subject: Subject, report: RehearsalReport, limits: string[]): Rehearsed =>
+  conclude(subject, { ...observe(report), skipped: [...limits, ...report.skipped] })
+
+/** @param interim the last report before the interruption, whose findings still count */
+export function describeInterrupted(
+  subject: Subject,
+  { why, obstacle, cause }: Interruption,
+  interim?: RehearsalReport
+): Rehearsed {
+  const { findings = [], compared, failures = [], skipped = [], ignored = [] } = interim ? observe(interim) : {}
+  const own = cause === undefined ? [] : [{ step: 'the rehearsal itself', reason: clipExample(cause), output: [] }]
+  return conclude(subject, {
+    ...{ findings, compared, ignored },
+    obstacle: interim?.obstacle === null ? null : obstacle,
+    failures: [...failures, ...own],
+    skipped: [why, ...skipped]
+  })
 }

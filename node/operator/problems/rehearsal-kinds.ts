@@ -1,38 +1,65 @@
-/** The kind of problem of a version that the rehearsal on a peer has halted. */
+/** The kinds of problem of a version that the rehearsal on a peer has halted. */
 
 import { formatCount } from '../../../src/format.ts'
 import { nameIn } from '../peer-status.ts'
-import { listRehearsals } from '../rehearsal-status.ts'
+import { formatCounts, isIncomplete, listHalting, type PeerRehearsal } from '../rehearsal-status.ts'
 import { remedyForFinding } from '../remedies.ts'
-import { derivedKind } from './kind-definition.ts'
+import { type DerivedRow, derivedKind } from './kind-definition.ts'
+
+type Facts = { className: string }
+type Result = PeerRehearsal['result']
+
+/** Returns what the two kinds have in common. The detail is that of the peer with the worst finding. */
+const haltedBy = (
+  isOfKind: (result: Result) => boolean,
+  describe: (result: Result) => string
+): Pick<DerivedRow<Facts>, 'concern' | 'find' | 'cause' | 'remedy'> => ({
+  concern: 'failed',
+  find: ({ status }) =>
+    status.log
+      .filter(({ aborted }) => !aborted)
+      .flatMap(({ version, classes }) => {
+        const halting = listHalting(status, version).filter(({ result }) => isOfKind(result))
+        return [...Map.groupBy(halting, ({ object }) => object)].flatMap(([object, own]) => {
+          const className = classes.find((one) => one.object === object)?.name
+          if (className === undefined) return []
+          const [peers, detail] = [own.map(({ peer }) => peer.peer), describe(own[0]!.result)]
+          return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
+        })
+      }),
+  cause: ({ detail }, { status, peers: [first] }) =>
+    first === undefined ? null : `${nameIn(status, first)}: ${detail}`,
+  remedy: ({ subject }, { status, peers }) => remedyForFinding(status, subject.version!, peers[0]!)
+})
 
 export const REHEARSAL_KINDS = {
-  'rehearsal-finding': derivedKind<{ className: string }>({
+  'rehearsal-finding': derivedKind<Facts>({
     title: 'a rehearsal has halted the version',
-    concern: 'failed',
-    find: ({ status }) =>
-      status.log
-        .filter(({ aborted }) => !aborted)
-        .flatMap(({ version, classes }) => {
-          const halting = listRehearsals(status, version).filter(({ result }) => result.level !== undefined)
-          return classes.flatMap(({ object, name: className }) => {
-            const own = halting.filter((one) => one.object === object)
-            if (own.length === 0) return []
-            const [peers, detail] = [own.map(({ peer }) => peer.peer), own[0]!.result.findings.join('; ')]
-            return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
-          })
-        }),
+    ...haltedBy(
+      (result) => !isIncomplete(result),
+      ({ counts, findings }) => [...(counts === undefined ? [] : [formatCounts(counts)]), ...findings].join('; ')
+    ),
     text: ({ subject, facts }, { peers }) =>
       `the rehearsal on ${formatCount(peers.length, 'peer')} has halted ${facts.className} ${subject.version} before its installation`,
-    cause: ({ detail }, { status, peers: [first] }) =>
-      first === undefined ? null : `${nameIn(status, first)}: ${detail}`,
-    remedy: ({ subject }, { status, peers }) => remedyForFinding(status, subject.version!, peers[0]!),
     example: {
       subject: { object: 'Cart', version: 2 },
       severity: 'bad',
       facts: { className: 'Cart' },
       peers: ['PEER'],
       detail: 'table orders: 3 of 40 rows went missing after the upgrade'
+    }
+  }),
+  'rehearsal-incomplete': derivedKind<Facts>({
+    title: 'a rehearsal could not test the migration',
+    ...haltedBy(isIncomplete, ({ findings, skipped }) => skipped[0] ?? findings.join('; ')),
+    text: ({ subject, facts }, { peers }) =>
+      `the rehearsal on ${formatCount(peers.length, 'peer')} could not compare the data that ${facts.className} ${subject.version} migrates`,
+    example: {
+      subject: { object: 'Cart', version: 2 },
+      severity: 'bad',
+      facts: { className: 'Cart' },
+      peers: ['PEER'],
+      detail: 'the disk has too little space for the copies'
     }
   })
 }

@@ -19,9 +19,9 @@ import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
-import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
+import { acceptanceOf, acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
-import type { SimulatedDaemon } from './daemon.ts'
+import { FINDING_IDS, type SimulatedDaemon } from './daemon.ts'
 import type { Site } from './site.ts'
 
 const GROUP = groupName(0)
@@ -31,7 +31,17 @@ const [POLL_MS, RESTART_MS] = [4000, 600_000]
 const MIN_READY = { firstMs: 60_000, othersMs: 10_000 }
 
 const [TEXT, FLAG] = [{ type: 'string' }, { type: 'boolean' }] as const
-const OPTIONS = { node: TEXT, group: TEXT, members: TEXT, roster: TEXT, reload: FLAG, again: FLAG, force: FLAG }
+const LIST = { type: 'string', multiple: true } as const
+const OPTIONS = {
+  only: LIST,
+  node: TEXT,
+  group: TEXT,
+  members: TEXT,
+  roster: TEXT,
+  reload: FLAG,
+  again: FLAG,
+  force: FLAG
+}
 const parse = (args: string[]) => parseArgs({ args, options: OPTIONS, allowPositionals: true })
 type Flags = ReturnType<typeof parse>['values']
 
@@ -117,7 +127,7 @@ export class Commands {
     }
   }
 
-  #decide(status: Status, name: string, version: number, { node }: Flags): void {
+  #decide(status: Status, name: string, version: number, { node, only }: Flags): void {
     const upgrade = status.log[version - 1]
     if (upgrade === undefined) return
     const { hash: target, aborted, servers = [] } = upgrade
@@ -134,8 +144,10 @@ export class Commands {
         return this.#sign({ what: 'hasten', target })
       case 'accept':
         if (listRehearsals(status, version).every(({ result }) => result.level === undefined)) return
-        announcedLosses.add(version)
-        return this.#sign({ what: 'approve', target: acceptanceTarget(target, 'data') })
+        if (only?.includes(FINDING_IDS.data) !== false) announcedLosses.add(version)
+        if (only === undefined) return this.#sign({ what: 'approve', target: acceptanceTarget(target, 'data') })
+        for (const id of only) this.#sign(acceptanceOf(target, id))
+        return
       case 'finish':
         if (servers.some(({ finish }) => finish) && isRunBy(version))
           this.#sign({ what: 'approve', target: finishTarget(target) })

@@ -2,6 +2,7 @@
  * Adds to a simulated core what the daemon adds to a real one: its own problems, its annex, its status and its rehearsals. All but
  * the rehearsals are the product's code, so an episode's operator reads the same problems and remedies as a real operator.
  */
+
 import { pino } from 'pino'
 import { OwnAnnex } from '../../../node/daemon/reports/own-annex.ts'
 import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
@@ -17,9 +18,17 @@ import type { Machine } from '../../../sim/machine/machine.ts'
 import { OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
 import { Peer } from '../../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Persist } from '../../../src/overlay/protocol/events.ts'
+import { type HaltingFinding, haltedBy } from '../../../src/upgrade/peer-rehearsal.ts'
 
 const SILENT = pino({ enabled: false })
 const REHEARSAL_MS = 5000
+
+export const FINDING_IDS = { data: 'Store:lost:prefix:items', values: 'Store:response:get' } as const
+/** A version that loses data also changes a response, so that the operator can accept the one without the other. */
+const FINDINGS: readonly HaltingFinding[] = [
+  { id: FINDING_IDS.data, rank: 'data', level: 'data', text: 'entries went missing' },
+  { id: FINDING_IDS.values, rank: 'values', level: 'responses', text: 'calls got a different response' }
+]
 const ANNEX = {
   release: '0.0.0',
   countsTraffic: true,
@@ -99,11 +108,10 @@ export class SimulatedDaemon extends Peer {
       this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
     if (request.step !== 'run') return
     const { version } = this.log.chain.find(({ hash }) => hash === entry)!
-    const found = this.#host.losesData(version)
-      ? { level: 'data' as const, findings: ['entries went missing'] }
-      : { findings: [] }
-    if (found.findings.length > 0) this.#host.machine.onFailed(version)
-    this.#post(REHEARSAL_MS, { ...event, result: { version, scope: request.scope, notes: [], skipped: [], ...found } })
+    const findings = this.#host.losesData(version) ? FINDINGS : []
+    if (findings.length > 0) this.#host.machine.onFailed(version)
+    const result = { version, scope: request.scope, notes: [], skipped: [], ...haltedBy(findings) }
+    this.#post(REHEARSAL_MS, { ...event, result, lists: { findings, notCompared: [] } })
   }
 
   #post(delayMs: number, event: Event): void {

@@ -1,9 +1,11 @@
 /** Plays an episode (SPEC M81): first its steps, and then the liveness mode, in which the operator only follows remedies. */
+
 import { peerName } from '../../../sim/names.ts'
 import type { Deed, Episode } from '../../../sim/swarm/episode.ts'
 import type { Journal } from '../../../sim/swarm/journal.ts'
 import { Commands } from './commands.ts'
 import type { SimulatedDaemon } from './daemon.ts'
+import { FINDING_IDS } from './daemon.ts'
 import { recover } from './liveness.ts'
 import { Site } from './site.ts'
 
@@ -41,6 +43,8 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
       return commands.run('restart', '--reload')
     case 'retire':
       return commands.run('retire', `${fleet.world.entries.length - 1}`)
+    case 'accept':
+      return commands.run('accept', ...(deed.only ?? []).flatMap((rank) => ['--only', FINDING_IDS[rank]]))
     case 'hold':
       return commands.run('hold', peerName(deed.node))
     case 'join':

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
-import { rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
+import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient } from './record.ts'
 
 export const MAX_FAULTS = 8
@@ -105,5 +105,10 @@ export const reportFields = {
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   ports: lenient(z.array(portSchema).max(MAX_PORTS)),
-  operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS))
+  operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
+  /** For each object whose rehearsal would not fit on the disk, the free space that it needs in MiB. */
+  rehearsalNeedsMib: lenient(byObjectSchema(count)),
+  /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
+  findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),
+  notCompared: lenient(z.array(z.object({ object: nameSchema, text: z.string().max(MAX_GAP_TEXT) })))
 }

@@ -132,7 +132,7 @@ export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
 
 const REPORTS = Object.keys(reportFields) as (keyof typeof reportFields)[]
 
-const jsonBytes = (value: unknown): number => new TextEncoder().encode(JSON.stringify(value)).byteLength
+export const jsonBytes = (value: unknown): number => new TextEncoder().encode(JSON.stringify(value)).byteLength
 
 /** Omits the reports that do not fit, starting with the least important. If any is omitted, `reportsAll` becomes false. */
 function fitReports(fields: AnnexFields): AnnexFields {

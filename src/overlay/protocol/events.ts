@@ -18,7 +18,7 @@ import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
 import type { Head, SharedLogs } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import type { RehearsalResult, RehearsalScope, RehearsalWish } from '../../upgrade/peer-rehearsal.ts'
+import type { RehearsalLists, RehearsalResult, RehearsalScope, RehearsalWish } from '../../upgrade/peer-rehearsal.ts'
 import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { Message } from './messages.ts'
@@ -261,7 +261,14 @@ export type Event =
   /** The unvalidated return value of a custom schedule, or the reason why it failed. */
   | { type: 'schedule-answer'; question: number; value?: unknown; failure?: string }
   /** Completes a `rehearsal` effect. After `read`, `wish` is absent if the version is not rehearsed. After `run`, `result` is present. */
-  | { type: 'rehearsal'; object: string; number: number; wish?: RehearsalWish | undefined; result?: RehearsalResult }
+  | {
+      type: 'rehearsal'
+      object: string
+      number: number
+      wish?: RehearsalWish | undefined
+      result?: RehearsalResult
+      lists?: RehearsalLists
+    }
   /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */

@@ -9,7 +9,7 @@
  * - L5: A version that has failed on this peer is not tried again until an operator retries it.
  */
 import type { Progress } from '../../schedule/verdict.ts'
-import type { FindingLevel, RehearsalResult } from '../../upgrade/peer-rehearsal.ts'
+import type { FindingLevel, RehearsalLists, RehearsalResult } from '../../upgrade/peer-rehearsal.ts'
 import type { PhaseName } from './record.ts'
 import type { Baseline } from './traffic-report.ts'
 
@@ -88,8 +88,8 @@ export interface ObjectState {
   before?: Baseline | null
   /** All statistics of those calls. An earlier release that commits an upgrade changes only `before`, so this value can be outdated. */
   baseline?: Baseline | null
-  /** The last rehearsal, and the number of `retry` statements for its entry when it began. */
-  rehearsal?: { entry: string; retries: number; result: RehearsalResult }
+  /** The last rehearsal, and the number of `retry` statements for its entry when it began. Release 0.3.0 stored no lists. */
+  rehearsal?: { entry: string; retries: number; result: RehearsalResult; lists?: RehearsalLists }
   /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */

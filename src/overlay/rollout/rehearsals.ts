@@ -3,7 +3,7 @@
  * allows the upgrade, and before the permit is requested. The old version keeps serving, and the object stays in `waiting`.
  *
  * A finding is recorded as a failed attempt, so the guards of every release halt the roll-out. The failure is cleared by
- * `upstart retry`, which rehearses again, or by `upstart accept`.
+ * `upstart retry`, which rehearses again, or once `upstart accept` has covered every finding.
  */
 import { peersInReason, shortenAtWord } from '../../format.ts'
 import { firstWave } from '../../schedule/canaries-and-waves.ts'
@@ -11,7 +11,10 @@ import type { Facts } from '../../schedule/conditions.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../schedule/schedule.ts'
 import type { Reason, Wait } from '../../schedule/verdict.ts'
 import {
+  type HaltingFinding,
+  haltedBy,
   isAccepted,
+  isFindingAccepted,
   type RehearsalResult,
   type RehearsalScope,
   type RehearsalWish
@@ -19,18 +22,25 @@ import {
 import { findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { View } from '../gossip/view.ts'
-import { changedFields } from '../protocol/annex.ts'
+import { type AnnexFields, changedFields, jsonBytes } from '../protocol/annex.ts'
 import type { Effect, EventOf } from '../protocol/events.ts'
 import { fail, type ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff } from '../protocol/record.ts'
+import { areFindingsAccepted } from './target.ts'
 
 /** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
 const HOLD_MARGIN_MS = 60_000
 
+/** The share of the annex for the results and their lists, and the least that the lists get of it. */
+const [REPORT_BYTES, LEAST_LIST_BYTES] = [3_400, 600]
+/** This many findings are published with their text, however many ids follow them. */
+const LEAST_DESCRIBED = 4
+
 const READING: Reason = { kind: 'turn', sentence: 'the new version is being prepared' }
 const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being rehearsed on a copy of its data' }
 
+type Stored = NonNullable<ObjectState['rehearsal']>
 type Waiting = Pick<Wait, 'reason' | 'inMs'>
 type Request = Extract<Effect, { type: 'rehearsal' }>['request']
 
@@ -61,6 +71,8 @@ export class Rehearsals {
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
   readonly #published = new Map<string, ObjectState['failures']>()
+  /** The number of statements that the published results reflect. */
+  #publishedStatements = 0
 
   constructor(context: PeerContext, view: View) {
     this.#context = context
@@ -89,34 +101,40 @@ export class Rehearsals {
 
   /** Cancels a rehearsal that the object no longer waits for. It is called after each of the object's steps. */
   review({ object, phase, rehearsal, failures }: ObjectState): void {
-    if (rehearsal !== undefined && this.#published.get(object) !== failures) this.#publish()
+    const mayBeAccepted = failures.length > 0 && this.#publishedStatements !== this.#context.statements.size
+    if (rehearsal !== undefined && (mayBeAccepted || this.#published.get(object) !== failures)) this.#publish()
     const plan = this.#plans.get(object)
     if (plan === undefined) return
     const isTarget = 'entry' in phase && phase.entry === plan.entry
     if (!isTarget || (plan.pending !== undefined && this.#isWaived(plan.entry))) this.#drop(object)
   }
 
-  onEvent(owner: RehearsedObject, { number, wish, result }: EventOf<'rehearsal'>): void {
+  onEvent(owner: RehearsedObject, { number, wish, result, lists }: EventOf<'rehearsal'>): void {
     const { object, phase } = owner.state
     const plan = this.#plans.get(object)
     if (plan?.pending?.number !== number) return
     const { retries } = plan.pending
     plan.pending = undefined
     if (result === undefined) plan.wish = wish ?? null
-    else if (phase.name === 'waiting' && phase.entry === plan.entry) this.#record(owner, plan.entry, retries, result)
+    else if (phase.name === 'waiting' && phase.entry === plan.entry)
+      this.#record(owner, { entry: plan.entry, retries, result, ...(lists && { lists }) })
   }
 
-  #record(owner: RehearsedObject, entry: string, retries: number, result: RehearsalResult): void {
+  #record(owner: RehearsedObject, rehearsal: Stored): void {
     const { statements, self, outbox } = this.#context
-    const { level, findings, version } = result
-    let state = owner.state
-    if (level !== undefined && !isAccepted(statements, entry, level)) {
-      const reason = shortenAtWord(`its rehearsal on a copy of the data found: ${findings.join('; ')}`, 300)
+    const { entry } = rehearsal
+    const { level, version } = rehearsal.result
+    let state: ObjectState = { ...owner.state, rehearsal }
+    if (level !== undefined && !areFindingsAccepted(statements, state, entry, level)) {
+      const { result, open } = this.#judge(rehearsal, true)
+      const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
+      const outcome = `${isIncomplete ? 'is incomplete' : 'found'}: ${result.findings.join('; ')}`
+      const reason = shortenAtWord(`its rehearsal on a copy of the data ${outcome}`, 300)
       state = fail(state, reason, statements.retries(entry, self))
       state.failures = state.failures.map((one) => (one.entry === entry ? { ...one, finding: level } : one))
       outbox.alarm('UpgradeFailed', `${state.object}: version ${version} was not installed, because ${reason}`)
     }
-    owner.persistState({ ...state, rehearsal: { entry, retries, result } })
+    owner.persistState(state)
     this.#publish()
   }
 
@@ -176,19 +194,67 @@ export class Rehearsals {
     this.#context.outbox.run({ type: 'rehearsal', object, entry, number: pending.number, request: { step: 'cancel' } })
   }
 
-  /** Publishes the results. A result has its level only for as long as its finding halts this peer. */
+  /** Applies the acceptances to a result. It has its level only for as long as a finding halts this peer. */
+  #judge({ entry, result, lists }: Stored, halts: boolean): Judged {
+    const { level: _, ...overridden } = result
+    if (lists === undefined) return { result: halts ? result : overridden, open: [], accepted: [], notCompared: [] }
+    const { findings, notCompared } = lists
+    const { open = [], accepted = [] } = Object.groupBy(findings, (one) =>
+      isFindingAccepted(this.#context.statements, entry, one) ? 'accepted' : 'open'
+    )
+    const counts = result.counts && { ...result.counts }
+    for (const { rank } of accepted) if (counts !== undefined && rank !== 'unknown') counts[rank] -= 1
+    const totals = { open: open.length, accepted: accepted.length, notCompared: notCompared.length }
+    const verdict = !halts ? overridden : { ...result, ...(open.length > 0 && haltedBy(open)) }
+    return { result: { ...verdict, ...(counts && { counts }), totals }, open, accepted, notCompared }
+  }
+
   #publish(): void {
-    const results = this.#context.hosted.flatMap(({ state: { object, rehearsal, failures } }) => {
+    this.#publishedStatements = this.#context.statements.size
+    const judged = this.#context.hosted.flatMap(({ state: { object, rehearsal, failures } }) => {
       if (rehearsal === undefined) return []
       this.#published.set(object, failures)
-      const { level: _, ...overridden } = rehearsal.result
       const halts = failures.some(({ entry, finding }) => entry === rehearsal.entry && finding !== undefined)
-      return [[object, halts ? rehearsal.result : overridden] as const]
+      return [{ object, ...this.#judge(rehearsal, halts) }]
     })
     // The annex may omit the last results, so the newest versions come first.
-    const rehearsals = Object.fromEntries(results.sort(([, a], [, b]) => b.version - a.version))
-    this.#context.annex = changedFields(this.#context.annex, { rehearsals })
+    judged.sort((a, b) => b.result.version - a.result.version)
+    this.#context.annex = changedFields(this.#context.annex, toReports(judged))
   }
+}
+
+interface Judged {
+  result: RehearsalResult
+  open: readonly HaltingFinding[]
+  accepted: readonly HaltingFinding[]
+  notCompared: readonly string[]
+}
+
+/** Spends the space on what an operator needs most: the ids that halt, then what was not compared, and then further texts. */
+function toReports(judged: readonly (Judged & { object: string })[]): AnnexFields {
+  const rehearsals = Object.fromEntries(judged.map(({ object, result }) => [object, result]))
+  let left = Math.max(LEAST_LIST_BYTES, REPORT_BYTES - jsonBytes(rehearsals))
+  const fits = (item: object): boolean => {
+    left -= jsonBytes(item) + 1
+    return left >= 0
+  }
+  // A list that nobody is waiting for would take space from the peer's other reports for good.
+  const current = judged.filter(
+    ({ result }) => result.level !== undefined || result.version === judged[0]!.result.version
+  )
+  const listed = current
+    .flatMap(({ object, open }) => open.map(({ id, rank, text }, at) => ({ item: { object, id, rank }, text, at })))
+    .sort((a, b) => a.at - b.at)
+    .filter(({ item, text }, at) => fits(at < LEAST_DESCRIBED ? { ...item, text } : item))
+  const notCompared = current
+    .filter(({ result, notCompared }) => notCompared.join() !== result.skipped.join())
+    .flatMap(({ object, notCompared }) => notCompared.map((text) => ({ object, text })))
+    .filter(fits)
+  const open = listed.map(({ item, text }, at) => (at < LEAST_DESCRIBED || fits({ text }) ? { ...item, text } : item))
+  const accepted = current
+    .flatMap(({ object, accepted }) => accepted.map(({ id, rank }) => ({ object, id, rank, accepted: true as const })))
+    .filter(fits)
+  return { rehearsals, findings: [...open, ...accepted], notCompared }
 }
 
 /** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */

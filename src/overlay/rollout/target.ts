@@ -10,7 +10,7 @@ import type { Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import { isAccepted } from '../../upgrade/peer-rehearsal.ts'
+import { type FindingLevel, isAccepted, isFindingAccepted } from '../../upgrade/peer-rehearsal.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Failure, ObjectState } from '../protocol/lifecycle.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
@@ -68,10 +68,22 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
   return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
 }
 
+/** Whether an operator has accepted all that the rehearsal of an entry found, either as a whole or one finding at a time. */
+export function areFindingsAccepted(
+  statements: Knowledge['statements'],
+  { rehearsal }: ObjectState,
+  entry: string,
+  level: FindingLevel
+): boolean {
+  if (isAccepted(statements, entry, level)) return true
+  const findings = (rehearsal?.entry === entry && rehearsal.lists?.findings) || []
+  return findings.length > 0 && findings.every((one) => isFindingAccepted(statements, entry, one))
+}
+
 /** Returns the failure of this entry, unless a retry or an acceptance has cleared it since. */
 export function failureOf({ statements, self }: Knowledge, state: ObjectState, entry: string): Failure | undefined {
   const failure = state.failures.find((one) => one.entry === entry)
-  if (failure?.finding !== undefined && isAccepted(statements, entry, failure.finding)) return undefined
+  if (failure?.finding !== undefined && areFindingsAccepted(statements, state, entry, failure.finding)) return undefined
   return failure === undefined || failure.retries < statements.retries(entry, self) ? undefined : failure
 }
 

@@ -33,6 +33,28 @@ describe('the advice after a finding', () => {
     assert.equal(failureNotes(status).length, 1)
   })
 
+  it('never accepts lost data or a failing request together with anything else', () => {
+    const status = haltedStatus(true)
+    const [earlier] = status.peers
+    const commands = () => adviceFor(status).match(/(?<=upstart accept 2 )[^;]+/g)
+    assert.deepEqual(commands(), ['--wait'])
+    const ranks = ['values', 'failures', 'data', 'data', 'values', 'failures'] as const
+    const [ranked, totals] = [
+      ranks.map((rank, at) => ({ id: `${rank}:${at}`, rank })),
+      { open: 6, accepted: 0, notCompared: 0 }
+    ]
+    const current = {
+      ...earlier!,
+      peer: 'other',
+      rehearsals: { IntSet: { ...earlier!.rehearsals!['IntSet']!, ranked, totals } }
+    }
+    const alone = ['--only data:2', '--only data:3', '--only failures:1', '--only failures:5']
+    status.peers = [current]
+    assert.deepEqual(commands(), [...alone, '--only values:0 values:4 --wait'])
+    status.peers = [earlier!, current]
+    assert.deepEqual(commands(), [...alone, '--only values:0 values:4'])
+  })
+
   it('is to replace the version if it has no rollback, or if "undo" would act on a later version', () => {
     for (const status of [haltedStatus(false), haltedStatus(true, true)]) {
       assert.match(adviceFor(status), /upstart abort 2.*upstart init --running/)

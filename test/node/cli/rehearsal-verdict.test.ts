@@ -1,6 +1,6 @@
 /** What `deploy` says about the rehearsals on peers. */
 import assert from 'node:assert/strict'
-import { warnOfMissingGuards, withRehearsals } from '../../../node/cli/fleet/rehearsal-verdict.ts'
+import { warnOfMissingGuards, warnOfMissingSpace, withRehearsals } from '../../../node/cli/fleet/rehearsal-verdict.ts'
 import { FakeFleet } from './fake-fleet.ts'
 
 describe('the rehearsals in the verdict of deploy', () => {
@@ -35,6 +35,26 @@ describe('the rehearsals in the verdict of deploy', () => {
   it('says why no peer has rehearsed', () => {
     assert.match(verdict([undefined]), /^IntSet was not rehearsed: no known peer reports/)
     assert.match(verdict([undefined], definitionWith({ rehearse: { peers: 'none' } })), /has rehearse: 'none'/)
+  })
+
+  it('counts each rank, and says how many findings and gaps it does not list', () => {
+    const counts = { data: 0, failures: 1, values: 40, presentation: 0 }
+    const ranked = [{ id: 'IntSet:fails:size', rank: 'failures', text: 'size fails' }]
+    const totals = { open: 41, accepted: 0, notCompared: 3 }
+    const text = verdict([{ level: 'responses', counts, totals, ranked, notCompared: ['writes'] }])
+    assert.match(text, /lost data: 0, failing requests: 1, changed values: 40, presentation: 0\n +FOUND: size fails/)
+    assert.match(text, /FOUND: 40 more.*upstart findings web-0\n +not compared: writes\n +not compared: 2 more/)
+  })
+
+  it('warns of a host that lacks the space, and says what follows', () => {
+    const { status } = new FakeFleet()
+    const warn = (more: object) =>
+      warnOfMissingSpace(definitionWith({ transform: null, ways: [], ...more }), status).join()
+    assert.equal(warn({}), '')
+    status.peers[0]!.rehearsalNeedsMib = { IntSet: 4200 }
+    assert.match(warn({}), /upgrades without a rehearsal.*4,200 MiB/)
+    assert.match(warn({ transform: './migrate.ts' }), /halts the roll-out/)
+    assert.equal(warn({ rehearse: { peers: 'none' } }), '')
   })
 
   it('warns if no guard halts at the first failure', () => {

@@ -55,7 +55,7 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
   })
 
   it('goes on once the finding is accepted, and keeps the old state until it is discarded', async () => {
-    await site.upstart('accept 2')
+    assert.match(await site.upstart('accept 2'), /no longer rehearse it\n {2}lost data: table entries/)
     await site.untilRuns('Journal', 2)
     assert.equal(await first(), 12)
     assert.match(await site.upstart('accept 2'), /no longer halt/)

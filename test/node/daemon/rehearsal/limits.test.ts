@@ -1,4 +1,4 @@
-/** A peer that cannot rehearse says why, reports no finding, and leaves no copies. */
+/** A peer that cannot rehearse says why and leaves no copies. It halts only a version with a hand-written migration. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import fs, { existsSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -6,8 +6,10 @@ import { syncBuiltinESMExports } from 'node:module'
 import os from 'node:os'
 import { join } from 'node:path'
 import { mock } from 'node:test'
+import { SpaceWatch } from '../../../../node/daemon/rehearsal/needed-space.ts'
 import { rehearseOnPeer } from '../../../../node/daemon/rehearsal/peer-rehearsal.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
+import { until } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { testManifest } from '../../../src/upgrade/fleet.ts'
 
@@ -36,18 +38,19 @@ describe('the limits of a rehearsal on a peer', () => {
     snapshots = 0
   })
   afterEach(async () => {
-    mock.restoreAll()
+    mock.reset()
     syncBuiltinESMExports()
     await removeDirectory(work)
   })
 
   function setFreeSpace(bytes: number): void {
+    mock.reset()
     mock.method(fs, 'statfsSync', () => ({ bavail: bytes, bsize: 1 }))
     syncBuiltinESMExports()
   }
 
-  /** Runs a rehearsal whose snapshot writes a file, calls `meanwhile`, and never finishes. Returns what the peer skipped. */
-  async function skippedBy(change: object, meanwhile = () => {}): Promise<readonly string[]> {
+  /** Runs a rehearsal whose snapshot writes a file, calls `meanwhile`, and never finishes. */
+  async function rehearse(change: object, meanwhile = () => {}) {
     const directory = join(work, 'rehearsal')
     const snapshot = async (to: string, signal: AbortSignal) => {
       snapshots += 1
@@ -57,7 +60,7 @@ describe('the limits of a rehearsal on a peer', () => {
       if (!signal.aborted) await once(signal, 'abort')
       signal.throwIfAborted()
     }
-    const { result } = await rehearseOnPeer({
+    const rehearsed = await rehearseOnPeer({
       ...twoVersions(),
       ...{ object: 'IntSet', from: { version: 1, directory: join(work, 'state'), future: [] }, host: { directory } },
       ...{ settings: { hasForm: false }, scope: 'all', limitMs: 600_000, hasSandbox: true },
@@ -65,10 +68,34 @@ describe('the limits of a rehearsal on a peer', () => {
       signal: new AbortController().signal,
       ...change
     } as any)
-    assert.deepEqual([result.findings, result.level, result.compared], [[], undefined, undefined])
     assert.equal(existsSync(directory), false)
+    return rehearsed
+  }
+
+  async function skippedBy(change: object, meanwhile?: () => void): Promise<readonly string[]> {
+    const { result } = await rehearse(change, meanwhile)
+    assert.deepEqual([result.findings, result.level, result.compared], [[], undefined, undefined])
     return result.skipped
   }
+
+  it('halts a hand-written migration for a lack of time or space, or an error, but not for the lack of a sandbox', async () => {
+    const halts = async (change: object) =>
+      (await rehearse({ settings: { hasMigration: true }, ...change })).lists.findings.map(({ id }) => id)
+    assert.deepEqual(await halts({ limitMs: 1 }), ['IntSet:not-compared:time'])
+    assert.deepEqual(await halts({ snapshot: () => Promise.reject(new Error('EIO')) }), ['IntSet:not-compared:error'])
+    setFreeSpace(129 * MIB)
+    assert.deepEqual(await halts({}), ['IntSet:not-compared:space'])
+    assert.deepEqual(await halts({ hasSandbox: false }), [])
+  })
+
+  it('publishes the space that a rehearsal needs for as long as it is missing', async () => {
+    const watch = new SpaceWatch({ data: work, states: () => [['IntSet', join(work, 'state')]], warn: assert.fail })
+    setFreeSpace(131 * MIB)
+    await until('the state is measured', () => watch.poll().rehearsalNeedsMib !== undefined)
+    assert.deepEqual(watch.poll().rehearsalNeedsMib, { IntSet: 140 })
+    setFreeSpace(133 * MIB)
+    assert.equal(watch.poll().rehearsalNeedsMib, undefined)
+  })
 
   it('runs none of the code of a class without a form if the host has no sandbox', async () => {
     const skipped = await skippedBy({ hasSandbox: false })

@@ -15,8 +15,8 @@ import { inProcess } from '../../cli/in-process.ts'
 const JOURNAL = join(import.meta.dirname, '../../../fixtures/journal')
 /** The commands that talk to a peer, or sign for the fleet. */
 const [CONNECTED, SIGNED] = [
-  /^(deploy|inject|accept|roster|status|retry|pause|resume)\b/,
-  /^(deploy|pack|accept|roster|retry|pause|resume)\b/
+  /^(deploy|inject|accept|roster|status|history|retry|pause|resume|hold|release)\b/,
+  /^(deploy|pack|accept|roster|retry|pause|resume|hold|release)\b/
 ]
 export const BOUND_MS = 300_000
 

@@ -59,6 +59,14 @@ describe('scripts/swarm: the laws of an episode', function () {
     assert.deepEqual([breaches, lines.filter((line) => line.endsWith('started (version 2)')).length], [[], 3])
   })
 
+  it('L24: a version runs only once each of its findings is accepted', () => {
+    for (const only of [['values'], ['data'], ['data', 'values']] as ('data' | 'values')[][]) {
+      const { breaches, lines } = play(episodeOf('class', lossy, { what: 'accept', only }))
+      const started = lines.filter((line) => line.endsWith('started (version 2)'))
+      assert.deepEqual([breaches, started.length], [[], only.length === 2 ? 3 : 0])
+    }
+  })
+
   it('M82: law 2 fails if peers force a turn, but not if the operator does', () => {
     assertFound(episodeOf('unit', cron), Forcing, /^law 2: reboot/)
     assert.deepEqual(play(episodeOf('unit', { ...cron, isForced: true })).breaches, [])

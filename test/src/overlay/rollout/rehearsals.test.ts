@@ -1,10 +1,18 @@
 import assert from 'node:assert/strict'
+import { annexSchema } from '../../../../src/overlay/protocol/annex.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { type ObjectRecord, recordSchema } from '../../../../src/overlay/protocol/record.ts'
 import { statusIn } from '../../../../src/overlay/protocol/version-status.ts'
 import type { Condition, Schedule } from '../../../../src/schedule/schedule.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
-import { acceptanceTarget, type FindingLevel, type RehearsalWish } from '../../../../src/upgrade/peer-rehearsal.ts'
+import {
+  acceptanceOf,
+  acceptanceTarget,
+  type FindingLevel,
+  type HaltingFinding,
+  haltedBy,
+  type RehearsalWish
+} from '../../../../src/upgrade/peer-rehearsal.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
 type Asked = Extract<Effect, { type: 'rehearsal' }>
@@ -59,6 +67,14 @@ class RehearsingPeer extends LonePeer {
     const found = level === undefined ? { findings: [] } : { level, findings: ['2 of 9 responses differ'] }
     const result = { version: this.shown.target, scope: 'all' as const, notes: [], skipped: [], ...found }
     this.step({ type: 'rehearsal', object: OBJECT, number, result })
+  }
+
+  find(...findings: HaltingFinding[]): void {
+    const { number } = this.asked.shift()!
+    const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
+    for (const { rank } of findings) if (rank !== 'unknown') counts[rank] += 1
+    const result = { version: 2, scope: 'all' as const, notes: [], skipped: [], counts, ...haltedBy(findings) }
+    this.step({ type: 'rehearsal', object: OBJECT, number, result, lists: { findings, notCompared: [] } })
   }
 
   accept({ hash }: Entry, level: FindingLevel): void {
@@ -211,5 +227,61 @@ describe('a peer that rehearses before it upgrades', () => {
     peer.other({ version: 2 })
     peer.read({ ...WISH, peers: 'all' })
     assert.deepEqual(peer.pending, ['all'])
+  })
+})
+
+describe('L24: the acceptance of single findings', () => {
+  const LOST: HaltingFinding = { id: 'Shop:lost:table:orders', rank: 'data', level: 'data', text: 'rows are lost' }
+  const FOOTER: HaltingFinding = { id: 'Shop:response:GET:/', rank: 'values', level: 'responses', text: 'it differs' }
+
+  it('halts until the last finding is accepted, also across a restart', () => {
+    const peer = new RehearsingPeer()
+    const { hash } = peer.release()
+    peer.find(LOST, FOOTER)
+    peer.state(acceptanceOf(hash, LOST.id))
+    const { level, findings, counts } = peer.peer.annexOf('peer-a').rehearsals![OBJECT]!
+    assert.deepEqual([level, findings, counts!.data, counts!.values], ['responses', [FOOTER.text], 0, 1])
+    peer.restart()
+    peer.answerAll('clean', 'start')
+    assert.deepEqual([peer.pending, peer.shown.failed.length], [[], 1])
+    peer.state(acceptanceOf(hash, FOOTER.id))
+    peer.read()
+    assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
+  })
+
+  it('leaves a later peer to rehearse in full, and to halt only for another finding', () => {
+    for (const found of [[LOST], [LOST, FOOTER]]) {
+      const peer = new RehearsingPeer()
+      peer.state(acceptanceOf(peer.inject(FREELY).hash, LOST.id))
+      peer.read()
+      assert.deepEqual(peer.pending, ['all'])
+      peer.find(...found)
+      assert.deepEqual(peer.pending, found.length === 1 ? ['warm'] : [])
+    }
+  })
+
+  it('applies to one version, and adds to the acceptance of all responses', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.find(LOST, FOOTER)
+    peer.accept(entry, 'responses')
+    peer.state(acceptanceOf(peer.world.entries[0]!.hash, LOST.id))
+    assert.deepEqual(peer.pending, [])
+    peer.state(acceptanceOf(entry.hash, LOST.id))
+    assert.deepEqual(peer.pending, ['read'])
+  })
+
+  it('halts for the findings that do not fit into the annex, and publishes them as others are accepted', () => {
+    const peer = new RehearsingPeer()
+    const { hash } = peer.release()
+    peer.find(LOST, ...Array.from({ length: 99 }, (_, at) => ({ ...FOOTER, id: `${FOOTER.id}page${at}` })))
+    const listOpen = () =>
+      annexSchema.shape.findings.parse(peer.peer.annexOf('peer-a').findings)!.filter(({ accepted }) => !accepted)
+    assert.deepEqual([listOpen()[0]!.text, listOpen().length < 100], [LOST.text, true])
+    for (let left = 100; left > 0; left--) {
+      assert.deepEqual([peer.pending, peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.totals!.open], [[], left])
+      peer.state(acceptanceOf(hash, listOpen()[0]!.id))
+    }
+    assert.deepEqual(peer.pending, ['read'])
   })
 })

@@ -1,0 +1,69 @@
+/** The ranks and ids of findings, and what remains of a rehearsal that was interrupted. */
+import assert from 'node:assert/strict'
+import { describeInterrupted, describeReport } from '../../../../node/daemon/rehearsal/results.ts'
+import { applyDeclarations, type Finding, findingId } from '../../../../node/rehearsal/findings.ts'
+import { emptyLeg, type RehearsalReport } from '../../../../node/rehearsal/report.ts'
+import { findingIdSchema } from '../../../../src/upgrade/peer-rehearsal.ts'
+
+const finding = (kind: Finding['kind'], subject: string, more: Partial<Finding> = {}): Finding => ({
+  ...{ kind, subject, after: 'upgrade', fields: [], count: 1, of: 2, unit: 'request', halts: true },
+  ...{ examples: ['a secret'], ...more }
+})
+const LOST = finding('lost', 'orders', { unit: 'row' })
+const SUBJECT = { object: 'Shop', version: 2, scope: 'all', mustCompareData: true } as const
+
+const reportOf = (findings: Finding[], obstacle: RehearsalReport['obstacle'] = null): RehearsalReport => ({
+  ...{ findings, obstacle, coverage: { equal: [], different: [], notCompared: [] } },
+  compared: {
+    ...{ reads: 2, writes: 0, refusedReads: 0, refusedWrites: 0 },
+    ...{ rows: 2, entries: 0, files: 0, converted: 0, rollback: false }
+  },
+  ...{ skipped: [], ignored: [], lacking: [], collections: [], converted: null },
+  ...{ oldFailure: null, upgrade: emptyLeg(), rollback: null }
+})
+
+describe('the result of a rehearsal on a peer', () => {
+  it("lists the worst finding first, counts each rank, and contains no users' data", () => {
+    const note = finding('presentation', 'GET /help', { halts: false })
+    const report = reportOf([note, finding('response', 'GET /'), finding('fails', 'GET /checkout'), LOST])
+    const { result, lists } = describeReport(SUBJECT, report, [])
+    assert.deepEqual(
+      lists.findings.map(({ id }) => id),
+      ['Shop:lost:table:orders', 'Shop:fails:GET:/checkout', 'Shop:response:GET:/']
+    )
+    assert.deepEqual(result.counts, { data: 1, failures: 1, values: 1, presentation: 1 })
+    assert.doesNotMatch(JSON.stringify([result, lists]), /secret/)
+  })
+
+  it('gives a finding the same id whatever its counts are, and different findings different ids', () => {
+    assert.equal(findingId('Shop', { ...LOST, count: 7, of: 9 }), findingId('Shop', LOST))
+    const subjects = ['a b', 'a_b', 'a:b', 'a*b', '$(a)', 'ä', 'ö', '', 'x'.repeat(200), 'x'.repeat(201)]
+    const changes: Partial<Finding>[] = [
+      {},
+      { fields: ['b'] },
+      { after: 'rollback' },
+      { unit: 'file' },
+      { unit: 'entry' }
+    ]
+    const ids = ['a', ...subjects].flatMap((subject) =>
+      changes.map((change) => findingIdSchema.parse(findingId('Shop', { ...LOST, subject, ...change })))
+    )
+    assert.equal(new Set(ids).size, ids.length)
+  })
+
+  it('keeps the findings of a killed process, and halts for the data only if it was not compared yet', () => {
+    const ranks = (interim: RehearsalReport) =>
+      describeInterrupted(SUBJECT, { why: 'it was killed', obstacle: 'error' }, interim).lists.findings.map(
+        ({ rank }) => rank
+      )
+    assert.deepEqual(ranks(reportOf([LOST], 'time')), ['data', 'unknown'])
+    assert.deepEqual(ranks(reportOf([])), [])
+  })
+
+  it('applies the declaration of a path to its operations', () => {
+    const found = finding('response', 'POST /rpc#balance', { fields: ['result'] })
+    const declarations = ['POST /rpc', 'POST /rpc result', 'POST /rpc#balance', 'POST /rpc#time', 'POST /rpc error']
+    const halts = declarations.map((one) => applyDeclarations(found, { changes: [one], loses: [] }).halts)
+    assert.deepEqual(halts, [false, false, false, true, true])
+  })
+})
