@@ -4,6 +4,7 @@
  */
 
 import { linkSync } from 'node:fs'
+import { flushCompileCache } from 'node:module'
 import { dirname } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isSystemError } from '../../src/error-codes.ts'
@@ -183,6 +184,8 @@ const perform = async (id: number, work: Exclude<Work, Store>) => {
     else {
       await (await forUnpacked()).unpack(work)
       succeed(id, null)
+      // The thread has now loaded all of its modules, and it saves nothing if the daemon is killed.
+      flushCompileCache()
     }
   } catch (error) {
     fail(id, error)

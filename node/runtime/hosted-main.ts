@@ -153,7 +153,11 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     transform: ([reserveBytes, hasStore]: [number, boolean]) => warmed().run(reserveBytes, hasStore),
     ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
     inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
-    compile: () => flushCompileCache(),
+    compile: async () => {
+      // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
+      await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
+      flushCompileCache()
+    },
     probe: async ([module]: [string]) => {
       await importDefault(module)
     }
