@@ -31,6 +31,8 @@ export interface DaemonInit {
   inside?: readonly string[]
   /** The path of the program. @default the program in this checkout */
   program?: string
+  /** Options of Node itself. */
+  nodeFlags?: readonly string[]
 }
 
 export interface Daemon {
@@ -73,7 +75,7 @@ export class Daemons {
   async spawn({ name, group, bootstrap = [], flags = [], inside = [], ...more }: DaemonInit): Promise<Daemon> {
     const args = ['--data', join(this.#directory, name), '--root', this.#root, '--group', group]
     for (const address of bootstrap) args.push('--bootstrap', address)
-    const command = [...inside, process.execPath, more.program ?? PROGRAM, ...args, ...flags]
+    const command = [...inside, process.execPath, ...(more.nodeFlags ?? []), more.program ?? PROGRAM, ...args, ...flags]
     return await this.launch(command, more.environment, name, group)
   }
 

@@ -6,7 +6,7 @@ import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
 import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'
 import type { Code, Service } from './episode.ts'
 import { SOURCES } from './services/sources.ts'
-import type { ToyFiles } from './services/toy-files.ts'
+import type { ToyCluster } from './toy-cluster.ts'
 
 export const SERVICE_DIRECTORY = 'shop'
 export type Codes = Partial<Record<Service, Code>>
@@ -24,9 +24,9 @@ export class Author {
   /** The code of each version. Rollbacks are missing, because `upstart undo` makes them. */
   readonly versions = new Map<number, Codes>()
   readonly #quirks: ClusterQuirks
-  readonly #toy: ToyFiles
+  readonly #toy: ToyCluster
 
-  constructor(quirks: ClusterQuirks, toy: ToyFiles) {
+  constructor(quirks: ClusterQuirks, toy: ToyCluster) {
     this.#quirks = quirks
     this.#toy = toy
   }
@@ -42,7 +42,7 @@ export class Author {
         build: version,
         code,
         quirks: this.#quirks,
-        toyDirectory: this.#toy.directory
+        toyDirectory: this.#toy.files.directory
       })
       // All versions have the same data format, so no way needs a migration.
       const ways = generated?.classes.find(({ to }) => to === service)?.ways.map(({ from }) => [from, null]) ?? []
@@ -70,8 +70,12 @@ export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definiti
       mkdirSync(dirname(join(directory, name)), { recursive: true })
       writeFileSync(join(directory, name), text)
     }
-    this.#toy.write(`${version}.code`, codes.Toy ?? {})
+    if (codes.Toy !== undefined) this.#toy.addBuild(version, codes.Toy)
     this.versions.set(version, codes)
+  }
+
+  losesData(version: number): boolean {
+    return Object.values(this.versions.get(version) ?? {}).some(({ losesData }) => losesData)
   }
 
   /** Deletes the versions that have not reached the fleet, because the next version needs their number. */

@@ -49,9 +49,13 @@ export class ServiceClient {
     }
   }
 
-  /** Gives up the writes whose loss a command has announced. */
-  forget(isAnnounced: (key: string, acknowledgedAtMs: number) => boolean): void {
-    for (const [key, atMs] of this.#expected) if (isAnnounced(key, atMs)) this.#expected.delete(key)
+  /** Gives up the writes whose loss a command has announced. The returned function expects them again. */
+  forget(isAnnounced: (key: string, acknowledgedAtMs: number) => boolean): () => void {
+    const announced = [...this.#expected].filter(([key, atMs]) => isAnnounced(key, atMs))
+    for (const [key] of announced) this.#expected.delete(key)
+    return () => {
+      for (const [key, atMs] of announced) this.#expected.set(key, atMs)
+    }
   }
 
   /** Returns undefined if the call has failed. */

@@ -30,11 +30,12 @@ function findFault({ args, code, output, json }: CommandResult): string | undefi
   if (failure !== undefined && DEFECT.test(failure)) return `fails with an internal ${failure}`
   if (failure !== undefined) return code === 1 || code === 2 ? undefined : `prints an error, but exits with ${code}`
   if (code !== 0 && output.trim() === '') return `exits with ${code}, but prints nothing`
-  const outcome = String(json?.['outcome'])
-  if (outcome in CODES && CODES[outcome] !== code) return `has the outcome "${outcome}", but exits with ${code}`
+  const outcome: string | undefined = Object(json).outcome ?? Object(json).wait?.outcome
+  if (outcome !== undefined && outcome in CODES && CODES[outcome] !== code)
+    return `has the outcome "${outcome}", but exits with ${code}`
   const said = Object.keys(CODES).filter((one) => new RegExp(`^${one}:`, 'm').test(output))
   if (said.length > 0 && said.includes('done') !== (code === 0)) return `says "${said[0]}", but exits with ${code}`
-  return json?.['injected'] === true && json['outcome'] === undefined && code !== 0
+  return json?.['injected'] === true && outcome === undefined && code !== 0
     ? `has taken effect, but exits with ${code}`
     : undefined
 }

@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { run } from '../../../node/cli/command-line.ts'
-import type { Connect } from '../../../node/cli/connection.ts'
+import type { Connect, Connection } from '../../../node/cli/connection.ts'
 import { createClient } from '../../../node/client.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { PACKAGE_DIRECTORY, RELEASE } from '../../../node/startup/package.ts'
@@ -17,16 +17,22 @@ import type { Trace } from './trace.ts'
 /** This is far more than the time limits that the operator passes with `--for`. */
 const HANG_MS = 150_000
 
-const connect: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })
+const connectAnew: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })
 
 export class Commands {
   readonly #trace: Trace
+  /** The connection for polling the status, since a handshake costs more than the status itself. */
+  #polling: { peers: string; connection: Connection; close(): Promise<void> } | undefined
 
   constructor(trace: Trace) {
     this.#trace = trace
   }
 
   run(...args: string[]): Promise<CommandResult> {
+    return this.#run(args, connectAnew)
+  }
+
+  #run(args: string[], connect: Connect): Promise<CommandResult> {
     return this.#judge(args, (result) => {
       const out = (text: string | Uint8Array): void => {
         result.output += text
@@ -64,8 +70,22 @@ export class Commands {
 
   /** Returns undefined if no peer responds. */
   async status(): Promise<Status | undefined> {
-    const { code, output } = await this.run('status', '--json')
+    const { code, output } = await this.#run(['status', '--json'], this.#connectOnce)
+    if (code !== 0) await this.#stopPolling()
     return code === 0 ? JSON.parse(output.trim().split('\n').at(-1)!) : undefined
+  }
+
+  readonly #connectOnce: Connect = async (root, peers, credentials) => {
+    if (this.#polling?.peers === String(peers)) return this.#polling.connection
+    await this.#stopPolling()
+    const connection = await connectAnew(root, peers, credentials)
+    this.#polling = { peers: String(peers), connection, close: connection.close.bind(connection) }
+    return Object.assign(connection, { close: async () => undefined })
+  }
+
+  async #stopPolling(): Promise<void> {
+    await this.#polling?.close()
+    this.#polling = undefined
   }
 
   async #judge(args: string[], start: (result: CommandResult) => Promise<number | 'killed'>): Promise<CommandResult> {

@@ -16,6 +16,8 @@ import { Generator } from '../../../src/prng.ts'
 export const SPEED = 10
 const TICK_MS = 1000 / SPEED
 export const MEMBERS = 3
+/** An episode is over before optimized code repays its compilation, and concurrent episodes leave no core for helper threads. */
+export const NODE_FLAGS = ['--no-turbofan', '--no-maglev', '--single-threaded-gc', '--min-semi-space-size=8']
 
 /** A class, a program and the toy server. */
 export const SERVICES = ['Notes', 'Files', 'Toy'] as const
@@ -35,7 +37,9 @@ export type Deed =
   | { what: 'deploy'; service: Service; code: Code; replaces: boolean; undoesOnFailure: boolean }
   /** The command is killed when it has printed this many lines, and is then run again. */
   | { what: 'interrupted-deploy'; service: Service; lines: number }
-  | { what: 'undo' | 'abort' | 'retry' | 'accept' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' | 'join' }
+  | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' | 'join' }
+  /** With `usesRemedy`, the operator runs the commands that the status offers for single findings. */
+  | { what: 'accept'; usesRemedy: boolean }
   | { what: 'retire'; movesClients: boolean }
   | { what: 'restart'; service: Service }
   /** `exclude` first destroys the host. */
@@ -101,6 +105,8 @@ function drawDeed(random: Generator, what: Deed['what'], quirks: ClusterQuirks):
       }
     case 'interrupted-deploy':
       return { what, service, lines: random.between(1, 8) }
+    case 'accept':
+      return { what, usesRemedy: member > 0 }
     case 'retire':
       return { what, movesClients: random.chance(0.5) }
     case 'restart':

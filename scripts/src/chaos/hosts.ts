@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { loadPeerKey } from '../../../node/keys/peer-key.ts'
 import { ownDirectory } from '../../../node/store/data-directory.ts'
 import { type Daemon, Daemons, freePort } from '../../../test/harness/daemons.ts'
-import type { Service } from './episode.ts'
+import { NODE_FLAGS, type Service } from './episode.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 import type { Trace } from './trace.ts'
 
@@ -19,6 +19,8 @@ export interface Host {
   /** A host that is `lost` never starts again. */
   role: 'member' | 'leaving' | 'lost'
   daemon?: Daemon
+  /** Set from the start of `upstart leave`. No other peer may exit by itself, whatever its exit code. */
+  mayLeave?: boolean
   /** Set while the operator keeps the peer stopped. */
   endExemption?: (() => void) | undefined
 }
@@ -78,7 +80,13 @@ export class Hosts {
     }
     writeFileSync(configurationOf(host), JSON.stringify(settings))
     if (host.daemon !== undefined) await this.daemons.restart(host.daemon)
-    else host.daemon = await this.daemons.spawn({ name, group: GROUP, flags: ['--config', configurationOf(host)] })
+    else
+      host.daemon = await this.daemons.spawn({
+        name,
+        group: GROUP,
+        nodeFlags: NODE_FLAGS,
+        flags: ['--config', configurationOf(host)]
+      })
     this.#trace.note(`the peer ${name} (${host.peer.slice(-8)}) has started`)
     host.endExemption?.()
     host.endExemption = undefined
@@ -113,11 +121,11 @@ export class Hosts {
         this.#trace.note(`log of ${host.name}: ${msg} ${JSON.stringify(fields)}`, new Date(time).getTime())
       }
       this.#linesRead.set(host, stderr.length)
-      if (!isUp(host) && host.endExemption === undefined && child.exitCode !== 0)
+      if (!isUp(host) && host.endExemption === undefined && (child.exitCode !== 0 || host.mayLeave !== true))
         this.#trace.report({
           law: 5,
           kind: 'a peer crashes',
-          text: `the peer ${host.name} has crashed: ${stderr.slice(-3).join('\n')}`
+          text: `the peer ${host.name} has exited with ${child.signalCode ?? child.exitCode}: ${stderr.slice(-3).join('\n')}`
         })
     }
   }

@@ -1,7 +1,9 @@
 /** The entry point of `scripts/chaos`. It exits with 1 if a law is broken, a write is lost or a peer does not reach a version. */
 import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
+import { getPriority, setPriority } from 'node:os'
 import { parseArgs } from 'node:util'
+import { NICENESS } from '../../../node/daemon/rehearsal/rehearsal-process.ts'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { drawEpisode, type Episode } from './episode.ts'
 import { search } from './search.ts'
@@ -51,6 +53,8 @@ async function runEpisodes(): Promise<boolean> {
     replay === undefined
       ? Array.from({ length: readNumber(values.seeds, 10) }, (_, index) => drawEpisode(first + index))
       : [readEpisode(replay)]
+  // Rehearsals lower their priority to this value. They would otherwise starve next to other episodes, and start over.
+  setPriority(Math.max(getPriority(), NICENESS))
   const failed = await search(episodes, {
     jobs: readNumber(values.jobs, 1),
     shrinkRuns: readNumber(values.shrink, replay === undefined ? 12 : 0, 0),

@@ -5,6 +5,7 @@ import type { Status } from '../../../node/operator/status.ts'
 import { SERVICE_DIRECTORY } from './author.ts'
 import { type Code, MEMBERS, type Service, type Step } from './episode.ts'
 import { GROUP, type Host, isUp } from './hosts.ts'
+import { holdsWithin } from './patience.ts'
 import { FRAGILE_KEY } from './services/sources.ts'
 import type { Site } from './site.ts'
 
@@ -13,6 +14,8 @@ type StepOf<What> = Extract<Step, { what: What }>
 /** The operator's time limit for commands that wait. */
 export const LIMIT = ['--for', '10s']
 export const NO_WAIT = ['--for', '1s']
+
+const [REHEARSAL_MS, POLL_MS] = [20_000, 1_000]
 
 export const newestOf = ({ log }: Pick<Status, 'log'>, service: Service): number =>
   log.findLast(({ classes }) => classes.some(({ name }) => name === service))?.version ?? 1
@@ -66,9 +69,10 @@ export class Operator {
         return await commands.run(step.what)
       case 'abort':
       case 'retry':
-      case 'accept':
       case 'hasten':
         return await this.#decide(step.what)
+      case 'accept':
+        return await this.#accept(step)
       case 'retire':
         return await this.#retire(step)
       case 'roster':
@@ -118,13 +122,39 @@ export class Operator {
   }
 
   async #decide(command: 'abort' | 'retry' | 'accept' | 'hasten'): Promise<void> {
+    await this.#give(command, (await this.#site.commands.status())?.head.version ?? 1)
+  }
+
+  async #accept({ usesRemedy }: StepOf<'accept'>): Promise<void> {
+    const { commands, author } = this.#site
+    const isLossy = [...author.versions.keys()].some((version) => author.losesData(version))
+    let offered: string[][] = []
+    // Without this wait, the command would hardly ever meet a finding.
+    await holdsWithin(
+      isLossy ? REHEARSAL_MS : 0,
+      async () => {
+        const status = await commands.status()
+        offered = (status?.fleetProblems ?? [])
+          .flatMap(({ remedy = [] }) => remedy.filter(({ action }) => action === 'accept'))
+          .flatMap(({ steps }) => steps.flatMap(({ command }) => (command?.argv[1] === 'accept' ? [command.argv] : [])))
+        return offered.length > 0 || status?.continuesByItself !== true
+      },
+      POLL_MS
+    )
+    if (!usesRemedy || offered.length === 0) return await this.#decide('accept')
+    for (const [, , version, ...flags] of offered)
+      await this.#give('accept', Number(version), ...flags, ...(flags.includes('--wait') ? LIMIT : []))
+  }
+
+  async #give(command: string, version: number, ...flags: string[]): Promise<void> {
     const { commands, author, clients } = this.#site
-    const version = (await commands.status())?.head.version ?? 1
     // These two commands tell the fleet to install a version whatever its rehearsal finds.
-    if (command === 'accept' || command === 'hasten')
-      for (const client of clients)
-        if (author.versions.get(version)?.[client.service]?.losesData) client.forget((key) => key === FRAGILE_KEY)
-    await commands.run(command, String(version))
+    const isRisky = command === 'accept' || command === 'hasten'
+    const reminders = clients
+      .filter(({ service }) => isRisky && author.versions.get(version)?.[service]?.losesData)
+      .map((client) => client.forget((key) => key === FRAGILE_KEY))
+    const { code, json } = await commands.run(command, String(version), ...flags)
+    if (code !== 0 && json?.['injected'] !== true) for (const remind of reminders) remind()
   }
 
   async #retire({ movesClients }: StepOf<'retire'>): Promise<void> {
@@ -183,7 +213,9 @@ export class Operator {
   async #leave(host: Host): Promise<void> {
     const { toy, hosts, commands } = this.#site
     const endExemption = toy.exempt(host.name)
-    if ((await commands.run('leave', host.name)).code === 0) hosts.remove(host, isUp(host) ? 'leaving' : 'lost')
+    host.mayLeave = true
+    host.mayLeave = (await commands.run('leave', host.name)).code === 0
+    if (host.mayLeave) hosts.remove(host, isUp(host) ? 'leaving' : 'lost')
     endExemption()
   }
 

@@ -16,11 +16,15 @@ setInterval(() => {
 export const patientNow = (): number => elapsedMs
 
 /** Polls a condition, and returns whether it has held within the given time on this clock. */
-export async function holdsWithin(limitMs: number, condition: () => boolean | Promise<boolean>): Promise<boolean> {
+export async function holdsWithin(
+  limitMs: number,
+  condition: () => boolean | Promise<boolean>,
+  pauseMs = 2 * TICK_MS
+): Promise<boolean> {
   const end = patientNow() + limitMs
   while (!(await condition())) {
     if (patientNow() > end) return false
-    await delay(2 * TICK_MS)
+    await delay(pauseMs)
   }
   return true
 }

@@ -19,8 +19,6 @@ import type { Site } from './site.ts'
 
 const LOOK_MS = 1_000
 const MAX_DEPLOYS = 3
-/** These problems are about the machine on which the episode runs. */
-const OF_MACHINE = new Set(['disk', 'volatile'])
 
 export class FleetRecovery implements Recovery {
   readonly now = patientNow
@@ -39,6 +37,7 @@ export class FleetRecovery implements Recovery {
   async run(): Promise<Breach | undefined> {
     const site = this.#site
     site.trace.note('THE FAULTS STOP')
+    site.isRecovering = true
     for (let deploys = 0; ; deploys++) {
       const breach = await heal(this)
       if (breach !== undefined) {
@@ -71,7 +70,8 @@ export class FleetRecovery implements Recovery {
     this.#builds.clear()
     await Promise.all(clients.map((client) => this.#probe(client)))
     this.#status = await commands.status()
-    const problems = this.#status?.fleetProblems?.filter(({ kind }) => !OF_MACHINE.has(kind)) ?? []
+    // The free space belongs to the machine on which the episode runs.
+    const problems = this.#status?.fleetProblems?.filter(({ kind }) => kind !== 'disk') ?? []
     const ailment = this.#findAilment(clients)
     const summary = `${ailment ?? 'all members serve'}; problems: ${problems.map(({ key }) => key).join(', ') || 'none'}`
     if (summary !== this.#summary)

@@ -2,6 +2,8 @@
  * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
  * action and its commands, and never by its words. It tries each option before it repeats one, and forces something last.
  */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
@@ -10,6 +12,8 @@ import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
 import type { Site } from './site.ts'
 
 const MAX_TRIES = 2
+/** A forced stop is exempt from law 2 only while its command runs, so the command must not give up before the stop. */
+const FORCED_LIMIT = ['--for', '1m']
 /** These commands change nothing. */
 const PASSIVE = new Set(['logs', 'explain', 'findings', 'status', 'wait', 'history'])
 
@@ -49,11 +53,13 @@ export class RemedyFollower {
     return this.#site.hosts.all.filter(({ peer }) => peers.includes(peer))
   }
 
-  #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+  #applies({ kind, peers, subject }: DescribedProblem, { action, steps }: RemedyOption): boolean {
     // No version loses data on purpose.
-    if (action === 'accept') return false
+    if (action === 'accept' && this.#site.author.losesData(subject.version!)) return false
     if (action === 'remove-peer')
       return peers.length > 0 && this.#findHosts(peers).every(({ role }) => role !== 'member')
+    const hosts = this.#findHosts(peers)
+    if (kind === 'unreachable' && hosts.every(({ role }) => role === 'lost')) return false
     // The hosts have neither systemd nor ssh.
     const isPossible = steps.every(
       ({ command }) =>
@@ -71,10 +77,10 @@ export class RemedyFollower {
     if (command === null) for (const host of hosts) await this.#workByHand(problem.kind, host, status)
     else if (name === 'deploy') await site.deploy(...flags, ...NO_WAIT)
     else if (!PASSIVE.has(name)) await this.#run(name, flags, place.at === 'host' ? hosts : undefined)
-    // The operator corrects what `doctor` finds: peers that are down, and hooks that a change on the host has broken.
+    // The operator corrects what `doctor` finds: peers that are down, outdated addresses, and hooks that a change on the host has broken.
     for (const host of name === 'doctor' ? hosts : []) {
       site.toy.setWrongHooks(host.name, [])
-      await site.hosts.start(host)
+      await (problem.kind === 'bootstrap' ? site.hosts.restart(host) : site.hosts.start(host))
     }
     return true
   }
@@ -82,8 +88,9 @@ export class RemedyFollower {
   async #run(name: string, flags: readonly string[], places: readonly Host[] | undefined): Promise<void> {
     const { commands, toy, hosts } = this.#site
     const stops = name === 'restart' || name === 'maintain'
-    const args = [name, ...(stops ? LIMIT : []), ...flags]
     const forced = stops && flags.includes('--force') ? (places ?? hosts.members) : []
+    const limit = forced.length > 0 ? FORCED_LIMIT : stops || flags.includes('--wait') ? LIMIT : []
+    const args = [name, ...limit, ...flags]
     const ends = forced.map((host) => toy.exempt(host.name))
     if (places === undefined) await commands.run(...args)
     for (const host of places ?? [])
@@ -99,6 +106,7 @@ export class RemedyFollower {
         .clientsOf(host)
         .find(({ service }) => service === 'Toy')!
         .call('undrain')
+    if (kind === 'restored') return rmSync(join(host.name, 'restored.json'), { force: true })
     if (kind === 'retired' || kind === 'listener')
       return await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })
     if (kind === 'unhealthy' || kind === 'rolled-back') toy.setWrongHooks(host.name, [])

@@ -1,15 +1,18 @@
 /** Runs episodes on real peers, and shrinks and saves those that fail. */
-import { fork } from 'node:child_process'
+import { execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SPEED_VARIABLE } from '../../../node/config/test-speed.ts'
+import { LOADING } from '../../../node/startup/loading.ts'
 import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
-import { type Episode, SPEED } from './episode.ts'
+import { type Episode, NODE_FLAGS, SPEED } from './episode.ts'
 import type { Outcome } from './play.ts'
 import { shrink } from './shrink.ts'
+
+const COMPILED = join(PACKAGE_DIRECTORY, 'node_modules/.compiled')
 
 export interface SearchInit {
   jobs: number
@@ -27,7 +30,7 @@ export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => s
     writeFileSync(join(cwd, 'episode.json'), JSON.stringify(episode, null, 2))
     // The user's variables and this host's configuration file may point to a real fleet.
     const env = {
-      NODE_COMPILE_CACHE: join(PACKAGE_DIRECTORY, 'node_modules/.compiled'),
+      NODE_COMPILE_CACHE: COMPILED,
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_'))),
       ...{
         [SPEED_VARIABLE]: String(SPEED),
@@ -36,7 +39,7 @@ export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => s
         TMPDIR: cwd
       }
     }
-    const execArgv = ['--import', import.meta.resolve('../../../node/startup/bundled-dependencies.ts')]
+    const execArgv = [...NODE_FLAGS, ...LOADING]
     const [code, signal] = await once(fork(join(import.meta.dirname, 'play.ts'), { cwd, env, execArgv }), 'exit')
     const path = join(cwd, 'outcome.json')
     const outcome: Outcome = existsSync(path)
@@ -76,8 +79,20 @@ async function examine(episode: Episode, { out, shrinkRuns, say }: SearchInit): 
   return false
 }
 
+/** A sandboxed process cannot fill its compile cache, and one missing module makes it load Node's type stripper for half a second. */
+function compileLazyModules(): void {
+  const imports = ['rehearsal/inspection', 'runtime/thrown-errors'].flatMap((name) => [
+    '--import',
+    import.meta.resolve(`../../../node/${name}.ts`)
+  ])
+  execFileSync(process.execPath, [...LOADING, ...imports, '--eval', '0'], {
+    env: { NODE_COMPILE_CACHE: join(COMPILED, 'daemons/hosted') }
+  })
+}
+
 /** Returns the seeds of the episodes that have failed. */
 export async function search(episodes: readonly Episode[], init: SearchInit): Promise<number[]> {
+  compileLazyModules()
   const failed: number[] = []
   const left = episodes.values()
   const work = async (): Promise<void> => {

@@ -23,11 +23,13 @@ export class Site {
   readonly toy: ToyCluster
   readonly hosts: Hosts
   readonly author: Author
+  /** During the recovery, the clients call only when the operator looks at the fleet. */
+  isRecovering = false
 
   constructor({ quirks }: Episode) {
     this.toy = new ToyCluster(quirks, this.trace)
     this.hosts = new Hosts(this.toy, this.trace)
-    this.author = new Author(quirks, this.toy.files)
+    this.author = new Author(quirks, this.toy)
   }
 
   /** Starts a fleet with the first version, and its clients. */
@@ -65,7 +67,7 @@ export class Site {
 
   startClients(host: Host): void {
     const keepCalling = async (client: ServiceClient): Promise<void> => {
-      while (host.role === 'member') {
+      while (host.role === 'member' && !this.isRecovering) {
         await client.write()
         await this.audit(client)
         await delay(CLIENT_PAUSE_MS * slowdown())

@@ -5,8 +5,9 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { ClusterQuirks, WrongHook } from '../../../sim/toy/quirks.ts'
+import type { Code } from './episode.ts'
 import { slowdown } from './patience.ts'
-import { type Sighting, ToyFiles, type ToySettings } from './services/toy-files.ts'
+import { listWrongHooks, type Sighting, ToyFiles, type ToySettings } from './services/toy-files.ts'
 import { type Exemption, judgeStops } from './stop-law.ts'
 import type { Trace } from './trace.ts'
 
@@ -20,6 +21,7 @@ export class ToyCluster {
   readonly #exemptions: Exemption[] = []
   /** The connection of each member's process. */
   readonly #processes = new Map<string, Socket>()
+  readonly #builds = new Map<number, Code>()
   #senders = 0
   #noticeMs = NOTICE_MS
   #lookedAtMs = 0
@@ -49,6 +51,13 @@ export class ToyCluster {
     this.#settings.members.push({ name, peer, port, isListed: true, wrongHooks: [] })
     this.files.write(`${peer}.port`, port)
     this.#publish()
+    this.#publishChecks()
+  }
+
+  addBuild(build: number, code: Code): void {
+    this.#builds.set(build, code)
+    this.files.write(`${build}.code`, code)
+    this.#publishChecks()
   }
 
   remove(name: string): void {
@@ -63,6 +72,7 @@ export class ToyCluster {
 
   setWrongHooks(name: string, wrongHooks: WrongHook[]): void {
     this.#find(name).wrongHooks = wrongHooks
+    this.#publishChecks()
     this.#publish()
   }
 
@@ -121,6 +131,17 @@ export class ToyCluster {
 
   #publish(): void {
     this.files.write('settings', { ...this.#settings, running: [...this.#processes.keys()] })
+  }
+
+  /** Writes the outcome of the `check` hook of each build on each member. */
+  #publishChecks(): void {
+    for (const [index, { peer, wrongHooks }] of this.#settings.members.entries())
+      for (const [build, code] of this.#builds) {
+        const mistake = listWrongHooks(code, wrongHooks).find(
+          ({ hook, member }) => hook === 'check' && (member ?? index) === index
+        )
+        this.files.write(`${peer}.${build}.check`, mistake?.how ?? 'succeeds')
+      }
   }
 
   #find(name: string): ToySettings['members'][number] {

@@ -63,8 +63,9 @@ export default class Notes {
 }
 
 function writeProgram({ build, code }: SourcesInit): Sources {
-  const program = `import { appendFileSync, readFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+  // An import would also load the lazy exports of these modules, which doubles the cost of a start.
+  const program = `const { appendFileSync, readFileSync } = process.getBuiltinModule('node:fs')
+const { createServer } = process.getBuiltinModule('node:http')
 const path = process.env.UPSTART_STATE + '/writes'
 appendFileSync(path, '')
 createServer((request, response) => {
@@ -90,11 +91,11 @@ let bundledServer: string | undefined
 
 function writeServer({ build, quirks: { hooks }, toyDirectory }: SourcesInit): Sources {
   const entryPoints = [join(import.meta.dirname, 'toy-server.ts')]
-  bundledServer ??= buildSync({ entryPoints, bundle: true, platform: 'node', format: 'esm', write: false })
+  bundledServer ??= buildSync({ entryPoints, bundle: true, platform: 'node', format: 'cjs', write: false })
     .outputFiles[0]!.text
   const server = {
     directory: './toy',
-    command: ['node', 'server.mjs'],
+    command: ['node', 'server.cjs'],
     variables: { TOY_DIRECTORY: toyDirectory, TOY_BUILD: String(build) },
     ...Object.fromEntries(hooks.map((hook) => [hook, ['bash', 'hook.sh', hook]])),
     timeouts: Object.fromEntries(hooks.map((hook) => [hook, hook === 'check' ? '10s' : '4s'])),
@@ -104,7 +105,7 @@ function writeServer({ build, quirks: { hooks }, toyDirectory }: SourcesInit): S
   const hook = readFileSync(join(import.meta.dirname, 'hook.sh'), 'utf8')
   return {
     fields: { server, needs: { files: [toyDirectory] } },
-    files: { 'toy/server.mjs': bundledServer, 'toy/hook.sh': hook }
+    files: { 'toy/server.cjs': bundledServer, 'toy/hook.sh': hook }
   }
 }
 

@@ -3,6 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClusterQuirks, WrongHook } from '../../../../sim/toy/quirks.ts'
 import type { Observation } from '../../../../sim/toy/stop-judge.ts'
+import type { Code } from '../episode.ts'
 
 export interface ToySettings {
   quirks: ClusterQuirks
@@ -17,6 +18,12 @@ export interface ToySettings {
 
 /** An entry of the journal. The tester adds `process`, which numbers the senders. */
 export type Sighting = Observation & { process?: number; note?: string }
+
+/** @param ofHost the hooks that a change on the member's host has broken */
+export const listWrongHooks = ({ wrongHook, isCorrected }: Code, ofHost: readonly WrongHook[]): WrongHook[] => [
+  ...(wrongHook ? [wrongHook] : []),
+  ...(isCorrected ? [] : ofHost)
+]
 
 export class ToyFiles {
   readonly directory: string

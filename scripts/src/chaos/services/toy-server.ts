@@ -1,7 +1,4 @@
-/**
- * The toy server as a real process. It follows the rules in sim/toy, and sends what happens to it to the tester's journal. With
- * the argument `check`, it only prints the outcome of that hook, which must work without a running server.
- */
+/** The toy server as a real process. It follows the rules in sim/toy, and sends what happens to it to the tester's journal. */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { Socket } from 'node:net'
@@ -16,7 +13,7 @@ import {
 } from '../../../../sim/toy/rules.ts'
 import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 import type { Code } from '../episode.ts'
-import { type Sighting, ToyFiles, type ToySettings } from './toy-files.ts'
+import { listWrongHooks, type Sighting, ToyFiles, type ToySettings } from './toy-files.ts'
 
 const LOOK_MS = 200
 /** The peer restarts a server whose `alive` hook has failed this often, which is not a planned stop. */
@@ -59,8 +56,7 @@ function look(): Situation {
 
 /** @param of the build whose recipe has the hook, which may be newer than this process */
 function respondToHook(hook: HookName, of: number, situation: Situation): string {
-  const { wrongHook, isCorrected } = readCode(of)
-  const wrong = [...(wrongHook ? [wrongHook] : []), ...(isCorrected ? [] : readSettings().members[index]!.wrongHooks)]
+  const wrong = listWrongHooks(readCode(of), readSettings().members[index]!.wrongHooks)
   const { outcome, effect } = runHook(hook, index, wrong, situation)
   if (hook === 'alive') failedProbes = outcome === 'succeeds' ? 0 : failedProbes + 1
   if (effect === 'drain') record('drain', { note: `beforeStop of build ${of} ${outcome}` })
@@ -109,5 +105,4 @@ function serve(): void {
   }).listen(port, '127.0.0.1')
 }
 
-if (process.argv[2] === 'check') console.log(respondToHook('check', build, describeSituation()))
-else journal.connect(readSettings().journalPort, '127.0.0.1').once('data', serve)
+journal.connect(readSettings().journalPort, '127.0.0.1').once('data', serve)

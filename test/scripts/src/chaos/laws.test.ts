@@ -29,8 +29,10 @@ describe('law 1 on real peers', () => {
     keys.delete('lost')
     client.forget((key) => key === 'kept')
     assert.partialDeepStrictEqual(await client.audit(), { law: 1 })
-    client.forget((key) => key === 'lost')
+    const remind = client.forget((key) => key === 'lost')
     assert.equal(await client.audit(), 'complete')
+    remind()
+    assert.partialDeepStrictEqual(await client.audit(), { law: 1 })
   })
 })
 
@@ -115,6 +117,10 @@ describe('law 5 on real peers', () => {
     )
     assert.deepEqual(
       [5, 3].map((code) => judge(code, 'version 2\n', { outcome: 'undone' })),
+      [5, undefined]
+    )
+    assert.deepEqual(
+      [0, 6].map((code) => judge(code, 'accepted\n', { injected: true, wait: { outcome: 'time is over' } })),
       [5, undefined]
     )
     assert.equal(judge(1, ''), 5)
