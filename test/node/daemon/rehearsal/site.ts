@@ -52,10 +52,14 @@ export class Site {
     return `${error}${out}`
   }
 
-  async start(name: string, flags: readonly string[] = [], program?: string): Promise<Daemon> {
+  async start(name: string, flags: readonly string[] = [], program?: string, environment = {}): Promise<Daemon> {
     const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--name', name, '--report-interval', '500ms']
     const init = { name, group: 'g', bootstrap: this.fleet.bootstrap, flags: [...listen, ...flags] }
-    const daemon = await this.fleet.processes.spawn({ ...init, ...(program === undefined ? {} : { program }) })
+    const daemon = await this.fleet.processes.spawn({
+      ...init,
+      environment,
+      ...(program === undefined ? {} : { program })
+    })
     if (this.fleet.daemons.length === 1) this.client = await this.fleet.client()
     return daemon
   }
