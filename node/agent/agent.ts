@@ -11,6 +11,7 @@ import { Apt } from './apt.ts'
 import { directoryOf, touch, Upload } from './directories.ts'
 import { findSharingUnits, GRANTS_FILE, type Grant, readGrant } from './grants.ts'
 import { withInstallationLock } from './installation-lock.ts'
+import { hasExitedByItself } from './own-exit.ts'
 import { type Installation, type Packages, parseRequest, type Request, readMessages, writeMessage } from './requests.ts'
 import { output, type System } from './system.ts'
 import {
@@ -42,6 +43,8 @@ const MAX_UNREAD_BYTES = 2 ** 20
 const MAX_JOURNAL_LINE = 4000
 /** How long an installation may rely on the examination of its unit, in milliseconds. Repeating it would prolong the downtime. */
 const EXAMINED_MS = 10_000
+/** How long the cause of a unit's inactivity is reused. systemd forgets the time of the last change when it unloads a unit. */
+const CAUSE_MS = 30_000
 
 /** Resolves when the connection has closed and its last request is complete. */
 export async function serve(connection: Duplex, system: System): Promise<void> {
@@ -92,6 +95,8 @@ class Session {
   #reloadedAt = ''
   /** The unit that this connection last found to be unprivileged, and the state of the host's packages at that time. */
   #examined: { unit: string; stamp: string; at: number } | undefined
+  /** Why a unit is inactive. The peer inspects such a unit every second, which is too often to search the journal. */
+  #cause: { change: string; isOwnExit: Promise<boolean>; at: number } | undefined
 
   constructor(connection: Duplex, system: System) {
     this.#connection = connection
@@ -106,13 +111,14 @@ class Session {
     if ('after' in request) checkListed(request.after, unit, grant)
     switch (request.op) {
       case 'inspect':
-        return await show(system, unit, STATE)
+        return await this.#inspect(unit, false)
       case 'start':
+        this.#cause = undefined
         // A unit may not become active before its cluster has a quorum.
         return void (await output(system, ['systemctl', 'start', '--no-block', '--', unit]))
       case 'stop':
         await output(system, ['systemctl', 'stop', '--', unit])
-        return await show(system, unit, STATE)
+        return await this.#inspect(unit, true)
       case 'reload':
       case 'reset-failed':
         return void (await output(system, ['systemctl', request.op, '--', unit]))
@@ -158,6 +164,28 @@ class Session {
   close(): void {
     this.#upload?.discard()
     this.#journal?.destroy()
+  }
+
+  /** Returns the unit's properties, and adds `isOwnExit` if its server is known to have exited with 0 by itself. */
+  async #inspect(unit: string, isAfterStop: boolean): Promise<object> {
+    const names = [...STATE, 'Id', 'StateChangeTimestampMonotonic']
+    const { Id, StateChangeTimestampMonotonic: changedAt, ...state } = await show(this.#system, unit, names)
+    if (state['ActiveState'] !== 'inactive' || state['Job'] !== '') {
+      this.#cause = undefined
+      return state
+    }
+    const [change, at] = [`${unit} ${changedAt}`, performance.now()]
+    if (this.#cause?.change !== change || at >= this.#cause.at + CAUSE_MS)
+      this.#cause = { change, at, isOwnExit: isAfterStop ? Promise.resolve(false) : this.#isOwnExit(Id || unit) }
+    return (await this.#cause.isOwnExit) ? { ...state, isOwnExit: true } : state
+  }
+
+  /** Without evidence the unit counts as stopped by an administrator, so that the peer leaves it alone. */
+  #isOwnExit(id: string): Promise<boolean> {
+    return hasExitedByItself(this.#system, id).catch((error: Error) => {
+      writeMessage(this.#connection, { line: `the journal does not tell why ${id} is inactive: ${error.message}` })
+      return false
+    })
   }
 
   async #check(unit: string, installation: Installation, grant: Grant): Promise<void> {

@@ -210,8 +210,8 @@ export interface ObjectProcess {
   stop(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped>
   /** Kills the process and resolves when it has exited. `reason` is reported to callers and operators. */
   kill(reason?: string): Promise<void>
-  /** Replaces `kill` after failed health checks. Servers have it, because `kill` leaves a systemd unit running. */
-  killUnhealthy?(reason: string): Promise<void>
+  /** Replaces `kill` after failed health checks. Servers have it, because their restart needs the permit. */
+  onUnhealthy?(reason: string): void
   /** Resolves with the reason when the process has exited, whatever the cause. */
   readonly ended: Promise<string>
   /**

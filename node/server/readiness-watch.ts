@@ -13,6 +13,8 @@ export interface Readiness {
   /** Set if the server was ready before, and has now stayed ready for one of the durations in `minReady`. */
   readyMs?: number
   hasNoProcess?: true
+  /** Why the `alive` hook calls for a restart. */
+  hang?: string
 }
 
 export interface ReadinessWatchInit {

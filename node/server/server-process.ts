@@ -38,7 +38,7 @@ export class ServerProcess implements ObjectProcess {
   /** Whether the last `ready` probe succeeded. */
   isReady = false
   /** Set while the `alive` hook fails and the server is left running all the same. */
-  withheldRestart: { canProbe: boolean; reason: string } | undefined
+  withheldRestart: { canProbe: boolean; isReady?: true; reason: string } | undefined
   readonly #killed = Promise.withResolvers<string>()
   /** Resolves with the reason if the server has to be killed when it is stopped. Otherwise it never settles. */
   readonly killedAtStop = this.#killed.promise
@@ -50,6 +50,10 @@ export class ServerProcess implements ObjectProcess {
   #checking: ServerRunner | undefined
   /** The `performance.now` time at which the server was launched, or undefined if it has not been launched. */
   #launchedAt: number | undefined
+  #readiness: Readiness = { ready: false, overdue: false, reason: '' }
+  #pid: number | undefined
+  /** Set from the third failure of the `alive` hook in a row, for as long as a restart is possible. */
+  #hang: string | undefined
   #wasAlive = false
   #wasKilled = false
 
@@ -153,15 +157,16 @@ export class ServerProcess implements ObjectProcess {
   async health(): Promise<void> {
     const { hooks, startMs } = this.#channel.facts
     if (this.#launchedAt === undefined || this.#over.signal.aborted || !hooks.includes('alive')) return
-    const { code, hasRun, text } = await this.#channel
+    const { code, hasRun, text, isSkipped } = await this.#channel
       .run('alive')
       .catch((error: Error): HookResult => ({ code: null, hasRun: false, text: error.message }))
-    this.#wasAlive ||= code === 0
+    this.#wasAlive ||= code === 0 && isSkipped !== true
     if (code === 0) {
       this.withheldRestart = undefined
-      return
+      return this.#setHang(undefined)
     }
     const spare = (why: string, reason: string): never => {
+      this.#setHang(undefined)
       if (!this.#over.signal.aborted) this.withheldRestart = { canProbe: hasRun, reason }
       if (!this.#over.signal.aborted) this.#init.log(`the server will not be restarted, because ${why}`, { reason })
       throw new NotStarted(text)
@@ -170,7 +175,7 @@ export class ServerProcess implements ObjectProcess {
     const isStarting = !this.#wasAlive && performance.now() < this.#launchedAt + startMs
     if (isStarting || this.#over.signal.aborted) throw new NotStarted(text)
     await this.verifyStart().catch((error: Error) => spare('it could not start again', error.message))
-    // A planned stop may have begun in the meantime, and a kill would cut it short.
+    // A planned stop may have begun in the meantime, which explains the failure.
     throw this.#over.signal.aborted ? new NotStarted(text) : new Error(text)
   }
 
@@ -184,7 +189,7 @@ export class ServerProcess implements ObjectProcess {
   }
 
   async #launch(): Promise<void> {
-    const { ports, server, isRollingOut, onReadiness, log } = this.#init
+    const { ports, server, isRollingOut, log } = this.#init
     // Update the listeners first, because the new version may bind a port that the peer has held until now.
     await ports.open(server.ports ?? [], this.#channel.facts.halfClose)
     if (this.#over.signal.aborted) return
@@ -192,12 +197,11 @@ export class ServerProcess implements ObjectProcess {
     if (this.#over.signal.aborted) return
     this.#launchedAt = performance.now()
     ports.onStarted()
-    let pid: number | undefined
     // The id is only shown to operators, so it is looked up concurrently with the first probe.
     const findPid = () =>
       this.#channel.findPid().then(
         (one) => {
-          pid = one
+          this.#pid = one
         },
         (error: Error) =>
           this.#over.signal.aborted || log("the server's process id is unknown", { reason: error.message })
@@ -206,14 +210,15 @@ export class ServerProcess implements ObjectProcess {
     const probe = async (): Promise<HookResult> => {
       const [result] = await Promise.all([this.#channel.run('ready'), found])
       // A systemd unit may not have had its main process yet.
-      if (pid === undefined && result.code === 0 && !this.isReady) await findPid()
+      if (this.#pid === undefined && result.code === 0 && !this.isReady) await findPid()
       const obstacle = result.code === 0 ? await ports.reopen() : undefined
       return obstacle === undefined ? result : { code: null, hasRun: false, text: obstacle }
     }
     const report = (readiness: Readiness): void => {
       this.isReady = readiness.ready
       if (readiness.ready) ports.release()
-      onReadiness(readiness, pid)
+      this.#readiness = readiness
+      this.#report()
     }
     const { startMs, minReady } = this.#channel.facts
     const hasNoProcess = (): boolean => this.#channel.hasNoProcess === true
@@ -264,12 +269,22 @@ export class ServerProcess implements ObjectProcess {
     await this.kill(reason)
   }
 
-  async killUnhealthy(reason: string): Promise<void> {
-    this.#leave()
-    await this.#channel
-      .stopUnhealthy?.()
-      .catch((error: Error) => this.#init.log('the server could not be stopped', { reason: error.message }))
-    await this.kill(reason)
+  /** The hook may be wrong on all members, so the server keeps running until the core restarts it under the permit. */
+  onUnhealthy(reason: string): void {
+    this.withheldRestart = this.isReady ? { canProbe: false, isReady: true, reason } : undefined
+    this.#setHang(this.#hang ?? reason)
+  }
+
+  #setHang(reason: string | undefined): void {
+    if (reason === this.#hang || this.#over.signal.aborted) return
+    this.#hang = reason
+    this.#report()
+  }
+
+  #report(): void {
+    // If the hook has never succeeded for a server that is ready, it would fail again after every restart.
+    const hang = this.#wasAlive || this.#readiness.overdue ? this.#hang : undefined
+    this.#init.onReadiness({ ...this.#readiness, ...(hang !== undefined && { hang }) }, this.#pid)
   }
 
   async kill(reason = 'the peer terminated it'): Promise<void> {

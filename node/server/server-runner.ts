@@ -49,8 +49,6 @@ export interface ServerRunner {
   readonly hasNoProcess?: boolean
   /** Keeps reporting whether a server that has exited has a process, until the next runner is launched. */
   watchAfterExit?(report: (hasNoProcess: boolean) => void): void
-  /** Stops a server that has failed its `alive` hook. It is omitted if ending the runner does that. */
-  stopUnhealthy?(): Promise<void>
 }
 
 export type HookOutcome = HookResult & Pick<ServerFacts, 'drainMs'>

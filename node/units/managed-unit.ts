@@ -185,7 +185,8 @@ export class ManagedUnit {
     // The restart that follows a reported exit is no news.
     const unseen = restarts - last.restarts - (last.isReported ? 1 : 0)
     if (!hasEnded && unseen <= 0 && (runs || isSameRun)) return undefined
-    const isCommanded = restarts <= last.restarts && state.Result === 'success' && !awaitsRestart(state)
+    const isCommanded =
+      restarts <= last.restarts && state.Result === 'success' && !awaitsRestart(state) && state.isOwnExit !== true
     const times = restarts === 1 ? 'once' : `${restarts} times`
     const restarted = isCommanded
       ? `${this.name} was restarted, but not by the peer`

@@ -349,7 +349,7 @@ export class UnitRunner implements ServerRunner {
 
   /** A unit that is down or stopping has nothing to restart, and each run of the unit gets the recipe's time to start. */
   async #probeAlive(): Promise<HookExit & HookResult> {
-    const spared = { code: 0, cause: 'own', hasRun: true, text: '' } as const
+    const spared = { code: 0, cause: 'own', hasRun: true, text: '', isSkipped: true } as const
     const state = await this.#observe()
     if (!isRunning(state) || isStopping(state)) return spared
     const result = await this.#runHook('alive')
@@ -388,11 +388,6 @@ export class UnitRunner implements ServerRunner {
       if (this.#unit.isClosed) return undefined
       throw new NotStarted(`${this.#unit.name} could not be stopped: ${(cause as Error).message}`, { cause })
     }
-  }
-
-  async stopUnhealthy(): Promise<void> {
-    const killed = await this.stop()
-    if (killed !== undefined) this.#unit.log(killed, {})
   }
 
   async #stop(): Promise<string | undefined> {

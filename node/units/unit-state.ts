@@ -18,7 +18,9 @@ export const unitStateSchema = z.object({
   /** How many times systemd has restarted the unit since it was last started by a command. */
   NRestarts: numberSchema,
   ExecMainCode: numberSchema,
-  ExecMainStatus: numberSchema
+  ExecMainStatus: numberSchema,
+  /** The agent has found in the journal that the unit became inactive without a stop job. */
+  isOwnExit: z.boolean().optional()
 })
 export type UnitState = z.infer<typeof unitStateSchema>
 /** The properties that tell whether a unit has a process. */
@@ -42,8 +44,9 @@ export const isEmpty = (state: UnitActivity): boolean =>
 export const isAtRest = ({ ActiveState, Job }: UnitState): boolean =>
   ['inactive', 'failed'].includes(ActiveState) && Job === ''
 
-/** Whether the unit is down without having failed, as it is after `systemctl stop`. */
-export const isStopped = (state: UnitState): boolean => isAtRest(state) && state.ActiveState === 'inactive'
+/** Whether the unit is down without having failed or exited by itself, as it is after `systemctl stop`. */
+export const isStopped = (state: UnitState): boolean =>
+  isAtRest(state) && state.ActiveState === 'inactive' && state.isOwnExit !== true
 
 /** Whether a command is stopping the unit. A unit that cleans up after a crash has no job. */
 export const isStopping = ({ ActiveState, Job }: UnitState): boolean => ActiveState === 'deactivating' && Job !== ''
@@ -57,6 +60,7 @@ function describeResult({ Result, ExecMainCode, ExecMainStatus }: UnitState): st
 export function describeDown(unit: string, state: UnitState): string {
   if (state.LoadState !== 'loaded') return `systemd reports ${unit} as ${state.LoadState}`
   if (isStopped(state)) return `${unit} is stopped, and the peer did not stop it`
+  if (state.isOwnExit === true) return `${unit} has exited without a stop job, and systemd does not restart it`
   if (state.Result === 'success' && !awaitsRestart(state)) return `${unit} is about to start`
   return `${unit} has failed (${describeResult(state)}), and systemd ${isAtRest(state) ? 'does not restart it' : 'will restart it'}`
 }

@@ -44,6 +44,7 @@ export type Deed =
   /** A `node` of null starts the command on all hosts, as cron would. */
   | ({ what: 'maintain'; node: number | null } & Maintenance)
   | { what: 'kill-peer' | 'cut-power' | 'stop-unit'; node: number; downMs: number | null }
+  | { what: 'hang-server'; node: number }
   | ({ what: 'break-hook' } & WrongHook)
 
 export type Step = { atMs: number } & Deed
@@ -63,8 +64,10 @@ type Setting = Pick<Episode, 'members' | 'service' | 'quirks'>
 
 const OF_CLASS: ClusterQuirks = { readiness: 'self', needsBootstrap: false, catchUpMs: 0, drainMs: null, hooks: [] }
 
+type Weighted = Exclude<Deed['what'], 'hang-server'>
+
 /** How often each kind of step is drawn, relative to the others. */
-const WEIGHTS: Readonly<Record<Deed['what'], number>> = {
+const WEIGHTS: Readonly<Record<Weighted, number>> = {
   ...{ deploy: 8, undo: 2, abort: 1, retry: 1, accept: 1, hasten: 1, finish: 1, retire: 1 },
   ...{ pause: 1, resume: 1, hold: 1, restart: 3, reload: 1, maintain: 6, restore: 1 },
   ...{ roster: 1, join: 1, leave: 1, lose: 1, exclude: 1 },
@@ -82,7 +85,7 @@ export function drawEpisode(seed: number): Episode {
   const quirks = service === 'class' ? OF_CLASS : drawClusterQuirks(random, TICK_MS)
   const setting = { members: random.pick([3, 3, 3, 5]), service, quirks }
   // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
-  const kinds = (Object.keys(WEIGHTS) as Deed['what'][])
+  const kinds = (Object.keys(WEIGHTS) as Weighted[])
     .filter((what) => !INAPPLICABLE[service].includes(what) && (what === 'deploy' || random.chance(0.6)))
     .flatMap((what) => Array.from({ length: WEIGHTS[what] }, () => what))
   let atMs = 30_000
@@ -90,7 +93,11 @@ export function drawEpisode(seed: number): Episode {
     atMs += random.below(random.pick([500, 10_000, 60_000, 180_000]))
     return { atMs, ...drawDeed(random, random.pick(kinds), setting) }
   })
-  return { seed, ...setting, first: random.chance(0.4) ? drawCode(random, setting) : {}, steps }
+  const first = random.chance(0.4) ? drawCode(random, setting) : {}
+  // Hangs are drawn last, so that the seeds in the tests keep their other steps.
+  while (service !== 'class' && random.chance(0.2))
+    steps.push({ atMs: random.between(30_000, atMs + 1), what: 'hang-server', node: random.below(setting.members) })
+  return { seed, ...setting, first, steps: steps.sort((a, b) => a.atMs - b.atMs) }
 }
 
 function drawCode(random: Generator, { service, quirks, members }: Setting): Code {
@@ -99,7 +106,7 @@ function drawCode(random: Generator, { service, quirks, members }: Setting): Cod
   return random.pick<Code>([{}, {}, { losesData: true }, { isBroken: true }, { defect }])
 }
 
-function drawDeed(random: Generator, what: Deed['what'], setting: Setting): Deed {
+function drawDeed(random: Generator, what: Weighted, setting: Setting): Deed {
   const node = random.below(setting.members)
   switch (what) {
     case 'deploy':

@@ -106,6 +106,12 @@ export class ToyCluster {
     this.update()
   }
 
+  hang(node: number): void {
+    const { process } = this.members[node]!
+    if (process !== undefined) process.isHung = true
+    this.update()
+  }
+
   bootstrap(): void {
     if (this.#hasStoppedEntirely && this.quirks.needsBootstrap)
       this.#journal.note('the operator bootstraps the cluster')

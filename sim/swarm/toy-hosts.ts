@@ -74,7 +74,7 @@ export class ToyHosts {
   }
 
   startUnit(node: number): void {
-    if (!this.#unpowered.has(node) && this.#runner.isUnitStopped(node)) this.#runner.startUnit(node)
+    if (!this.#unpowered.has(node) && this.#runner.isUnitAtRest(node)) this.#runner.startUnit(node)
   }
 
   /** Restores the whole host from its last backup, if it has one. The command announces that later writes are lost. */

@@ -36,6 +36,8 @@ const HOOK_OF = {
 } as const
 const LEFT_STOPPED: Course = { reason: `${UNIT} is stopped, and the peer did not stop it`, again: true }
 
+type Report = Pick<EventOf<'readiness'>, 'reason' | 'minReady' | 'readyMs' | 'hasNoProcess'>
+
 /** The probes of one launch. */
 interface Watch {
   readonly version: number
@@ -48,9 +50,11 @@ interface Watch {
   pendingMs: number[]
   hangsUntilMs?: number | undefined
   aliveAtMs: number
-  /** A failing `alive` hook is ignored until this time. */
+  /** A failing `alive` hook is ignored until this time, which is 0 once the hook has succeeded. */
   sparedUntilMs: number
   failures: number
+  /** The rest of the last report, which is repeated when the verdict of `alive` changes. */
+  last?: Report
 }
 
 interface Host {
@@ -61,6 +65,8 @@ interface Host {
   restartsAtMs?: number | undefined
   isStoppedByPeer: boolean
   wasStoppedBefore: boolean
+  /** The journal of this boot shows that the last run has ended without a stop job. */
+  isOwnExit?: boolean
 }
 
 export class ToyRunner implements HostClusters {
@@ -133,8 +139,12 @@ export class ToyRunner implements HostClusters {
     return { reason, declined: outcome === 'declines' && command !== 'check' }
   }
 
-  /** Whether the unit is at rest although the peer has not stopped it. */
+  /** Whether the unit is at rest because somebody other than the peer has stopped it. */
   isUnitStopped(node: number): boolean {
+    return this.isUnitAtRest(node) && this.#hosts[node]!.isOwnExit !== true
+  }
+
+  isUnitAtRest(node: number): boolean {
     const { isStoppedByPeer, restartsAtMs } = this.#hosts[node]!
     return this.#isUnit && !isStoppedByPeer && restartsAtMs === undefined && !this.#cluster.members[node]!.process
   }
@@ -144,16 +154,17 @@ export class ToyRunner implements HostClusters {
     if (this.#isUnit && version > 0) this.#start(node, version)
   }
 
-  /** Ends the process without the peer's doing. After a `clean` end, systemd leaves the unit stopped. */
-  end(node: number, how: 'clean' | 'crash' | 'kill', cause: string): void {
+  /** Ends the process without the peer's doing. systemd restarts the unit neither after a `clean` stop nor after an exit with `zero`. */
+  end(node: number, how: 'clean' | 'zero' | 'crash' | 'kill', cause: string): void {
     const [host, { process }] = [this.#hosts[node]!, this.#cluster.members[node]!]
     if (how === 'clean') host.restartsAtMs = undefined
     if (process === undefined) return
-    if (this.#isUnit && how !== 'clean' && !process.isStopping)
+    host.isOwnExit = how === 'zero'
+    if (this.#isUnit && how !== 'clean' && how !== 'zero' && !process.isStopping)
       host.restartsAtMs = this.#fleet.kernel.now + UNIT_RESTART_MS
     this.#cluster.exit(node, cause)
     if (host.watch === undefined) return
-    this.#report(node, { ...host.watch, ready: false, overdue: false }, { reason: '' })
+    this.#report(node, { ...host.watch, ready: false, overdue: false, failures: 0 }, { reason: '' })
     this.#fleet.machines[node]!.host.kill(OBJECT, how !== (this.#isUnit ? 'clean' : 'kill'))
   }
 
@@ -164,7 +175,7 @@ export class ToyRunner implements HostClusters {
       const host = this.#hosts[node]!
       const exit = findExit(this.#cluster.quirks, process?.defect)
       if (exit !== undefined && now >= process!.startedAtMs + exit.afterMs)
-        this.end(node, exit.code === 0 ? 'clean' : 'crash', `code ${exit.code}`)
+        this.end(node, exit.code === 0 ? 'zero' : 'crash', `code ${exit.code}`)
       if (host.restartsAtMs !== undefined && now >= host.restartsAtMs) this.startUnit(node)
       if (host.watch !== undefined) this.#probeAlive(node, host.watch, now)
       if (host.watch !== undefined) this.#probeReady(node, host.watch, now)
@@ -203,12 +214,10 @@ export class ToyRunner implements HostClusters {
   #probeAlive(node: number, watch: Watch, now: number): void {
     if (now < watch.aliveAtMs || this.#cluster.members[node]!.process === undefined) return
     watch.aliveAtMs = now + ALIVE_INTERVAL_MS
+    const hadFailed = watch.failures >= ALIVE_FAILURES
     if (this.#cluster.run(node, 'alive', watch.version) === 'succeeds') watch.failures = watch.sparedUntilMs = 0
-    else if (now >= watch.sparedUntilMs && ++watch.failures >= ALIVE_FAILURES) {
-      this.end(node, 'crash', 'its "alive" hook fails')
-      this.#hosts[node]!.isStoppedByPeer = true
-      this.#hosts[node]!.restartsAtMs = undefined
-    }
+    else if (now >= watch.sparedUntilMs) watch.failures += 1
+    if (hadFailed !== watch.failures >= ALIVE_FAILURES) this.#report(node, watch, watch.last ?? { reason: '' })
   }
 
   #probeReady(node: number, watch: Watch, now: number): void {
@@ -221,7 +230,7 @@ export class ToyRunner implements HostClusters {
     const ready = outcome === 'succeeds'
     if (watch.ready) watch.overdueAtMs = now + LAPSE_MS
     else [watch.readySinceMs, watch.pendingMs] = [now, [minReady.firstMs, minReady.othersMs]]
-    const overdue = !ready && (now >= watch.overdueAtMs || this.isUnitStopped(node))
+    const overdue = !ready && (now >= watch.overdueAtMs || this.isUnitAtRest(node))
     const reason = ready ? '' : `the "ready" hook ${outcome}`
     if (ready !== watch.ready || overdue !== watch.overdue || hasNoProcess !== (watch.hasNoProcess ?? false))
       this.#report(node, Object.assign(watch, { ready, overdue, hasNoProcess }), { reason, minReady, hasNoProcess })
@@ -231,11 +240,11 @@ export class ToyRunner implements HostClusters {
     this.#report(node, watch, { reason, minReady, readyMs })
   }
 
-  #report(
-    node: number,
-    { version, ready, overdue }: Watch,
-    rest: Pick<EventOf<'readiness'>, 'reason' | 'minReady' | 'readyMs' | 'hasNoProcess'>
-  ): void {
+  #report(node: number, watch: Watch, report: Report): void {
+    const { version, ready, overdue, failures, sparedUntilMs } = watch
+    const hangs = failures >= ALIVE_FAILURES && (sparedUntilMs === 0 || overdue)
+    const rest = { ...report, ...(hangs && { hang: 'its "alive" hook fails' }) }
+    watch.last = report
     if (this.recipeOf(version) !== undefined)
       this.#fleet.machines[node]!.onEvent({ type: 'readiness', object: OBJECT, version, ready, overdue, ...rest })
   }

@@ -12,6 +12,8 @@ export interface ToyProcess {
   drainedAtMs?: number | undefined
   /** The process has received its stop signal. */
   isStopping?: boolean | undefined
+  /** The process responds to nothing but its stop signal. */
+  isHung?: boolean | undefined
 }
 
 /** The cluster as one member sees it. */
@@ -38,7 +40,7 @@ export const hasQuorum = ({ size, running }: ClusterView): boolean => 2 * runnin
 
 /** Whether the member could serve if it were not drained. */
 function isWorking({ quirks, process, view, nowMs }: Situation): boolean {
-  if (process === undefined || process.isStopping === true) return false
+  if (process === undefined || process.isStopping === true || process.isHung === true) return false
   if (quirks.needsBootstrap && view.hasStoppedEntirely) return false
   if (quirks.readiness === 'quorum' && !hasQuorum(view)) return false
   const caughtUpMs = nowMs - process.startedAtMs - quirks.catchUpMs
@@ -83,6 +85,7 @@ export function runHook(hook: HookName, member: number, wrong: readonly WrongHoo
   const respond = (isYes: boolean): HookResult => ({ outcome: isYes ? 'succeeds' : 'declines' })
   if (hook === 'check') return respond(true)
   if (process === undefined) return { outcome: 'fails' }
+  if (process.isHung === true) return { outcome: 'hangs' }
   switch (hook) {
     case 'alive':
     case 'finish':

@@ -368,6 +368,7 @@ export class Peer {
       case 'quarantined':
         return object?.onQuarantined(event.version, event.reason)
       case 'readiness':
+        if (event.hang !== undefined) this.#components.objects.openTurns()
         return object?.server?.onReadiness(event, this.now)
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)

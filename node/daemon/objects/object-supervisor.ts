@@ -581,9 +581,10 @@ export class ObjectSupervisor {
         // If the host could not run the check, the failure says nothing about the object.
         if (isTransient(error)) return
         failures += 1
-        // The reason reaches the core when the process exits.
         const reason = `it failed ${failures} health checks in a row: ${errorMessage(error)}`
-        if (failures >= UNHEALTHY) void (process.killUnhealthy?.(reason) ?? process.kill(reason))
+        if (failures < UNHEALTHY) return
+        if (process.onUnhealthy === undefined) void process.kill(reason)
+        else process.onUnhealthy(reason)
       }
     })
   }

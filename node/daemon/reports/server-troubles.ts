@@ -12,7 +12,7 @@ export interface TroubledProcess {
   /** Resolves with the reason if the server has to be killed when it is stopped. Otherwise it never settles. */
   readonly killedAtStop?: Promise<string>
   /** Set while the `alive` hook fails and the server is left running all the same. */
-  readonly withheldRestart?: { canProbe: boolean; reason: string } | undefined
+  readonly withheldRestart?: { canProbe: boolean; isReady?: true; reason: string } | undefined
 }
 
 /** The last kill of each object. `at` is a Unix time in milliseconds. */
@@ -54,10 +54,10 @@ export class ServerTroubles {
     }
     for (const [object, { withheldRestart }] of this.#processes()) {
       if (withheldRestart === undefined) continue
-      const { canProbe, reason: detail } = withheldRestart
-      // If the hook cannot run, the server may be perfectly healthy.
-      const severity = canProbe ? 'bad' : 'poor'
-      yield { kind: 'restart-withheld', subject: { object }, severity, facts: { canProbe }, detail }
+      const { reason: detail, ...facts } = withheldRestart
+      // If the hook cannot run, or `ready` contradicts it, the server may be perfectly healthy.
+      const severity = facts.canProbe ? 'bad' : 'poor'
+      yield { kind: 'restart-withheld', subject: { object }, severity, facts, detail }
     }
   }
 

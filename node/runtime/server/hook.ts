@@ -6,6 +6,8 @@ import { OutputTail } from './output-tail.ts'
 
 /** What the rules for probes need to know about a hook's exit. */
 export interface HookResult {
+  /** The probe was not due, so its success says nothing about the server. */
+  isSkipped?: true
   /** The exit code, or null if the hook was killed or could not be started. */
   code: number | null
   /** False if the host could not start the command or killed it. In that case the result says nothing about the server. */

@@ -65,6 +65,8 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
       return hosts.restore(deed.node)
     case 'kill-server':
       return runner.end(deed.node, 'kill', 'it was killed')
+    case 'hang-server':
+      return cluster.hang(deed.node)
     case 'kill-peer':
       return hosts.killPeer(deed.node, deed.downMs)
     case 'cut-power':

@@ -292,6 +292,8 @@ export type Event =
       pid?: number
       /** The control group of the server's unit is known to be empty. */
       hasNoProcess?: boolean
+      /** Why the `alive` hook calls for a restart. The event is also sent when this changes. */
+      hang?: string
     }
   /**
    * The copy in `attempt` no longer follows the object, because the process of the copy or of the object exited, or because the

@@ -17,6 +17,8 @@ export class ServerReadiness {
   pid: number | undefined
   /** Whether the last probe found the control group of the server's unit empty. */
   hasNoProcess = false
+  /** Why the `alive` hook calls for a restart, and whether `beforeStop` has refused that restart. */
+  hang: { readonly reason: string; isRefused?: true } | undefined
   isReady = false
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault = ''
@@ -33,12 +35,16 @@ export class ServerReadiness {
     return { kind: 'ready', sentence }
   }
 
-  onProbed({ ready, overdue, reason, minReady, readyMs = 0, pid, hasNoProcess }: ReadinessEvent, now: number): void {
+  onProbed(
+    { ready, overdue, reason, minReady, readyMs = 0, pid, hasNoProcess, hang }: ReadinessEvent,
+    now: number
+  ): void {
     if (ready && !this.isReady) this.readySince = now
     this.minReady = minReady
     this.readyMs = readyMs
     this.pid = pid
     this.hasNoProcess = hasNoProcess === true
+    this.hang = hang === undefined ? undefined : (this.hang ?? { reason: hang })
     this.isReady = ready
     this.#output = reason
     if (ready) this.#fault = ''
@@ -48,7 +54,7 @@ export class ServerReadiness {
   /** @param fault why the server exited, or an empty string if the peer stopped it */
   onStopped(fault: string): void {
     this.isReady = this.hasNoProcess = false
-    this.pid = undefined
+    this.pid = this.hang = undefined
     this.#output = ''
     this.#fault = fault
   }

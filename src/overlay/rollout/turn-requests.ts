@@ -1,7 +1,7 @@
 /**
- * Supplies the outage with work other than upgrades, and reports on it (SPEC X22, X24). A request is either an operator's restart
- * order or the request of a command on this host. Requests are not stored: an order applies only to one process of the peer, and
- * the driver reports a local request again after each start.
+ * Supplies the outage with work other than upgrades, and reports on it (SPEC X22, X24). A request is an operator's restart order,
+ * the request of a command on this host, or the restart of a server that fails its `alive` hook (X2). Requests are not stored: an
+ * order applies only to one process of the peer, and the driver reports the others again after each start.
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../statements/restart-order.ts'
@@ -25,12 +25,15 @@ import type { ObjectHost } from './rollout-components.ts'
 const LAPSE_MS = 300_000
 const NEVER = Number.POSITIVE_INFINITY
 
-interface TurnRequest extends Omit<LocalRequest, 'purpose'> {
+interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
+  readonly id: string
+  readonly note: string
   readonly purpose: Turn['purpose']
   /** When the request arrived, in Unix seconds. */
   readonly since: number
   readonly onlyIfDown?: boolean
-  /** This is undefined for a local request. */
+  /** The object to restart or reload. This is undefined for a local request. */
+  readonly object?: string
   readonly order?: OrderMark
   readonly incarnation?: number
   lapsesAt: number
@@ -44,7 +47,7 @@ export class TurnRequests {
   wish: Claim | undefined
   readonly #host: ObjectHost
   readonly #objects: ReadonlyMap<string, HostedObject>
-  /** The requests whose work has not started, newest first. There is at most one local request, and one order for each object. */
+  /** The requests whose work has not started, newest first. There is at most one local request, and one other for each object. */
   #requests: readonly TurnRequest[] = []
   /** The request whose hooks are running. */
   #active: { request: TurnRequest; step: 'checking' | 'handing over' } | undefined
@@ -62,7 +65,7 @@ export class TurnRequests {
     const isHeld = request !== null && request.id === outage.record?.id
     outage.onHostWork(isHeld ? request.purpose : null)
     if (request === null || isHeld || request.id === this.#refused?.id)
-      this.#requests = this.#requests.filter(({ order }) => order !== undefined)
+      this.#requests = this.#requests.filter(({ object }) => object !== undefined)
     else this.#add({ ...request, lapsesAt: NEVER })
   }
 
@@ -70,7 +73,7 @@ export class TurnRequests {
     const id = `forced ${order.sequence}`
     if (this.#seen.has(id)) return
     this.#seen.add(id)
-    const flags = { isForced: true, onlyIfDown: true, unlessLeader: false }
+    const flags = { object: order.object, isForced: true, onlyIfDown: true }
     this.#add({ id, purpose: 'restart', note, order, incarnation, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
   }
 
@@ -96,15 +99,7 @@ export class TurnRequests {
       const order = { object, sequence: body.sequence, run, isReload, isLast }
       const purpose = isReload ? 'reload' : 'restart'
       if (expires > this.#host.fleetTime(now))
-        this.#add({
-          id,
-          purpose,
-          note: body.note,
-          order,
-          ...flags,
-          isForced: false,
-          lapsesAt: now + shortened(LAPSE_MS)
-        })
+        this.#add({ id, purpose, note: body.note, object, order, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
       else outage.report(order, 'failed', 'the order had expired when it arrived; check the clock of this host')
     }
     // Two commands that continue the same procedure may both have given the order.
@@ -116,7 +111,28 @@ export class TurnRequests {
       (one) => one.id !== outage.record?.id && (one.incarnation ?? incarnation) === incarnation && !isDone(one)
     )
     for (const request of this.#requests) if (request !== this.#active?.request) this.#review(request, now)
+    for (const object of this.#objects.values()) this.#reviewHang(object, now)
     this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
+  }
+
+  /** Requests a restart for as long as the `alive` hook calls for it. An operator's order takes the place of that request. */
+  #reviewHang(hosted: HostedObject, now: number): void {
+    const [{ object }, hang, { departure, incarnation }] = [hosted.state, hosted.server?.readiness?.hang, this.#host]
+    const request = this.#requests.find((one) => one.object === object)
+    const isDue =
+      hang !== undefined && hosted.isServing && !departure.isRequested && (!hang.isRefused || needsRepair(hosted, now))
+    // A drain that has begun is completed even if the hook succeeds again, because there may be no way to reverse it.
+    const isDraining = request === this.#active?.request && hosted.isUp
+    if (isDue && request === undefined)
+      this.#add({
+        id: `${object} ${incarnation} ${now}`,
+        purpose: 'restart',
+        note: hang.reason,
+        object,
+        lapsesAt: NEVER
+      })
+    else if (!isDue && !isDraining && request?.order === undefined)
+      this.#requests = this.#requests.filter((one) => one !== request)
   }
 
   #review(request: TurnRequest, now: number): void {
@@ -141,10 +157,10 @@ export class TurnRequests {
     return Math.min(...this.#requests.map((one) => (one === this.#active?.request ? NEVER : one.lapsesAt)))
   }
 
-  /** An order goes before a local request, because it may be a repair and lapses soon. */
+  /** A restart goes before a local request, because it may be a repair. An order goes first, because it lapses soon. */
   get #first(): TurnRequest | undefined {
     const all = this.#requests
-    return all.find(({ isForced }) => isForced) ?? all.find(({ order }) => order !== undefined) ?? all[0]
+    return all.find((one) => one.isForced) ?? all.find((one) => one.order) ?? all.find((one) => one.object) ?? all[0]
   }
 
   /** Begins the work of a request, or returns what it is waiting for. */
@@ -168,11 +184,11 @@ export class TurnRequests {
     if (isForced && order === undefined) return undefined
     const busy = [...this.#objects.values()].find((object) => object.busy)
     if (busy !== undefined) return `waits until the upgrade of ${busy.state.object} on this host is over`
-    if (order === undefined) return undefined
-    const object = this.#objects.get(order.object)!
+    if (request.object === undefined) return undefined
+    const object = this.#objects.get(request.object)!
     if (isForced && object.state.phase.name === 'fetching' && object.isReplaced) return 'downloads its repair'
     const obstacle = object.obstacle(0)
-    if (obstacle !== undefined) return obstacle
+    if (obstacle !== undefined || order === undefined) return obstacle
     if (object.server?.recipe !== undefined && checked !== object.state.current!.version) {
       this.#active = { request, step: 'checking' }
       object.run(hookOf('check', object))
@@ -182,8 +198,8 @@ export class TurnRequests {
   }
 
   #claimOf(request: TurnRequest, now: number): Claim {
-    const [{ id, purpose: kind, order, isForced, isPeerOnly }, objects] = [request, this.#objectsOf(request)]
-    const isRepair = order !== undefined && objects.every((object) => needsRepair(object, now))
+    const [{ id, purpose: kind, isForced = false, isPeerOnly }, objects] = [request, this.#objectsOf(request)]
+    const isRepair = request.object !== undefined && objects.every((object) => needsRepair(object, now))
     // A unit may be serving although the peer has not taken it over yet.
     const awaitsUnit = ({ state: { object, current }, isElsewhere }: HostedObject): boolean =>
       current === null && !isElsewhere && findUnit(this.#host.log.schema.versions(object).at(-1)?.upgrade) !== undefined
@@ -195,7 +211,11 @@ export class TurnRequests {
   }
 
   #workOf(request: TurnRequest, now: number): Work {
-    const [{ outage }, { id, purpose, order, isPeerOnly }, objects] = [this.#host, request, this.#objectsOf(request)]
+    const [{ outage }, { id, purpose, object, order, isPeerOnly }, objects] = [
+      this.#host,
+      request,
+      this.#objectsOf(request)
+    ]
     const running = objects.filter(
       (one) => one.isServing && conditionOf(one, now) !== 'stopped' && !(isPeerOnly && one.server?.outlivesPeer)
     )
@@ -217,40 +237,39 @@ export class TurnRequests {
       claim: (at) => {
         const standing = this.#requests.find((one) => one.id === id)
         const canStop =
-          order === undefined || (outage.isMeantToRun(objects[0]!) && objects[0]!.obstacle(0) === undefined)
+          object === undefined || (outage.isMeantToRun(objects[0]!) && objects[0]!.obstacle(0) === undefined)
         return standing === undefined || !canStop || givesWay() ? undefined : this.#claimOf(standing, at)
       },
       start: () => {
         this.#active = undefined
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
-        else if (order !== undefined) outage.restart(objects[0]!)
+        else if (object !== undefined) outage.restart(objects[0]!)
       },
       cancel: (cause, reason) => {
         this.#active = undefined
         if (cause === 'leader' || cause === 'failed') this.#refuse(request, cause, reason)
-        else if (cause === 'overdue' && order !== undefined) this.#refuse(request, 'lapsed', reason)
+        else if (cause === 'overdue' && object !== undefined) this.#refuse(request, 'lapsed', reason)
       }
     }
   }
 
-  #objectsOf({ order }: TurnRequest): HostedObject[] {
+  #objectsOf({ object: name }: TurnRequest): HostedObject[] {
     const all = [...this.#objects.values()].filter((object) => this.#host.outage.isMeantToRun(object))
-    return all.filter(({ state }) => order === undefined || order.object === state.object)
+    return all.filter(({ state }) => name === undefined || name === state.object)
   }
 
   #add(request: Omit<TurnRequest, 'since'>): void {
     const since =
       this.#requests.find(({ id }) => id === request.id)?.since ?? Math.floor(this.#host.context.unixTime() / 1000)
-    this.#requests = [
-      { ...request, since },
-      ...this.#requests.filter(({ order }) => order?.object !== request.order?.object)
-    ]
+    this.#requests = [{ ...request, since }, ...this.#requests.filter(({ object }) => object !== request.object)]
   }
 
-  #refuse({ id, order }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
+  #refuse({ id, object, order }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
     this.#requests = this.#requests.filter((one) => one.id !== id)
-    if (order === undefined) this.#refused = { id, outcome, reason }
-    else this.#host.outage.report(order, outcome, reason)
+    const hang = object === undefined ? undefined : this.#objects.get(object)?.server?.readiness?.hang
+    if (order !== undefined) this.#host.outage.report(order, outcome, reason)
+    else if (object === undefined) this.#refused = { id, outcome, reason }
+    else if (hang !== undefined) hang.isRefused = true
   }
 
   // ---- reports, in the terms that release 0.3.0 reads

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { type Duplex, duplexPair, PassThrough } from 'node:stream'
 import { serve } from '../../../node/agent/agent.ts'
 import { GRANTS_FILE } from '../../../node/agent/grants.ts'
+import { MESSAGE_IDS } from '../../../node/agent/own-exit.ts'
 import { type Account, NOT_FOUND, type Result, type System } from '../../../node/agent/system.ts'
 import { serveHooks } from '../../../node/units/hook-runner.ts'
 
@@ -52,6 +53,8 @@ export class FakeHost {
   intercept: (command: string) => Promise<Result | undefined> | Result | undefined = () => undefined
   readonly #connections = new Set<Duplex>()
   readonly #agents: Promise<void>[] = []
+  /** What systemd has logged about the unit. */
+  readonly #logged: string[] = []
   #runs = 0
   #loadedDropIn = ''
 
@@ -115,6 +118,7 @@ export class FakeHost {
   start(restarts = 0): void {
     if (this.unit['ActiveState'] === 'active') return
     this.#runs += 1
+    this.#log('started')
     Object.assign(this.unit, { ActiveState: 'active', SubState: 'running', Result: 'success' })
     Object.assign(this.unit, {
       MainPID: String(process.pid),
@@ -124,8 +128,14 @@ export class FakeHost {
     this.events.push(`start ${this.#loadedDropIn === '' ? this.installed.get('db')?.version : 'drop-in'}`)
   }
 
+  #log(...names: (keyof typeof MESSAGE_IDS)[]): void {
+    this.unit['StateChangeTimestampMonotonic'] = String(this.#logged.push(...names.map((name) => MESSAGE_IDS[name])))
+  }
+
   /** Ends the unit's process. */
-  end(result = 'success'): void {
+  end(result = 'success', hasStopJob = result === 'success'): void {
+    if (hasStopJob) this.#log('stopping', 'succeeded', 'stopped')
+    else if (result === 'success') this.#log('succeeded')
     const state =
       result === 'success'
         ? { ActiveState: 'inactive', SubState: 'dead' }
@@ -143,6 +153,7 @@ export class FakeHost {
   #run([program, ...args]: readonly string[], cwd = ''): Result {
     const last = args.at(-1)!
     if (program === 'systemctl') return this.#systemctl(args)
+    if (program === 'journalctl') return ok(`${this.#logged.slice(-2).join('\n')}\n`)
     if (program === 'chown') return ok()
     if (program === 'getent') return ok(`${last}:x:${last === 'root' ? 0 : 50}:\n`)
     if (program === 'id') {

@@ -4,12 +4,14 @@ import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import { ProcessHost } from '../../../node/host/process-host.ts'
 import { HeldPorts } from '../../../node/server/held-ports.ts'
+import type { Readiness } from '../../../node/server/readiness-watch.ts'
 import { openInspection, type ServerVersion } from '../../../node/server/server-channel.ts'
 import { ServerProcess } from '../../../node/server/server-process.ts'
 import { filesOf } from '../../../node/sqlite/object-state.ts'
 import { type ServerRecipe, serverProgramSchema } from '../../../src/upgrade/server-recipe.ts'
 import { until } from '../../harness/fleet.ts'
 import { Place } from '../host/fixture.ts'
+import { testRunnerContract } from './contract.ts'
 
 const LOOP = 'touch up; while :; do sleep 0.05; done'
 
@@ -20,6 +22,7 @@ for (const sandbox of ['none', 'auto'] as const)
     let host: ProcessHost
     let file: string
     let said: string[]
+    let readiness: Readiness | undefined
     let versions = 0
     beforeEach(function () {
       place = new Place()
@@ -66,7 +69,9 @@ for (const sandbox of ['none', 'auto'] as const)
         isCommitted: false,
         ports: new HeldPorts({ addresses: [], waitMs: 1000, counted: () => undefined }),
         isRollingOut: () => false,
-        onReadiness: () => undefined
+        onReadiness: (reported) => {
+          readiness = reported
+        }
       })
 
     async function serve(fields: Partial<ServerRecipe>): Promise<ServerProcess> {
@@ -114,6 +119,15 @@ for (const sandbox of ['none', 'auto'] as const)
     })
 
     if (sandbox !== 'none') return
+
+    describe('the contract of a runner @long', () =>
+      testRunnerContract({
+        serve: (fields) =>
+          serve({ command: 'touch up; until test -s code; do sleep 0.05; done; exit $(cat code)', ...fields }),
+        exit: (code) => writeFileSync(inData('code'), String(code)),
+        path: inData,
+        lastReport: () => readiness
+      }))
 
     it('X2 the processes that a crashed server leaves behind get the stop signal', async () => {
       const crash = 'until test -e crash; do sleep 0.05; done; exit 3'

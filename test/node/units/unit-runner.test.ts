@@ -17,6 +17,7 @@ import { UnitRunner } from '../../../node/units/unit-runner.ts'
 import { defineUpgrade } from '../../../src/upgrade/define.ts'
 import { type UnitRecipe, unitProgramSchema } from '../../../src/upgrade/unit-recipe.ts'
 import { FakeHost, UNIT } from '../agent/fake-host.ts'
+import { testRunnerContract } from '../server/contract.ts'
 
 const TIMES = { pollMs: 2, activeMs: 2, inactiveMs: 2, compareMs: 2, keepMs: 2 }
 
@@ -89,6 +90,13 @@ describe('a server under its own unit', function () {
     await next.prepareCommit()
     return next
   }
+
+  testRunnerContract({
+    serve: takeOver,
+    exit: (code) => host.end(code === 0 ? 'success' : 'exit-code', false),
+    path: (name) => host.path(name),
+    lastReport: () => readiness
+  })
 
   it('X34: the first version, a restart of the peer and its shutdown leave the server alone', async () => {
     await takeOver()
@@ -371,14 +379,28 @@ describe('a server under its own unit', function () {
     assert.deepEqual(problems(), [])
   })
 
-  it('X35: a server that fails its "alive" hook is restarted through its unit', async () => {
-    const process = await takeOver({ alive: `test ! -e ${host.path('hangs')}` })
-    await process.health()
-    writeFileSync(host.path('hangs'), '')
-    await assert.rejects(process.health(), { name: 'Error' })
-    await process.killUnhealthy('it hangs')
-    await serve(await warm(1, true))
-    assert.deepEqual(host.events, ['stop', 'start 1'])
+  for (const isWatched of [true, false])
+    it(`X35: an exit with 0 is a crash that does not block its repair, ${isWatched ? 'with' : 'without'} a running peer`, async () => {
+      const first = await takeOver()
+      if (!isWatched) await restartPeer()
+      host.end('success', false)
+      await first.ended
+      assert.equal(first.interrupted, false)
+      const watching = await warm(1, true)
+      watching.serve()
+      await until(() => readiness?.overdue === true)
+      assert.deepEqual([problems(), host.events], [[], []])
+      await serve(await commit(watching))
+      assert.deepEqual(host.events, ['install 2', 'start 2'])
+    })
+
+  it('X35: an inactive unit is left alone if the journal cannot be read', async () => {
+    await takeOver()
+    host.intercept = (command) =>
+      command.startsWith('journalctl') ? { code: 1, stdout: '', stderr: 'no journal' } : undefined
+    host.end('success', false)
+    await assert.rejects(warm(2, false), { name: 'NotStarted' })
+    assert.ok(said.some((line) => line.includes('no journal')))
   })
 
   it('X36: another installed version is reported, and a restart does not undo it', async () => {

@@ -72,6 +72,24 @@ describe('scripts/swarm: the laws of an episode', function () {
     assert.deepEqual(play(episodeOf('unit', { ...cron, isForced: true })).breaches, [])
   })
 
+  const probed = (...deeds: Deed[]): Episode => {
+    const episode = episodeOf('unit', ...deeds)
+    return { ...episode, quirks: { ...episode.quirks, catchUpMs: 15_000, hooks: ['ready', 'alive'] } }
+  }
+
+  it('M82: law 2 fails if peers take a failing "alive" hook as proof that a server is down', () => {
+    const Credulous = withEvents((event) =>
+      event.type === 'readiness' && event.hang !== undefined ? { ...event, ready: false, hasNoProcess: true } : event
+    )
+    assertFound(probed({ what: 'break-hook', hook: 'alive', how: 'fails', member: null }), Credulous, /^law 2: restart/)
+  })
+
+  it('X2: servers that hang are restarted without an operator', () => {
+    const { breaches, lines } = play(probed({ what: 'hang-server', node: 0 }, { what: 'hang-server', node: 1 }))
+    const count = (text: string): number => lines.filter((line) => line.includes(text)).length
+    assert.deepEqual([breaches, count('stop (restart)'), count('REMEDY')], [[], 2, 0])
+  })
+
   it('M82: law 3 fails if the status hides a stopped unit', () =>
     assertFound(
       episodeOf('unit', { what: 'stop-unit', node: 1, downMs: null }),

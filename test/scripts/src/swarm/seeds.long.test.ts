@@ -12,6 +12,8 @@ SEEDS.push(3, 10, 21, 22, 74)
 SEEDS.push(2, 20, 51, 65, 76, 240, 275)
 // 90, 2051: a member was down, nobody waited for it, and the queried peer had no record of it.
 SEEDS.push(90, 2051)
+// 280, 1044: a unit that had exited with 0 counted as stopped by an administrator, and never took its replacement.
+SEEDS.push(280, 1044)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)

@@ -168,6 +168,49 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
   })
 })
 
+describe('an outage: a failing "alive" hook (SPEC X2)', () => {
+  const hang = (member: ClusterMember, ready: boolean): void => {
+    reportOverdue(member, { ready, overdue: !ready, hang: 'no response' })
+    member.exchange()
+  }
+
+  it('X2: a server that hangs restarts as a repair, and only with the permit', () => {
+    const member = unready()
+    member.fellows({ ...UNREADY, denies: true })
+    hang(member, false)
+    member.passes(3_600_000)
+    assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
+    member.fellows(UNREADY)
+    member.answerAll('drain', 'start')
+    const { attempt } = member.peer.permit
+    hang(unready(member), false)
+    completeRestart(member)
+    assert.equal(member.peer.permit.attempt, attempt)
+  })
+
+  it('X2: the request ends when the hook succeeds again', () => {
+    const member = new ClusterMember()
+    member.fellows({ denies: true })
+    hang(member, true)
+    assert.notEqual(member.peer.permit.asking, 0)
+    member.probe(true)
+    assert.deepEqual([member.pending, member.peer.permit.asking, turnOf(member)], [[], 0, undefined])
+  })
+
+  it('X2: a server whose "beforeStop" refuses keeps running for as long as it is ready', () => {
+    const member = new ClusterMember(DRAINS)
+    hang(member, true)
+    member.answer('hand-over', { ok: false, reason: 'no' })
+    member.answer('after-abort')
+    member.passes(3_600_000)
+    assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
+    hang(member, false)
+    member.passes(DOWN_MS)
+    member.exchange()
+    completeRestart(member)
+  })
+})
+
 describe('an outage: a drain that takes long (SPEC X7)', () => {
   function draining(hooks: { afterAbort?: true }, limit: { drainMs?: number }): ClusterMember {
     const member = new ClusterMember()
@@ -197,6 +240,16 @@ describe('an outage: a drain that takes long (SPEC X7)', () => {
       member.exchange()
       member.answerAll('warm', 'hand-over', 'drain')
     })
+
+  it('X22: an order does not lapse during a drain that only its restart can reverse', () => {
+    const member = new ClusterMember({ beforeStop: true })
+    orderChecked(member)
+    member.decline('hand-over')
+    member.passes(3_600_000)
+    assert.deepEqual([outcomeOf(member), conditionOf(member), turnOf(member)?.hasFailed], [undefined, 'stalled', true])
+    member.answer('hand-over')
+    completeRestart(member)
+  })
 
   it('X7: without "afterAbort" it keeps asking, and reports that', () => {
     const member = draining({}, {})
@@ -344,6 +397,18 @@ describe('an outage: the ways out (SPEC X21)', () => {
     force(member)
     member.answer('check')
     completeRestart(member)
+  })
+
+  it('X21: a rollback waits while a command works on the host, and then inherits its permit', () => {
+    const member = new ClusterMember()
+    const faulty = member.upgrade()
+    request(member)
+    unready(member).release({}, [faulty])
+    assert.deepEqual(member.pending, [])
+    const { attempt } = member.peer.permit
+    request(member, null)
+    member.answerAll('warm', 'drain')
+    assert.deepEqual([member.holdsPermit, member.peer.permit.attempt], [true, attempt])
   })
 
   it('X7: a unit stays marked as drained until it has stopped', () => {
