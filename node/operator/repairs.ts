@@ -34,9 +34,10 @@ function conditionOf(status: Fleet, peer: PeerStatus, object: string): Published
 /** Whether a member is waiting to restart an object that has something wrong with it, or to replace its version. */
 export function awaitsRepair(status: Fleet, peer: PeerStatus, object: string): boolean {
   if (peer.missed || conditionOf(status, peer, object) === undefined) return false
-  return (
-    awaitsReplacement(status, peer, object) || (peer.turn?.stage === 'waiting' && peer.turn.order?.object === object)
-  )
+  const { stage, purpose, order } = peer.turn ?? {}
+  // The restart for a failing `alive` hook has no order.
+  const isRestart = order === undefined ? purpose === 'restart' : order.object === object
+  return awaitsReplacement(status, peer, object) || (stage === 'waiting' && isRestart)
 }
 
 /** Returns a clause that says why a member's repair will not get the permit, or undefined if it may. */

@@ -6,6 +6,7 @@ import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { hostOf, onItsHost } from '../peer-remedies.ts'
 import { CLOCK_FIX } from '../peer-status.ts'
+import { findNewestOf, replaceVersion } from '../version-remedies.ts'
 import { NO_FACTS } from './host-kinds.ts'
 import { reportedKind } from './kind-definition.ts'
 
@@ -110,15 +111,27 @@ export const OPERATION_KINDS = {
   'restart-withheld': reportedKind({
     title: 'a server fails its "alive" hook, but is not restarted',
     concern: 'host',
-    facts: z.object({ canProbe: z.boolean() }),
+    facts: z.object({ canProbe: z.boolean(), isReady: z.boolean().optional() }),
     text: ({ subject, facts }) =>
-      `${subject.object} is not restarted although its "alive" hook fails, because ${facts.canProbe ? 'it could not start again' : 'the hook cannot run'}`,
-    remedy: ({ facts }) =>
-      onItsHost(
-        facts.canProbe
-          ? 'put back the file or the program that is missing. The peer then restarts the server'
-          : 'make the hook runnable. Until then, the peer cannot notice that the server hangs'
-      ),
+      facts.isReady === true
+        ? `${subject.object} is ready, but its "alive" hook fails`
+        : `${subject.object} is not restarted although its "alive" hook fails, because ${facts.canProbe ? 'it could not start again' : 'the hook cannot run'}`,
+    remedy: ({ subject, facts }, status) =>
+      facts.isReady === true
+        ? [
+            option(
+              'repair',
+              'if a change on its host has broken the hook',
+              step('correct that change', null, ITS_HOST)
+            ),
+            replaceVersion(status, findNewestOf(status, subject.object!)?.version ?? 0, 'if the recipe is wrong'),
+            option('repair', 'if the server hangs', step('restart it', upstart`restart ${subject.object!}`))
+          ]
+        : onItsHost(
+            facts.canProbe
+              ? 'put back the file or the program that is missing. The peer then restarts the server'
+              : 'make the hook runnable. Until then, the peer cannot notice that the server hangs'
+          ),
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { canProbe: true }, detail: '/etc/cart is missing' }
   }),
   ignored: reportedKind({

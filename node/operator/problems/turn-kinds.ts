@@ -60,7 +60,10 @@ export const TURN_KINDS = {
           isDown(record) || record.crashes !== undefined || faults.some(({ kind }) => kind === 'unreversed')
         if (condition !== 'stalled' || (isCovered && !isDraining)) return []
         const subject = { peer, object, version: isUpgrading ? record.target : record.version }
-        const facts = { isDraining, isOnHost: turn?.stage === 'handing over' && turn.order === undefined }
+        const facts = {
+          isDraining,
+          isOnHost: turn?.stage === 'handing over' && turn.order === undefined && turn.purpose !== 'restart'
+        }
         return [{ subject, severity: 'poor', facts, detail: (isUpgrading ? undefined : turn?.reason) ?? record.reason }]
       }),
     text: ({ subject, facts }, { status }) =>
