@@ -59,8 +59,8 @@ export const readBody = (body: RecordedRequest['body']): Buffer | undefined =>
 /** Parses a file of recorded requests. @param path The file's path, for error messages. @throws Refusal Malformed */
 export function parseRequests(text: string, path: string): RecordedRequest[] {
   const lines = text.split('\n')
-  // Drop the text after the last newline, which is an incomplete line if the peer was killed while writing.
-  lines.pop()
+  // The text after the last newline is an incomplete line if the peer was killed while writing.
+  if (tryParseJson(lines.at(-1)!) === undefined) lines.pop()
   return lines.map((line, at) => {
     const malformed = (why: string): Refusal =>
       new Refusal('Malformed', `${path}, line ${at + 1}: ${why}`, {

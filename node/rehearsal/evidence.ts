@@ -1,5 +1,4 @@
 /** Keeps what a rehearsal has observed, and derives the findings from it. It starts no process and reads no file. */
-import { formatCount } from '../../src/format.ts'
 import { listNeeds, missingPermissions } from '../../src/upgrade/permissions.ts'
 import { ROOT } from './fields.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from './findings.ts'
@@ -8,6 +7,7 @@ import type { RehearsalPlan } from './plan.ts'
 import type { Round } from './player.ts'
 import { type Comparison, comparableWrites, compareRounds, type Noise } from './responses.ts'
 import type { Sample } from './samples.ts'
+import { hasCurrentRules } from './settings.ts'
 
 /** `rereads` follow the writes in the same process, and `restarted` are the same reads in the next process. */
 export type Phase = 'reads' | 'writes' | 'rereads' | 'restarted'
@@ -33,8 +33,8 @@ type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared'
 export const LACKS_NEEDS = 'the new version may need access that a rehearsal does not grant'
 const MISSES_RANDOM_IDS = 'the new version seems to assign random ids, which replayed requests cannot refer to'
 
-const noiseIn = (old: readonly Round[]): Noise =>
-  compareRounds({ old, now: old[0]!, after: 'upgrade', subtypes: [] }).noise
+const noiseIn = (old: readonly Round[], isLegacy: boolean): Noise =>
+  compareRounds({ old, now: old[0]!, after: 'upgrade', subtypes: [], isLegacy }).noise
 
 /**
  * The observations of one rehearsal. A further run of the old version can only remove findings, because it shows more of what
@@ -56,9 +56,11 @@ export class Evidence {
   readonly ownChanges: Finding[] = []
   readonly #observed: Observed[] = []
   readonly #plan: EvidencePlan
+  readonly #isLegacy: boolean
 
   constructor(plan: EvidencePlan) {
     this.#plan = plan
+    this.#isLegacy = !hasCurrentRules(plan.declared)
   }
 
   add(after: Moment, phase: Phase, round: Round): void {
@@ -75,14 +77,14 @@ export class Evidence {
     const { declared } = this.#plan
     const compared = { upgrade: new Set<Sample>(), rollback: new Set<Sample>() }
     const responses: Judgement['responses'] = []
-    const [ignored, oversize] = [new Set<string>(), new Set<Sample>()]
+    const [ignored, reasons] = [new Set<string>(), new Set<string>()]
     let hasDiverged = false
     for (const observed of this.#observed) {
       const { after, phase } = observed
       const comparison = this.#compare(observed)
       hasDiverged ||= comparison === undefined
       for (const sample of comparison?.compared ?? []) compared[after].add(sample)
-      for (const sample of comparison?.oversize ?? []) oversize.add(sample)
+      for (const { cause, reason } of comparison?.notCompared ?? []) if (cause === 'format') reasons.add(reason)
       for (const [route, paths] of comparison?.noise ?? [])
         for (const path of paths) ignored.add(path === ROOT ? route : `${route} ${path}`)
       for (const { finding, samples } of comparison?.findings ?? []) {
@@ -96,7 +98,7 @@ export class Evidence {
       .map((one) => applyDeclarations(one, declared))
     const skipped = [
       ...(hasDiverged ? ['the responses after a write that only one of the versions carried out'] : []),
-      ...(oversize.size > 0 ? [`the bodies of ${formatCount(oversize.size, 'response')}, which were too large`] : [])
+      ...[...reasons].map((reason) => `parts of some responses, because ${reason}`)
     ]
     return { responses, losses, compared, ignored: [...ignored], skipped }
   }
@@ -112,7 +114,7 @@ export class Evidence {
     const [old, again] = [this.old.writes[0]!, this.repeated.writes ?? []]
     if (![...again].some(([sample, { outcome }]) => outcome === 'refusal' && old.get(sample)?.outcome === 'success'))
       return false
-    const known = noiseIn(this.old.writes)
+    const known = noiseIn(this.old.writes, this.#isLegacy)
     return [...this.#newNoise('writes')!].some(([route, paths]) =>
       [...paths].some((path) => !known.get(route)?.has(path))
     )
@@ -121,7 +123,7 @@ export class Evidence {
   #newNoise(phase: Phase): Noise | undefined {
     const first = this.#observed.find((one) => one.after === 'upgrade' && one.phase === phase)?.round
     const second = this.repeated[phase]
-    return first && second && noiseIn([first, second])
+    return first && second && noiseIn([first, second], this.#isLegacy)
   }
 
   /** Returns undefined if the round follows writes that have left the two versions with different data. */
@@ -136,7 +138,14 @@ export class Evidence {
     if (phase !== 'writes' && writes?.isComplete === false) return undefined
     const old = phase === 'restarted' ? [...this.old.rereads, ...this.old.restarted] : this.old[phase]
     const noise = writer === 'upgrade' ? this.#newNoise(phase === 'restarted' ? 'rereads' : phase) : undefined
-    return compareRounds({ old, now: phase === 'writes' ? writes!.round : round, after, subtypes, noise })
+    return compareRounds({
+      old,
+      now: phase === 'writes' ? writes!.round : round,
+      after,
+      subtypes,
+      noise,
+      isLegacy: this.#isLegacy
+    })
   }
 }
 

@@ -22,7 +22,8 @@ export function scalarKey(value: unknown): string {
 }
 
 /** Parses JSON without rounding large integers. Returns undefined if the string is not JSON. */
-export function parseJson(text: string): unknown {
+export function parseJson(marked: string): unknown {
+  const text = marked.startsWith('\uFEFF') ? marked.slice(1) : marked
   const exactly = (_: string, value: unknown, { source = '' }: { source?: string } = {}) =>
     typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value
   try {

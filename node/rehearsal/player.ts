@@ -9,7 +9,7 @@ import { type IncomingMessage, request } from 'node:http'
 import { Encoded } from '../encoding/encoded-value.ts'
 import type { ObjectProcess } from '../host-protocol/host.ts'
 import { filledIn, placeholdersIn, type RecordedRequest, readBody, valueIn } from '../http1/recorded-request.ts'
-import { isCall, isReadingMethod, routeOf, type Sample, type SampledCall } from './samples.ts'
+import { isCall, isCondition, isReadingMethod, routeOf, type Sample, type SampledCall } from './samples.ts'
 
 export interface Observation {
   /**
@@ -20,7 +20,9 @@ export interface Observation {
   /** The HTTP status, or the name of the error. */
   status: string
   /** The body of a response, or the encoded result of a call. Its bytes are missing if there was no room to keep them. */
-  body?: { digest: string; bytes: Buffer | undefined; isMarkup: boolean }
+  body?: { digest: string; bytes: Buffer | undefined }
+  /** The headers that are compared. */
+  headers?: { [Name in 'content-type' | 'location' | 'link']?: string | undefined }
   cookies?: readonly string[]
 }
 
@@ -44,9 +46,6 @@ const MAX_KEPT_BYTES = 64 * 1024 * 1024
 const PACED = new Set([408, 429])
 /** A caller would retry after these errors. */
 const RETRIED = new Set(['Unavailable', 'OutcomeUnknown', 'NotCommitted', 'DeadlineExceeded', 'WouldBlock'])
-/** Without these headers, every read gets a complete and uncompressed body. */
-const DROPPED_FROM_READS = /^(accept-encoding|if-none-match|if-modified-since)$/i
-const DROPPED_FROM_WRITES = /^accept-encoding$/i
 
 /** Replays samples against any number of processes. It keeps each distinct body once, and bounds their total size. */
 export class Player {
@@ -59,14 +58,21 @@ export class Player {
   readonly #bodies = new Map<string, Buffer>()
   /** The routes that have timed out. Streams and long polls would otherwise use up the time of the rehearsal. */
   readonly #slow = new Set<string>()
+  readonly #isLegacy: boolean
   #keptBytes = 0
   #calls = 0
 
-  constructor(samples: readonly Sample[], credentials: Readonly<Record<string, string | undefined>> = {}) {
+  /** @param isLegacy whether to send reads only without their conditions, as release 0.3.0 did */
+  constructor(
+    samples: readonly Sample[],
+    credentials: Readonly<Record<string, string | undefined>> = {},
+    isLegacy = false
+  ) {
     const requests = samples.filter((one): one is RecordedRequest => !isCall(one))
     const sources = new Set(requests.flatMap(({ given }) => Object.values(given).map(({ answer }) => answer)))
     this.logins = requests.filter(({ id }) => sources.has(id))
     this.#credentials = credentials
+    this.#isLegacy = isLegacy
   }
 
   /** Sends the samples whose versions the target serves. */
@@ -89,6 +95,16 @@ export class Player {
   async #send({ process }: Target, sample: Sample): Promise<Observation | undefined> {
     if (this.#slow.has(routeOf(sample))) return { outcome: 'unknown', status: 'DeadlineExceeded' }
     if (isCall(sample)) return await this.#call(process, sample)
+    if (!isReadingMethod(sample.method) || !sample.headers.some(isCondition)) return await this.#ask(process, sample)
+    if (!this.#isLegacy) {
+      const seen = await this.#ask(process, sample)
+      if (seen?.status !== '304') return seen
+    }
+    // A 304 stands for the complete response, which the other version may send instead if its validators differ.
+    return await this.#ask(process, { ...sample, headers: sample.headers.filter((one) => !isCondition(one)) })
+  }
+
+  async #ask(process: Target['process'], sample: RecordedRequest): Promise<Observation | undefined> {
     const headers = this.#headersOf(sample)
     if (headers === undefined) return undefined
     const signal = AbortSignal.timeout(TIMEOUT_MS)
@@ -104,7 +120,7 @@ export class Player {
     const call = { version, method, args: Encoded.from(args), held: false, timeoutMs: TIMEOUT_MS }
     try {
       const { bytes } = await process.call({ ...call, callId: callId ?? `rehearsal-${this.#calls++}` })
-      return { outcome: 'success', status: 'a result', body: await this.#keep([Buffer.from(bytes)], false) }
+      return { outcome: 'success', status: 'a result', body: await this.#keep([Buffer.from(bytes)]) }
     } catch (error) {
       const { name } = error as Error
       return { outcome: RETRIED.has(name) ? 'unknown' : name === 'Disallowed' ? 'disallowed' : 'refusal', status: name }
@@ -130,7 +146,12 @@ export class Player {
       return {
         outcome: PACED.has(statusCode) ? 'unknown' : statusCode < 400 ? 'success' : 'refusal',
         status: String(statusCode),
-        body: await this.#keep(response, /html|xml/i.test(received['content-type'] ?? '')),
+        body: await this.#keep(response),
+        headers: {
+          'content-type': received['content-type'],
+          location: received.location,
+          link: received['link']?.toString()
+        },
         cookies: received['set-cookie'] ?? []
       }
     } finally {
@@ -138,7 +159,7 @@ export class Player {
     }
   }
 
-  async #keep(chunks: AsyncIterable<Buffer> | Buffer[], isMarkup: boolean): Promise<Required<Observation>['body']> {
+  async #keep(chunks: AsyncIterable<Buffer> | Buffer[]): Promise<Required<Observation>['body']> {
     const hash = createHash('sha256')
     const kept: Buffer[] = []
     let length = 0
@@ -152,18 +173,18 @@ export class Player {
       this.#bodies.set(digest, Buffer.concat(kept))
       this.#keptBytes += length
     }
-    return { digest, bytes: this.#bodies.get(digest), isMarkup }
+    return { digest, bytes: this.#bodies.get(digest) }
   }
 
-  #headersOf({ method, headers, given }: RecordedRequest): string[] | undefined {
+  #headersOf({ headers, given }: RecordedRequest): string[] | undefined {
     const valueFor = (name: string): string | undefined => {
       const source = given[name]
       const login = source && this.#logins.get(source.answer)
       const response = { cookies: login?.cookies ?? [], body: login?.body?.bytes ?? Buffer.of() }
       return this.#credentials[name] ?? (source && valueIn(source, response))
     }
-    const dropped = isReadingMethod(method) ? DROPPED_FROM_READS : DROPPED_FROM_WRITES
-    const sent = headers.filter(([name]) => !dropped.test(name))
+    // A compressed body could not be compared by its structure.
+    const sent = headers.filter(([name]) => !/^accept-encoding$/i.test(name))
     const filled = sent.map(([name, value]) => [name, filledIn(value, valueFor)] as const)
     if (filled.every(([, value]) => value !== undefined)) return filled.flat() as string[]
     for (const [, value] of sent)

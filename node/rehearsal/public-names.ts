@@ -11,13 +11,18 @@ import { listFiles } from './inventory.ts'
 const MAX_SEARCHED_BYTES = 64 * 1024 * 1024
 const WORD = /[\p{L}\p{N}]+/gu
 /** The parts of a name between its separators. */
-const PART = /[^\s/:.[\]*$]+/g
+const PART = /[^\s/:.[\]*$#+]+/g
+/** The comparison itself puts these words into names, and a framework's templates need not be part of the code. */
+const OWN_WORDS = new Set(
+  `header location link content type error rows heading delimiter html head title body main div span p a href ul ol li table
+  tbody tr td th form action input select option textarea button name script`.split(/\s+/)
+)
 
 const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []
 
 /** Returns the words that do not occur in the code. The smallest files are searched first, because packages are large. */
 async function findUnknown(words: Iterable<string>, directories: readonly string[]): Promise<Set<string>> {
-  const unknown = new Set(words)
+  const unknown = new Set([...words].filter((word) => !OWN_WORDS.has(word)))
   const files = directories
     .flatMap((directory) => [...listFiles(directory)].map((file) => join(directory, file)))
     .filter((path) => !path.endsWith('.map'))

@@ -30,6 +30,7 @@ import { Player, type Round, type Target } from './player.ts'
 import { withPublicNames } from './public-names.ts'
 import { emptyLeg, type Leg, type RehearsalReport } from './report.ts'
 import { isCall, routeOf, type Sample } from './samples.ts'
+import { hasCurrentRules } from './settings.ts'
 import { currentOf, isHostFailure, MIGRATION, Stage } from './stage.ts'
 
 /** Further runs of the old version make it unlikely that a random value is the same in all of them. */
@@ -68,7 +69,7 @@ class Rehearsal {
     this.#stage = new Stage(plan)
     this.#inspector = new Inspector(plan)
     this.#evidence = new Evidence(plan)
-    this.#player = new Player([...reads, ...writes], credentials)
+    this.#player = new Player([...reads, ...writes], credentials, !hasCurrentRules(declared))
     this.#reads = scope === 'all' ? reads : []
     // After a write whose behaviour changes on purpose, no response would be comparable.
     this.#writes = scope === 'all' ? writes.filter((one) => !isDeclared(declared.changes, routeOf(one))) : []

@@ -1,4 +1,5 @@
 /** Implements `upstart rehearse` (SPEC Q20), which runs an upgrade on a copy of real state before the upgrade is injected. */
+import { isUtf8 } from 'node:buffer'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import type { Command } from 'commander'
@@ -71,7 +72,8 @@ async function readRequests(path: string, credentials: string | undefined): Prom
     'specify the file that "upstart-peer --record-requests" wrote'
   )
   // A peer that was killed may have left an incomplete last line, which can end within a character.
-  const sent = parseRequests(decodeText(path, lines.subarray(0, lines.lastIndexOf(0x0a) + 1)), path)
+  const complete = isUtf8(lines) ? lines : lines.subarray(0, lines.lastIndexOf(0x0a) + 1)
+  const sent = parseRequests(decodeText(path, complete), path)
   if (credentials === undefined) return { sent, credentials: {} }
   const bytes = Buffer.from(await readBounded(credentials, MAX_RECORD_BYTES, 'specify a file of NAME=VALUE lines'))
   const used = new Set(sent.flatMap(({ headers }) => headers.flatMap(([, value]) => placeholdersIn(value))))

@@ -2,7 +2,7 @@
  * The requests that a peer replays in a rehearsal: a small sample of recent reads, and the writes that arrive just after the
  * snapshot. They contain users' data and credentials, so they stay in memory and are never logged.
  */
-import { isCall, routeOf, type Sample } from '../../rehearsal/samples.ts'
+import { isCall, isCondition, routeOf, type Sample } from '../../rehearsal/samples.ts'
 
 const KIB = 1024
 export const MAX_READS = 256
@@ -142,5 +142,5 @@ function bytesOf(sample: Sample): number {
 function identityOf(sample: Sample): string {
   if (isCall(sample)) return Buffer.from(sample.args).toString('latin1')
   const credentials = sample.headers.filter(([name]) => /^(authorization|cookie)$/i.test(name))
-  return `${sample.version} ${sample.method} ${sample.target} ${credentials}`
+  return `${sample.version} ${sample.method} ${sample.target} ${credentials} ${sample.headers.some(isCondition)}`
 }

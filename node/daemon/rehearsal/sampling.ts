@@ -1,14 +1,12 @@
 /** The rules by which requests enter an object's `RequestSample`, whether they arrive as calls or on the connections of a proxy. */
 import { endToEndHeaders, type Headers } from '../../http1/message.ts'
 import { type RecordedRequest, writtenBody } from '../../http1/recorded-request.ts'
-import { isReadingMethod, type Sample } from '../../rehearsal/samples.ts'
+import type { Sample } from '../../rehearsal/samples.ts'
 import type { RequestSample } from './request-sample.ts'
 
 /** A slower request, such as a long poll, would use up the rehearsal's time. So would a larger response. */
 const SLOW_MS = 2_000
 export const MAX_RESPONSE_BYTES = 1024 * 1024
-/** These headers would turn a replayed read into a 304 without a body, which shows nothing. */
-const CONDITIONAL = /^if-(none-match|modified-since)$/i
 
 export interface Called {
   class: string
@@ -26,8 +24,7 @@ let lastId = 0
 
 export function toRequest({ class: name, version }: Called, asked: Asked, status: number): RecordedRequest {
   const { method, target } = asked
-  const isRead = isReadingMethod(method)
-  const headers = endToEndHeaders(asked.headers).filter(([header]) => !(isRead && CONDITIONAL.test(header)))
+  const headers = endToEndHeaders(asked.headers)
   const body = writtenBody(asked.body)
   return { id: String(++lastId), class: name, version, method, target, headers, body, status, given: {} }
 }

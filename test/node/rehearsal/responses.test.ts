@@ -22,8 +22,9 @@ const GET = request('GET', '/orders/17?full=1')
 /** A string is sent as it is, and any other value as JSON. */
 function response(value: unknown, status = 200): Observation {
   const bytes = Buffer.from(typeof value === 'string' ? value : JSON.stringify(value))
-  const body = { bytes, digest: hash('sha256', bytes), isMarkup: String(value).startsWith('<') }
-  return { outcome: status < 400 ? 'success' : 'refusal', status: String(status), body }
+  const body = { bytes, digest: hash('sha256', bytes) }
+  const headers = String(value).startsWith('<') ? { 'content-type': 'text/xml' } : {}
+  return { outcome: status < 400 ? 'success' : 'refusal', status: String(status), body, headers }
 }
 
 function findingsOf(old: Observation[], now: Observation, subtypes: number[] = []) {

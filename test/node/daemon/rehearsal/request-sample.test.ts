@@ -72,13 +72,13 @@ describe('sampling at the proxy', () => {
     ({ method, target: '/items', text: `${method} /items HTTP/1.1\r\nhost: shop\r\n${headers}\r\n` }) as RequestHead
   const OK = { status: 200 } as ResponseHead
 
-  it('keeps the credentials of a complete read, but not its conditions', () => {
+  it('keeps the credentials and the conditions of a complete read', () => {
     const sample = new RequestSample()
     tapRequest(sample, SHOP, head('GET', 'authorization: unfinished\r\n'))!.close()
     tapRequest(sample, SHOP, head('GET', 'authorization: secret\r\nif-none-match: "1"\r\n'))!.end(OK)
     assert.deepEqual(
       readsOf(sample).map(({ headers }) => headers.flat()),
-      [['host', 'shop', 'authorization', 'secret']]
+      [['host', 'shop', 'authorization', 'secret', 'if-none-match', '"1"']]
     )
   })
 

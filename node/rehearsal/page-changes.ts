@@ -1,0 +1,109 @@
+/**
+ * Compares two HTML pages. Each value of the old page must still be somewhere on the new page, so the template is free to move
+ * values and to add others.
+ */
+import type { Page, PageValue } from './page.ts'
+import { type Keys, surplusOf, type Variation } from './variation.ts'
+
+/** New markup may split a phrase into at most this many parts. */
+const MAX_PARTS = 8
+
+const keyOf = ({ role, text }: PageValue): string => `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
+const byPath = (values: readonly PageValue[]) => Map.groupBy(values, ({ path }) => path)
+
+export const keysOfPage = ({ values }: Page): Keys =>
+  new Map([...byPath(values)].map(([path, some]) => [path, some.map(keyOf)]))
+
+/** Matches values at the same path first, so that a value that occurs several times is missed in the right place. */
+function unmatched(before: readonly PageValue[], after: readonly PageValue[]): [PageValue[], PageValue[]] {
+  const placedKeyOf = (one: PageValue) => `${one.path}\n${keyOf(one)}`
+  const [gone, come] = [surplusOf(before, after, placedKeyOf), surplusOf(after, before, placedKeyOf)]
+  return [surplusOf(gone, come, keyOf), surplusOf(come, gone, keyOf)]
+}
+
+/** Returns the phrases that consist of consecutive parts, together with those parts. An example is "5 EUR" and "<b>5</b> EUR". */
+function findSplit(phrases: readonly PageValue[], parts: readonly PageValue[]): PageValue[] {
+  const wanted = Map.groupBy(phrases, keyOf)
+  const visible = parts.filter(({ role }) => role === '')
+  const found: PageValue[] = []
+  for (let from = 0; from < visible.length && wanted.size > 0; from++) {
+    let key = keyOf(visible[from]!)
+    for (let to = from + 1; to < Math.min(visible.length, from + MAX_PARTS); to++) {
+      key += keyOf(visible[to]!).trimStart()
+      const phrase = wanted.get(key)?.pop()
+      if (phrase === undefined) continue
+      found.push(phrase, ...visible.slice(from, to + 1))
+      from = to
+      break
+    }
+  }
+  return found
+}
+
+const rowsOf = (values: readonly PageValue[]): PageValue[][] =>
+  [...Map.groupBy(values, ({ row }) => row)].flatMap(([row, some]) => (row === undefined ? [] : [some]))
+
+/** Returns the values that have left their row. A list that has another number of rows has a new layout, and is left out. */
+function findStrayed(steady: readonly PageValue[], before: Page, after: Page): PageValue[] {
+  const [old, now] = [before, after].map(({ values }) => Map.groupBy(rowsOf(values), ([one]) => one!.row!.path))
+  const rowsWith = new Map(
+    [...Map.groupBy(after.values, keyOf)].map(([key, some]) => [key, new Set(some.map(({ row }) => row))])
+  )
+  return rowsOf(steady).flatMap((values) => {
+    const { path } = values[0]!.row!
+    if (old!.get(path)!.length !== now!.get(path)?.length) return []
+    const places = values.map((one) => rowsWith.get(keyOf(one)) ?? new Set<PageValue['row']>())
+    const rarest = places.reduce((least, one) => (one.size < least.size ? one : least))
+    for (const row of rarest) if (places.every((one) => one.has(row))) return []
+    const [row] = rarest
+    return values.filter((_, at) => !places[at]!.has(row))
+  })
+}
+
+/** Returns the numbers outside of lists that have changed places, while the template and all words have stayed. */
+function findSwapped(steady: ReadonlySet<PageValue>, before: Page, after: Page): PageValue[] {
+  if (before.template !== after.template || before.values.length !== after.values.length) return []
+  const moved = before.values.filter((one, at) => steady.has(one) && keyOf(one) !== keyOf(after.values[at]!))
+  return moved.every(({ row, role, text }) => row === undefined && role === '' && /^\P{L}*\d/u.test(text)) ? moved : []
+}
+
+export interface PageChanges {
+  /** The values that are changed or missing. */
+  missing: PageValue[]
+  /** What the new page probably shows instead of the first of them. */
+  instead: PageValue | undefined
+  hasOtherTemplate: boolean
+}
+
+/** @param old the pages that the old version returned for one request */
+export function comparePages(old: readonly Page[], after: Page, variation: Variation): PageChanges {
+  const [before, runs] = [old[0]!, old.map(keysOfPage)]
+  const steady = new Set(
+    [...byPath(before.values)].flatMap(([path, some]) => some.filter((_, at) => variation.isSteady(runs, path, at)))
+  )
+  const expected = before.values.filter((one) => steady.has(one))
+  const [gone, come] = unmatched(expected, after.values)
+  const split = new Set([...findSplit(gone, come), ...findSplit(come, gone)])
+  const whole = expected.filter((one) => !split.has(one))
+  const movedIn = (page: Page) => [...findStrayed(whole, before, page), ...findSwapped(steady, before, page)]
+  let missing = gone.filter((one) => !split.has(one))
+  if (missing.length === 0) {
+    const moved = movedIn(after)
+    const shuffled = byPath(moved.length === 0 ? [] : old.slice(1).flatMap(movedIn))
+    for (const path of shuffled.keys()) variation.add(path)
+    missing = moved.filter(({ path }) => !shuffled.has(path))
+  }
+  const aspects: ((page: Page) => unknown)[] = [
+    ({ template }) => template,
+    ({ scripts }) => scripts,
+    ({ values }) => values.map((one, at) => (steady.has(before.values[at]!) ? one.text : '')).join('\n')
+  ]
+  const [first] = missing
+  const opposite =
+    first && byPath(after.values).get(first.path)?.[byPath(before.values).get(first.path)!.indexOf(first)]
+  return {
+    missing,
+    instead: opposite?.text === first?.text ? come.find(({ path }) => path === first?.path) : opposite,
+    hasOtherTemplate: aspects.some((of) => of(after) !== of(before) && old.every((one) => of(one) === of(before)))
+  }
+}

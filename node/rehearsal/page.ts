@@ -1,0 +1,152 @@
+/** Reads an HTML page, and separates the values that a user sees or submits from the template around them. */
+import { Parser } from 'htmlparser2'
+import { withoutId } from './samples.ts'
+
+export interface PageValue {
+  /** The innermost elements around the value, such as "tbody.tr.td[2]", or the control, such as "input.price". */
+  path: string
+  /** What the value is for, such as the control that submits it. It is empty for visible text. */
+  role: string
+  text: string
+  /** The table row or list item that contains the value. All values of a row share this object. */
+  row: { path: string } | undefined
+}
+
+export interface Page {
+  values: PageValue[]
+  /** The elements and their styles, and the wording of labels and navigation. */
+  template: string
+  scripts: string
+}
+
+type Attributes = Record<string, string | undefined>
+
+interface Element {
+  name: string
+  attributes: Attributes
+  steps: string[]
+  row: PageValue['row']
+  /** The enclosing `select` or `textarea`. */
+  control: Element | undefined
+  cells: number
+  isUnseen: boolean
+  isLabel: boolean
+  isContent: boolean
+  isFooter: boolean
+}
+
+const PATH_STEPS = 3
+const UNSEEN = new Set(['script', 'style', 'template', 'noscript'])
+/** The words in these elements belong to the template. Their numbers, such as the size of a cart, are still values. */
+const LABELS = new Set(['nav', 'label', 'button', 'legend', 'thead'])
+/** A footer inside these elements is not the footer of the page. */
+const CONTENT = new Set(['main', 'article', 'section', 'form', 'table', 'li'])
+const ROWS = new Set(['tr', 'li', 'article'])
+const BUTTONS = new Set(['submit', 'button', 'reset', 'image'])
+/** Templates put such punctuation between values, so "Tea (250 g)" adds a value to "Tea", whereas "not paid" changes "paid". */
+const SEPARATOR = /[,;:.!?](?: |$)|[()|·•›»]|(?:^| )[-–—/](?: (?!\d)|$)/
+
+/** Collects a page from the parser's events. It builds no tree, so deep nesting cannot exhaust the stack. */
+class PageReader {
+  readonly page: Page = { values: [], template: '', scripts: '' }
+  readonly #open: Element[] = []
+  #text = ''
+
+  onopentag(name: string, attributes: Attributes): void {
+    this.#endText()
+    const parent = this.#open.at(-1)
+    const step = parent !== undefined && (name === 'td' || name === 'th') ? `${name}[${++parent.cells}]` : name
+    const steps = [...(parent?.steps ?? []), step].slice(-PATH_STEPS)
+    const isHeading = name === 'th' && attributes['scope'] !== 'row' && !steps.includes('tbody')
+    const element: Element = {
+      name,
+      attributes,
+      steps,
+      row: ROWS.has(name) ? { path: steps.join('.') } : parent?.row,
+      control: parent?.control,
+      cells: 0,
+      isUnseen: parent?.isUnseen || UNSEEN.has(name) || 'hidden' in attributes,
+      isLabel: parent?.isLabel || LABELS.has(name) || isHeading,
+      isContent: parent?.isContent || CONTENT.has(name),
+      isFooter: parent?.isFooter || (name === 'footer' && !parent?.isContent)
+    }
+    if (name === 'select' || name === 'textarea') element.control = element
+    this.#open.push(element)
+    const { class: classes, style, src, href } = attributes
+    this.page.template += `<${[name, classes, style, src, name === 'link' ? href : '']}>`
+    this.#readAttributes(element)
+  }
+
+  ontext(text: string): void {
+    this.#text += text
+  }
+
+  onclosetag(): void {
+    this.#endText()
+    this.#open.pop()
+  }
+
+  onend(): void {
+    this.#endText()
+  }
+
+  #readAttributes(element: Element): void {
+    const { name, attributes, control, isLabel, isFooter } = element
+    const { href, alt, value, method = 'get', action = '' } = attributes
+    const type = attributes['type']?.toLowerCase() ?? ''
+    if (name === 'a' && href !== undefined) {
+      if (isLabel || isFooter || href.startsWith('#')) this.page.template += href
+      else this.#add('href', href, `${element.steps.join('.')}.href`)
+    } else if (name === 'img' && alt !== undefined) this.#addVisible(alt)
+    else if (name === 'progress' || name === 'meter') this.#addVisible(value ?? '')
+    else if (name === 'form') this.#add('action', `${method.toUpperCase()} ${action}`, 'form.action')
+    else if (name === 'button' || (name === 'input' && BUTTONS.has(type))) {
+      if (attributes['name'] === undefined) this.page.template += value ?? ''
+      else this.#addControl(element, value)
+    } else if (name === 'input' && (type === 'checkbox' || type === 'radio'))
+      this.#addControl(element, `${value ?? 'on'}${'checked' in attributes ? ' (selected)' : ''}`)
+    else if (name === 'input') this.#addControl(element, value ?? '')
+    else if (control === element) this.#addControl(element, undefined)
+  }
+
+  /** The name of a control is a value of its own, so that a missing control is noticed even if its value is random. */
+  #addControl(control: Element, value: string | undefined): void {
+    const { name, disabled } = control.attributes
+    if (name !== undefined && disabled === undefined) this.#add('name', name, `${control.name}.${withoutId(name)}.name`)
+    if (value !== undefined) this.#addSubmitted(control, value)
+  }
+
+  #addSubmitted({ name: tag, attributes: { name = '' } }: Element, value: string): void {
+    this.#add(`value of ${name}`, value, name === '' ? tag : `${tag}.${withoutId(name)}`)
+  }
+
+  #endText(): void {
+    const [text, element] = [this.#text, this.#open.at(-1)]
+    this.#text = ''
+    if (element?.name === 'script') this.page.scripts += text
+    else if (element?.name === 'textarea') this.#addSubmitted(element, text.replace(/^\r?\n/, ''))
+    else this.#addVisible(text)
+    if (element?.name !== 'option' || element.control === undefined) return
+    const { value = text.trim(), selected } = element.attributes
+    this.#addSubmitted(element.control, `${value}${selected === undefined ? '' : ' (selected)'}`)
+  }
+
+  #addVisible(text: string): void {
+    const { isUnseen, isFooter, isLabel, steps = ['body'] } = this.#open.at(-1) ?? {}
+    for (const part of text.replaceAll(/\s+/g, ' ').split(SEPARATOR)) {
+      const phrase = part.trim()
+      if (isUnseen || isFooter || (isLabel && !/\d/.test(phrase))) this.page.template += phrase
+      else if (phrase !== '') this.#add('', phrase, steps.join('.'))
+    }
+  }
+
+  #add(role: string, text: string, path: string): void {
+    this.page.values.push({ path, role, text, row: this.#open.at(-1)?.row })
+  }
+}
+
+export function readPage(html: string): Page {
+  const reader = new PageReader()
+  new Parser(reader).end(html)
+  return reader.page
+}

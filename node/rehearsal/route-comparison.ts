@@ -1,0 +1,213 @@
+/** Compares the headers and bodies of the successful responses of one route (SPEC Q34). */
+import { keyOf } from '../../src/spec/deep-equality.ts'
+import { type Content, contentOf, headerValuesOf } from './content.ts'
+import {
+  type Columns,
+  canonicalText,
+  columnsOf,
+  differingColumns,
+  type FieldDifference,
+  ROOT,
+  scalarKey,
+  shortened
+} from './fields.ts'
+import type { FindingKind } from './findings.ts'
+import type { Page } from './page.ts'
+import { comparePages, keysOfPage } from './page-changes.ts'
+import type { Observation } from './player.ts'
+import type { Gap } from './report.ts'
+import type { Sample } from './samples.ts'
+import { type Keys, surplusOf, Variation } from './variation.ts'
+
+export interface Difference {
+  kind: FindingKind
+  sample: Sample
+  paths: string[]
+  was: string
+  now: string
+}
+
+/** A sample with the responses of the old version, and the response to compare with them. */
+export interface Pair {
+  sample: Sample
+  old: Observation[]
+  now: Observation
+}
+
+export type RouteGap = Omit<Gap, 'kind' | 'name'>
+
+export interface RouteInit {
+  subtypes: readonly number[]
+  noise: Iterable<string> | undefined
+  isLegacy: boolean
+}
+
+type Change = Omit<FieldDifference, 'isAdded'>
+
+const VARIES: RouteGap = { cause: 'varies', reason: 'the values also vary without an upgrade' }
+const REGROUPED: RouteGap = { cause: 'varies', reason: 'the order of the values also varies without an upgrade' }
+const TOO_LARGE: RouteGap = { cause: 'format', reason: 'the body is too large' }
+const SCRIPTS: RouteGap = {
+  element: 'script',
+  cause: 'format',
+  reason: 'a rehearsal does not run the scripts of a page'
+}
+
+/** A list counts as sorted if it is this unlikely that its items are in that order by chance. */
+const SORTED_BY_CHANCE = 1 / 500
+
+const logFactorial = (count: number): number => (count < 2 ? 0 : Math.log(count) + logFactorial(count - 1))
+
+function isSorted(column: readonly unknown[], direction: number): boolean {
+  const precedes = (a: unknown, b: unknown) => typeof a === typeof b && (a as number) <= (b as number)
+  const ordered = direction > 0 ? column : column.toReversed()
+  return ordered.every((one, at) => at === 0 || precedes(ordered[at - 1], one))
+}
+
+const isKept = ({ old, now }: Pair): boolean => old[0]!.body!.bytes !== undefined && now.body!.bytes !== undefined
+const successesOf = ({ old }: Pair): Observation[] => old.filter(({ outcome }) => outcome === 'success')
+
+function toDifference(sample: Sample, changes: readonly Change[]): Difference | undefined {
+  if (changes.length === 0) return undefined
+  const { path, was = 'nothing', now = 'nothing' } = changes[0]!
+  const place = path === ROOT ? '' : ` in ${path}`
+  const paths = changes.map((one) => one.path)
+  return { kind: 'response', sample, paths, was: shortened(was), now: shortened(now) + place }
+}
+
+const toNote = (sample: Sample): Difference => ({ kind: 'presentation', sample, paths: [], was: '', now: '' })
+
+/** Learns what varies from all of the route's responses, and then compares them one by one. Read `gaps` last. */
+export class RouteComparison {
+  readonly #pairs: readonly Pair[]
+  readonly #init: RouteInit
+  readonly #variation: Variation
+  readonly #gaps = new Set<RouteGap>()
+  #sortedBy: string[] | undefined
+
+  constructor(pairs: readonly Pair[], init: RouteInit) {
+    this.#pairs = pairs
+    this.#init = init
+    this.#variation = new Variation(init.noise)
+    for (const pair of pairs) {
+      const runs = successesOf(pair)
+      if (!init.isLegacy) this.#variation.learn(runs.map(headerValuesOf))
+      if (isKept(pair) && runs.some(({ body }) => body!.digest !== runs[0]!.body!.digest))
+        this.#variation.learn(this.#oldContents(pair).map((one) => this.#keysOf(one)))
+    }
+  }
+
+  /** The paths at which some or all values are ignored. */
+  get noise(): Set<string> {
+    return this.#variation.paths
+  }
+
+  get gaps(): RouteGap[] {
+    return [...this.#gaps, ...[...this.noise].map((element) => (element === ROOT ? VARIES : { ...VARIES, element }))]
+  }
+
+  differencesOf(pair: Pair): Difference[] {
+    return [this.#compareBodies(pair), this.#compareHeaders(pair)].filter((one) => one !== undefined)
+  }
+
+  #contentOf(sample: Sample, response: Observation): Content {
+    return contentOf(sample, response, this.#init.isLegacy)
+  }
+
+  /** Returns the old version's first body, and then the distinct bodies of its other runs. */
+  #oldContents(pair: Pair): Content[] {
+    const [first, ...others] = successesOf(pair).filter(({ body }) => body!.bytes !== undefined)
+    const distinct = new Map(others.map((one) => [one.body!.digest, one]))
+    return [first!, ...distinct.values()].map((one) => this.#contentOf(pair.sample, one))
+  }
+
+  /** Text is split into words, so that a time in a line does not hide the rest of the line. */
+  #keysOf({ format, value, page }: Content): Keys {
+    if (page !== undefined) return keysOfPage(page)
+    const hasWords = format === 'lines' && !this.#init.isLegacy
+    const parts = hasWords ? (value as string[]).flatMap((line) => line.split(/[\s,;|]+/)) : value
+    return new Map([...columnsOf(parts)].map(([path, column]) => [path, column.map(scalarKey)]))
+  }
+
+  /** Compares the values at a path that do not vary. Where some values vary, their number is compared too. */
+  #compareSteady(runs: readonly Keys[], after: Keys, path: string): Change[] {
+    const [before, now] = [runs[0]!.get(path) ?? [], after.get(path) ?? []]
+    const steady = before.filter((_, at) => this.#variation.isSteady(runs, path, at))
+    const [was] = surplusOf(steady, now, String)
+    if (was !== undefined) return [{ path, was, now: now.find((one, at) => before[at] === was && one !== was) }]
+    if (before.length === 0 || before.length === now.length || !this.#variation.keepsSize(path)) return []
+    return [{ path, was: before[now.length], now: now[before.length] }]
+  }
+
+  #compareHeaders(pair: Pair): Difference | undefined {
+    if (this.#init.isLegacy) return undefined
+    const [runs, after] = [successesOf(pair).map(headerValuesOf), headerValuesOf(pair.now)]
+    return toDifference(
+      pair.sample,
+      [...after.keys()].flatMap((path) => this.#compareSteady(runs, after, path))
+    )
+  }
+
+  #compareBodies(pair: Pair): Difference | undefined {
+    const { sample, now } = pair
+    if (pair.old[0]!.body!.digest === now.body!.digest) return undefined
+    if (!isKept(pair)) return void this.#gaps.add(TOO_LARGE)
+    const [old, after] = [this.#oldContents(pair), this.#contentOf(sample, now)]
+    if (old[0]!.format === 'asset' && after.format === 'asset') return toNote(sample)
+    if (old[0]!.page === undefined || after.page === undefined) return this.#compareValues(sample, old, after)
+    return this.#comparePages(
+      sample,
+      old.flatMap(({ page }) => page ?? []),
+      after.page
+    )
+  }
+
+  #comparePages(sample: Sample, old: readonly Page[], after: Page): Difference | undefined {
+    const { missing, instead, hasOtherTemplate } = comparePages(old, after, this.#variation)
+    if (old[0]!.scripts !== after.scripts) this.#gaps.add(SCRIPTS)
+    const changes = missing.map(({ path, text }) => ({ path, was: keyOf(text), now: instead && keyOf(instead.text) }))
+    return toDifference(sample, changes) ?? (hasOtherTemplate ? toNote(sample) : undefined)
+  }
+
+  #compareValues(sample: Sample, old: readonly Content[], now: Content): Difference | undefined {
+    const [before, after, { noise }] = [old[0]!.value, now.value, this]
+    const columns = differingColumns(columnsOf(before), columnsOf(after))
+    const added = this.#init.subtypes.includes(sample.version) ? columns.filter(({ isAdded }) => isAdded) : []
+    const ignored = new Set([...noise, ...added.map(({ path }) => path)])
+    const changes: Change[] = columns.filter(({ path }) => !ignored.has(path))
+    if (!this.#init.isLegacy && noise.size > 0) {
+      const [runs, keys] = [old.map((one) => this.#keysOf(one)), this.#keysOf(now)]
+      for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path))
+    }
+    if (changes.length > 0) return toDifference(sample, changes)
+    for (const isOrdered of [false, true]) {
+      const [was, ...rest] = old.map(({ value }) => canonicalText(value, ignored, isOrdered))
+      if (rest.some((one) => one !== was)) return void this.#gaps.add(REGROUPED)
+      if (canonicalText(after, ignored, isOrdered) === was) continue
+      const paths = isOrdered ? this.#unsortedIn(columnsOf(before), columnsOf(after)) : [ROOT]
+      const shown = { was: shortened(keyOf(before)), now: shortened(keyOf(after)) }
+      return { kind: isOrdered ? 'order' : 'response', sample, paths, ...shown }
+    }
+    return undefined
+  }
+
+  /** Returns the paths by which the old version sorts, and whose values are now in another order. */
+  #unsortedIn(before: Columns, after: Columns): string[] {
+    this.#sortedBy ??= this.#findSortedPaths()
+    const textOf = (column: unknown[] = []) => column.map(scalarKey).join()
+    return this.#sortedBy.filter((path) => textOf(before.get(path)) !== textOf(after.get(path)))
+  }
+
+  #findSortedPaths(): string[] {
+    const all = this.#pairs.filter(isKept).map(({ sample, old }) => columnsOf(this.#contentOf(sample, old[0]!).value))
+    const paths = new Set(all.flatMap((columns) => [...columns.keys()]))
+    const { noise } = this
+    return [...paths].filter((path) => {
+      if (!path.includes('[]') || noise.has(path)) return false
+      const lists = [...new Map(all.map((columns) => columns.get(path) ?? []).map((one) => [keyOf(one), one])).values()]
+      const distinct = lists.map((list) => Math.min(new Set(list).size, 20))
+      const chance = Math.exp(-distinct.reduce((sum, count) => sum + logFactorial(count), 0))
+      return chance <= SORTED_BY_CHANCE && [1, -1].some((direction) => lists.every((one) => isSorted(one, direction)))
+    })
+  }
+}
