@@ -130,7 +130,7 @@ interface Places {
 /** A process that runs a module of upstart-peer itself on files that hosted code has written. */
 export interface InspectingProcess {
   /** Calls the module's default export. */
-  run(...args: string[]): Promise<unknown>
+  run(...args: (string | boolean)[]): Promise<unknown>
   kill(): Promise<void>
 }
 

@@ -1,12 +1,13 @@
-/** Keeps what a rehearsal has observed, and derives the findings from it. It starts no process and reads no file. */
+/** Keeps the responses that a rehearsal has observed, and derives findings and gaps from them. It starts no process and reads no file. */
 import { listNeeds, missingPermissions } from '../../src/upgrade/permissions.ts'
+import type { Why } from './coverage.ts'
 import { ROOT } from './fields.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from './findings.ts'
-import { combineLosses, withoutOwnChanges } from './losses.ts'
 import type { RehearsalPlan } from './plan.ts'
 import type { Round } from './player.ts'
+import type { Gap, Place } from './report.ts'
 import { type Comparison, comparableWrites, compareRounds, type Noise } from './responses.ts'
-import type { Sample } from './samples.ts'
+import { routeOf, type Sample } from './samples.ts'
 import { hasCurrentRules } from './settings.ts'
 
 /** `rereads` follow the writes in the same process, and `restarted` are the same reads in the next process. */
@@ -16,22 +17,36 @@ interface Observed {
   after: Moment
   phase: Phase
   round: Round
+  /** Whether the old version has gone through this phase again since. */
+  isConfirmed: boolean
+  /** The last comparison, and the sizes of the rounds that it was made from. */
+  cached?: { sizes: string; comparison: Comparison | Why }
 }
 
 export interface Judgement {
-  /** The findings about responses, each with its phase and the samples that show it. */
-  responses: { finding: Finding; phase: Phase; samples: Sample[] }[]
-  losses: Finding[]
+  /** The findings, each with the samples that show it, and with the number of times that the old version has repeated its phase. */
+  responses: { finding: Finding; phase: Phase; samples: Sample[]; isConfirmed: boolean; controls: number }[]
   /** The samples whose responses were compared. */
   compared: Record<Moment, Set<Sample>>
   ignored: string[]
-  skipped: string[]
+  gaps: Gap[]
 }
 
 type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared' | 'isIsolated'>
 
 export const LACKS_NEEDS = 'the new version may need access that a rehearsal does not grant'
 const MISSES_RANDOM_IDS = 'the new version seems to assign random ids, which replayed requests cannot refer to'
+
+const DIVERGED: Why = { cause: 'scope', reason: 'only one of the versions carried out an earlier write' }
+const UNANSWERED: Why = {
+  cause: 'scope',
+  reason: 'requests timed out, got no response, or led to a call to another object'
+}
+const TOO_DEEP: Why = { cause: 'error', reason: 'a response is too large or too deeply nested' }
+
+/** Whether the new version needs something that the old version does not need, and that isolation may withhold. */
+export const mayLackNeeds = ({ old, next, isIsolated }: EvidencePlan): boolean =>
+  isIsolated && missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0
 
 const noiseIn = (old: readonly Round[], isLegacy: boolean): Noise =>
   compareRounds({ old, now: old[0]!, after: 'upgrade', subtypes: [], isLegacy }).noise
@@ -48,12 +63,7 @@ export class Evidence {
    * explains differences only after the writes, because the existing data must keep its ids.
    */
   readonly repeated: Partial<Record<Phase, Round>> = {}
-  /** The losses that counting shows after the upgrade. */
-  counted: Finding[] = []
-  /** The losses after the rollback, or undefined if the rollback was not compared. */
-  restored: Finding[] | undefined
-  /** The changes that the old version makes to its data by merely running. */
-  readonly ownChanges: Finding[] = []
+  readonly #controls: Record<Phase, number> = { reads: 0, writes: 0, rereads: 0, restarted: 0 }
   readonly #observed: Observed[] = []
   readonly #plan: EvidencePlan
   readonly #isLegacy: boolean
@@ -63,48 +73,59 @@ export class Evidence {
     this.#isLegacy = !hasCurrentRules(plan.declared)
   }
 
-  add(after: Moment, phase: Phase, round: Round): void {
-    this.#observed.push({ after, phase, round })
+  placeOf(sample: Sample): Place {
+    return { kind: 'route', name: routeOf(sample, this.#isLegacy) }
   }
 
-  /** Whether the new version needs something that the old version does not need, and that isolation may withhold. */
-  get mayLackNeeds(): boolean {
-    const { old, next, isIsolated } = this.#plan
-    return isIsolated && missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0
+  add(after: Moment, phase: Phase, round: Round): void {
+    this.#observed.push({ after, phase, round, isConfirmed: false })
+  }
+
+  /** Notes that the old version has gone through these phases again. */
+  confirm(phases: readonly Phase[]): void {
+    for (const phase of phases) this.#controls[phase] += 1
+    for (const one of this.#observed) one.isConfirmed ||= phases.includes(one.phase)
   }
 
   judge(): Judgement {
-    const { declared } = this.#plan
     const compared = { upgrade: new Set<Sample>(), rollback: new Set<Sample>() }
     const responses: Judgement['responses'] = []
-    const [ignored, reasons] = [new Set<string>(), new Set<string>()]
-    let hasDiverged = false
+    const gaps: Gap[] = []
     for (const observed of this.#observed) {
-      const { after, phase } = observed
-      const comparison = this.#compare(observed)
-      hasDiverged ||= comparison === undefined
-      for (const sample of comparison?.compared ?? []) compared[after].add(sample)
-      for (const { cause, reason } of comparison?.notCompared ?? []) if (cause === 'format') reasons.add(reason)
-      for (const [route, paths] of comparison?.noise ?? [])
-        for (const path of paths) ignored.add(path === ROOT ? route : `${route} ${path}`)
-      for (const { finding, samples } of comparison?.findings ?? []) {
-        const excuse = this.#excuseFor(finding, observed)
-        const judged = applyDeclarations(finding, declared)
-        responses.push({ finding: excuse === undefined ? judged : excused(judged, excuse), phase, samples })
+      const { after, phase, round, isConfirmed } = observed
+      const comparison = this.#compareOnce(observed)
+      if ('cause' in comparison) {
+        for (const sample of round.keys()) gaps.push({ ...this.placeOf(sample), ...comparison })
+        continue
+      }
+      for (const sample of comparison.compared) compared[after].add(sample)
+      for (const gap of comparison.notCompared) gaps.push(gap)
+      for (const { finding: found, samples } of comparison.findings) {
+        const [excuse, judged] = [this.#excuseFor(found, observed), applyDeclarations(found, this.#plan.declared)]
+        const finding = excuse === undefined ? judged : excused(judged, excuse)
+        responses.push({ finding, phase, samples, isConfirmed, controls: this.#controls[phase] })
       }
     }
-    const losses = combineLosses(this.counted, this.restored)
-      .flatMap((one) => withoutOwnChanges(one, this.ownChanges))
-      .map((one) => applyDeclarations(one, declared))
-    const skipped = [
-      ...(hasDiverged ? ['the responses after a write that only one of the versions carried out'] : []),
-      ...[...reasons].map((reason) => `parts of some responses, because ${reason}`)
-    ]
-    return { responses, losses, compared, ignored: [...ignored], skipped }
+    const ignored = gaps
+      .filter(({ cause }) => cause === 'varies')
+      .map(({ name, element = ROOT }) => (element === ROOT ? name : `${name} ${element}`))
+    return { responses, compared, ignored: [...new Set(ignored)], gaps }
+  }
+
+  #compareOnce(observed: Observed): Comparison | Why {
+    const rounds = [observed.round, ...Object.values(this.old).flat(), ...Object.values(this.repeated)]
+    const sizes = rounds.map(({ size }) => size).join()
+    try {
+      if (observed.cached?.sizes !== sizes) observed.cached = { sizes, comparison: this.#compare(observed) }
+      return observed.cached.comparison
+    } catch (error) {
+      if (error instanceof RangeError) return TOO_DEEP
+      throw error
+    }
   }
 
   #excuseFor({ kind }: Finding, { after, phase }: Observed): string | undefined {
-    if (this.mayLackNeeds && (kind === 'fails' || phase !== 'reads')) return LACKS_NEEDS
+    if (mayLackNeeds(this.#plan) && (kind === 'fails' || phase !== 'reads')) return LACKS_NEEDS
     const followsNewWrites = phase === 'restarted' || (phase !== 'reads' && after === 'upgrade')
     return followsNewWrites && this.#missesRandomIds() ? MISSES_RANDOM_IDS : undefined
   }
@@ -126,8 +147,8 @@ export class Evidence {
     return first && second && noiseIn([first, second], this.#isLegacy)
   }
 
-  /** Returns undefined if the round follows writes that have left the two versions with different data. */
-  #compare({ after, phase, round }: Observed): Comparison | undefined {
+  /** Returns a reason instead if the round follows writes that have left the two versions with different data. */
+  #compare({ after, phase, round }: Observed): Comparison | Why {
     const { next, rollback } = this.#plan
     const { links } = after === 'upgrade' ? next : rollback!
     const subtypes = links.flatMap(({ version, module }) => (module === null ? [version] : []))
@@ -135,17 +156,16 @@ export class Evidence {
     const writer = phase === 'restarted' ? 'upgrade' : after
     const written = this.#observed.find((one) => one.after === writer && one.phase === 'writes')
     const writes = phase === 'reads' ? undefined : comparableWrites(this.old.writes[0]!, written!.round)
-    if (phase !== 'writes' && writes?.isComplete === false) return undefined
+    if (phase !== 'writes' && writes?.isComplete === false) return DIVERGED
     const old = phase === 'restarted' ? [...this.old.rereads, ...this.old.restarted] : this.old[phase]
     const noise = writer === 'upgrade' ? this.#newNoise(phase === 'restarted' ? 'rereads' : phase) : undefined
-    return compareRounds({
-      old,
-      now: phase === 'writes' ? writes!.round : round,
-      after,
-      subtypes,
-      noise,
-      isLegacy: this.#isLegacy
-    })
+    const now = phase === 'writes' ? writes!.round : round
+    const comparison = compareRounds({ old, now, after, subtypes, noise, isLegacy: this.#isLegacy })
+    const compared = new Set(comparison.compared)
+    const missed = [...round.keys()]
+      .filter((one) => !compared.has(one) && old[0]?.has(one))
+      .map((one) => ({ ...this.placeOf(one), ...(now.has(one) ? UNANSWERED : DIVERGED) }))
+    return { ...comparison, notCompared: [...comparison.notCompared, ...missed] }
   }
 }
 

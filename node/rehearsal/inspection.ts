@@ -2,35 +2,35 @@
  * Reads the states of a rehearsal, in a sandboxed process. The rehearsed code has written these files, and SQLite follows what it
  * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
  */
+import { getOrInsert } from '../../src/caches.ts'
 import { ObjectState } from '../sqlite/object-state.ts'
-import type { Finding } from './findings.ts'
+import type { Outcome } from './coverage.ts'
 import { type FormResult, REHEARSED } from './form-trial.ts'
 import { type Inventory, takeInventory } from './inventory.ts'
-import { compareCounts, compareStates, countCollections } from './losses.ts'
+import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import type { CollectionCounts } from './report.ts'
 
-export interface Counted {
-  findings: Finding[]
+export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
   collections: CollectionCounts[]
-  /** The number of the original databases that SQLite could not read. */
-  unreadable: number
 }
 
-/** The inventory of the state before the upgrade. That state no longer changes once it is first compared. */
-let original: Inventory | undefined
+/** A state no longer changes once it is first compared, or else it is not compared again. */
+const inventories = new Map<string, Inventory>()
 
-function inventoryOf(snapshot: string): Inventory {
-  if (original?.directory !== snapshot) original = takeInventory(snapshot)
-  return original
-}
+const inventoryOf = (state: string): Inventory => getOrInsert(inventories, state, () => takeInventory(state))
 
 const INSPECTIONS = {
-  count(snapshot: string, upgraded: string): Counted {
+  count(snapshot: string, upgraded: string, isLegacy: boolean): Counted {
     const [before, after] = [inventoryOf(snapshot), takeInventory(upgraded)]
-    const { unreadable } = before
-    return { findings: compareCounts(before, after), collections: countCollections(before, after), unreadable }
+    const { findings, gaps } = compareCounts(before, after, isLegacy)
+    // A table that could not be counted must not be shown as absent.
+    const collections = countCollections(before, after).filter(
+      (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
+    )
+    return { findings, gaps, collections }
   },
-  compare: (snapshot: string, restored: string) => compareStates(inventoryOf(snapshot), takeInventory(restored)),
+  compare: (snapshot: string, restored: string, unit: StoredUnit, isLegacy: boolean): Outcome =>
+    compareStates(inventoryOf(snapshot), inventoryOf(restored), unit, isLegacy),
   readForm(directory: string): FormResult | null {
     using store = new ObjectState(directory)
     return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null
@@ -39,6 +39,6 @@ const INSPECTIONS = {
 
 export type Inspections = typeof INSPECTIONS
 
-export default function inspect(name: keyof Inspections, ...directories: [string, string]): unknown {
-  return INSPECTIONS[name](...directories)
+export default function inspect(name: keyof Inspections, ...args: unknown[]): unknown {
+  return Reflect.apply(INSPECTIONS[name], undefined, args)
 }

@@ -1,6 +1,6 @@
 /**
  * Lists the data in a state: the tables of its SQLite databases, the entries of its key-value store by prefix, and its other
- * files. The object must not be running.
+ * files. Whatever it leaves out, apart from code, is listed as a gap. The object must not be running.
  */
 import { closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,10 +8,13 @@ import { DatabaseSync } from 'node:sqlite'
 import { RESERVED } from '../../src/versions/state-store.ts'
 import { readFully } from '../files/file-contents.ts'
 import { fingerprint, RECORD, readRecord } from '../library/program/installation-record.ts'
+import { lacksSpace } from '../os/system-errors.ts'
 import { filesOf, STATE_FILE } from '../sqlite/object-state.ts'
 import { sqliteCodeOf } from '../sqlite/sqlite.ts'
+import { ALL_DATA, explainError, placeOf, type Why } from './coverage.ts'
 import { prefixOf } from './fields.ts'
 import type { Unit } from './findings.ts'
+import type { Gap } from './report.ts'
 
 export interface Collection {
   name: string
@@ -21,23 +24,28 @@ export interface Collection {
   filled: Map<string, number>
   /** For a table, the sorted columns of its primary key and of each unique index. An expression has the empty name. */
   unique?: string[][]
+  isVirtual?: boolean
 }
 
 export interface Inventory {
   directory: string
   collections: Collection[]
-  /** The paths of the databases and of the other data files, relative to the object's files. */
-  databases: string[]
+  /** The readable tables of each database. All paths are relative to the object's files. */
+  databases: Map<string, CountedTable[]>
+  /** The other data files. */
   files: string[]
-  /** The number of databases that SQLite could not read. */
-  unreadable: number
+  gaps: Gap[]
 }
 
 const SQLITE_HEADER = Buffer.from('SQLite format 3\0')
 const SQLITE_READ_ONLY = 8
+const SQLITE_CORRUPT = 11
+/** Installed and compiled code, and the peer's own records. */
+const CODE = /(^|\/)(node_modules|__pycache__)\/|(^|\/)\.upstart|\.pyc$/
 /** Files that a service creates again, and that a migration therefore need not copy. */
-const DISPOSABLE =
-  /(^|\/)(node_modules|__pycache__|\.?cache|tmp)\/|(^|\/)\.upstart|(\.(pid|lock|tmp|pyc)|-(wal|shm|journal))$/
+const DISPOSABLE = /(^|\/)(\.?cache|tmp)\/|\.(pid|lock|tmp)$/
+/** SQLite reads these files together with their database. */
+const JOURNAL = /-(wal|shm|journal)$/
 /** The names of log files, including rotated ones. Storage engines give such names to their data too. */
 const LOG = /(^|\/)logs?\/|\.log([.-][\d.-]*\d)?(\.(gz|bz2|xz|zst))?$/
 const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
@@ -45,6 +53,11 @@ const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
 const PROBED_BYTES = 512
 /** If a store has more prefixes than this, they are probably ids. */
 const MAX_PREFIXES = 1000
+
+const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary files are left out' }
+const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
+const NO_CONTENT: Why = { cause: 'format', reason: 'such a virtual table is only an index, or needs an extension' }
+export const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
@@ -82,15 +95,7 @@ export interface Table {
   key: string[]
 }
 
-/** Lists the ordinary tables. Virtual tables are left out, because they need extensions and usually only index other tables. */
-export function listTables(database: DatabaseSync, schema = 'main'): Table[] {
-  const tables = "SELECT name FROM pragma_table_list WHERE schema = ? AND type = 'table' AND name NOT GLOB 'sqlite_*'"
-  const columns = database.prepare('SELECT name, pk FROM pragma_table_info(?, ?)')
-  return (database.prepare(`${tables} ORDER BY name`).all(schema) as { name: string }[]).map(({ name }) => {
-    const all = columns.all(name, schema) as { name: string; pk: number }[]
-    return { name, columns: all.map((one) => one.name), key: all.flatMap((one) => (one.pk > 0 ? [one.name] : [])) }
-  })
-}
+export type CountedTable = Table & Collection
 
 /** Runs a query that returns one row of counts. */
 export const queryCounts = (database: DatabaseSync, expressions: readonly string[], rest: string): number[] =>
@@ -106,14 +111,39 @@ function listUnique(database: DatabaseSync, { name, key }: Table): string[][] {
   return lists.filter(({ length }) => length > 0).map((columns) => columns.toSorted())
 }
 
-function countRows(path: string): Collection[] {
+function countRows(database: DatabaseSync, name: string): CountedTable {
+  const all = database.prepare('SELECT name, pk FROM pragma_table_info(?)').all(name) as { name: string; pk: number }[]
+  const columns = all.map((one) => one.name)
+  const table = { name, columns, key: all.flatMap((one) => (one.pk > 0 ? [one.name] : [])) }
+  const counts = ['count(*)', ...columns.map((one) => `count(${quoted(one)})`)]
+  // An index may need a collation or a function that only the service has.
+  const [count, ...values] = queryCounts(database, counts, `FROM ${quoted(name)} NOT INDEXED`)
+  const filled = new Map(columns.map((one, at) => [one, values[at]!]))
+  return { ...table, unit: 'row', count: count!, filled, unique: listUnique(database, table) }
+}
+
+/** @param gaps receives the tables that cannot be counted */
+function countTables(path: string, gaps: Gap[]): CountedTable[] {
   using database = openCopy(path)
-  return listTables(database).map((table) => {
-    const { name, columns } = table
-    const unique = listUnique(database, table)
-    const counts = ['count(*)', ...columns.map((one) => `count(${quoted(one)})`)]
-    const [count, ...filled] = queryCounts(database, counts, `FROM ${quoted(name)}`)
-    return { name, unit: 'row', count: count!, filled: new Map(columns.map((one, at) => [one, filled[at]!])), unique }
+  const query =
+    "SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND name NOT GLOB 'sqlite_*' ORDER BY name"
+  const listed = database.prepare(query).all() as { name: string; type: string }[]
+  const shadows = new Set(listed.flatMap(({ name, type }) => (type === 'shadow' ? [name] : [])))
+  return listed.flatMap(({ name, type }) => {
+    if (type === 'view' || type === 'shadow') return []
+    const isVirtual = type === 'virtual'
+    try {
+      // Full-text tables and R-trees keep their content in these shadow tables.
+      if (!isVirtual || shadows.has(`${name}_content`) || shadows.has(`${name}_node`))
+        return [{ ...countRows(database, name), isVirtual }]
+      gaps.push({ ...placeOf('row', name), ...NO_CONTENT })
+    } catch (error) {
+      gaps.push({
+        ...placeOf('row', name),
+        ...(sqliteCodeOf(error) === SQLITE_CORRUPT ? DAMAGED : explainError(error))
+      })
+    }
+    return []
   })
 }
 
@@ -131,18 +161,28 @@ function countEntries(state: string): Collection[] {
   return [...groups].map(([name, count]) => ({ name, unit: 'entry', count, filled: new Map() }))
 }
 
-/** Lists the regular files below a directory. Symlinks are not followed, because they may lead out of the copy. */
-export function* listFiles(root: string, below = ''): Iterable<string> {
+/**
+ * Lists the regular files below a directory. Symlinks are not followed, because they may lead out of the copy.
+ * @param skip is called for everything else that could hold data
+ */
+export function* listFiles(root: string, skip?: (path: string, why: Why) => void, below = ''): Iterable<string> {
   if (lstatSync(join(root, below), { throwIfNoEntry: false })?.isDirectory() !== true) return
   for (const entry of readdirSync(join(root, below), { withFileTypes: true })) {
     const path = join(below, entry.name)
-    if (entry.isDirectory()) yield* listFiles(root, path)
-    // A name that is not valid UTF-8 cannot be found again.
-    else if (isFile(join(root, path))) yield path
+    try {
+      // A name that is not valid UTF-8 cannot be found again, and neither can a journal that SQLite has just rolled back.
+      const status = lstatSync(join(root, path), { throwIfNoEntry: false })
+      if (status?.isDirectory() === true) yield* listFiles(root, skip, path)
+      else if (status?.isFile() === true) yield path
+      else if (!entry.isSocket() && !entry.isFIFO() && !JOURNAL.test(path)) skip?.(path, IRREGULAR)
+    } catch (error) {
+      if (skip === undefined) throw error
+      skip(entry.isDirectory() ? `${path}/` : path, explainError(error))
+    }
   }
 }
 
-function readStart(path: string, length: number): Buffer {
+export function readStart(path: string, length: number): Buffer {
   const [file, start] = [openSync(path, 'r'), Buffer.alloc(length)]
   try {
     return start.subarray(0, readFully(file, start, 0))
@@ -162,45 +202,59 @@ function isMessageLog(root: string, file: string): boolean {
   return !start.includes(0) || start.every((byte) => byte === 0)
 }
 
-/** Lists the files that hold data. Files that a version installed, and that the service has not changed, are code. */
-function listDataFiles(root: string): string[] {
-  const files = [...listFiles(root)]
-  const shipped = files.includes(RECORD) ? readRecord(root).files : {}
-  const isCode = (file: string) => Object.hasOwn(shipped, file) && shipped[file] === fingerprint(join(root, file))
-  return files.filter((file) => !DISPOSABLE.test(file) && !isMessageLog(root, file) && !isCode(file))
+/** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
+function sortFiles(root: string): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
+  const [databases, files, gaps] = [new Map<string, CountedTable[]>(), [] as string[], [] as Gap[]]
+  const shipped = isFile(join(root, RECORD)) ? readRecord(root).files : {}
+  const skipped = new Map<string, Gap>()
+  const skip = (file: string, why: Why): void => {
+    if (CODE.test(file) || (why === IRREGULAR && Object.hasOwn(shipped, file))) return
+    skipped.set(`${why.reason} ${groupOf(file)}`, { ...placeOf('file', groupOf(file)), ...why })
+  }
+  for (const file of listFiles(root, skip)) {
+    const path = join(root, file)
+    try {
+      if (CODE.test(file) || (Object.hasOwn(shipped, file) && shipped[file] === fingerprint(path))) continue
+      const owner = path.replace(JOURNAL, '')
+      if (owner !== path && isFile(owner) && isDatabase(owner)) continue
+      if (owner !== path || DISPOSABLE.test(file) || isMessageLog(root, file)) skip(file, TRANSIENT)
+      else if (isDatabase(path)) databases.set(file, countTables(path, gaps))
+      else files.push(file)
+    } catch (error) {
+      // Otherwise the tables of a database that SQLite had no room to recover would count as lost.
+      if (lacksSpace(error)) throw error
+      skip(file, explainError(error))
+    }
+  }
+  return { databases, files, gaps: [...gaps, ...skipped.values()] }
+}
+
+/** Adds up the tables that have the same name in several databases. */
+function sumTables(tables: readonly Collection[]): Collection {
+  const filled = new Map<string, number>()
+  for (const [column, count] of tables.flatMap((one) => [...one.filled]))
+    filled.set(column, (filled.get(column) ?? 0) + count)
+  const count = tables.reduce((sum, one) => sum + one.count, 0)
+  return { ...tables[0]!, count, filled, unique: tables.flatMap((one) => one.unique!) }
 }
 
 export function takeInventory(directory: string): Inventory {
-  const root = objectFiles(directory)
-  const inventory: Inventory = {
-    directory,
-    collections: countEntries(directory),
-    databases: [],
-    files: [],
-    unreadable: 0
+  const { databases, files, gaps } = sortFiles(objectFiles(directory))
+  const collections: Collection[] = []
+  try {
+    collections.push(...countEntries(directory))
+  } catch (error) {
+    if (lacksSpace(error)) throw error
+    gaps.push({
+      ...ALL_DATA,
+      element: 'entries',
+      cause: 'error',
+      reason: `in the key-value store, ${explainError(error).reason}`
+    })
   }
-  const add = (one: Collection): void => {
-    const known = inventory.collections.find(({ name, unit }) => name === one.name && unit === one.unit)
-    if (known === undefined) inventory.collections.push(one)
-    else {
-      // Several databases may have a table of the same name.
-      known.count += one.count
-      known.unique?.push(...one.unique!)
-      for (const [column, count] of one.filled) known.filled.set(column, (known.filled.get(column) ?? 0) + count)
-    }
-  }
-  for (const file of listDataFiles(root)) {
-    if (!isDatabase(join(root, file))) inventory.files.push(file)
-    else
-      try {
-        countRows(join(root, file)).forEach(add)
-        inventory.databases.push(file)
-      } catch (error) {
-        if (sqliteCodeOf(error) === undefined) throw error
-        inventory.unreadable += 1
-      }
-  }
-  for (const [name, { length }] of Map.groupBy(inventory.files, groupOf))
-    inventory.collections.push({ name, unit: 'file', count: length, filled: new Map() })
-  return inventory
+  for (const tables of Map.groupBy([...databases.values()].flat(), ({ name }) => name).values())
+    collections.push(sumTables(tables))
+  for (const [name, { length }] of Map.groupBy(files, groupOf))
+    collections.push({ name, unit: 'file', count: length, filled: new Map() })
+  return { directory, collections, databases, files, gaps }
 }

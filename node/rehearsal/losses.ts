@@ -2,36 +2,53 @@
  * Finds data that an upgrade loses. The rehearsal does not know how the new version stores its data, so after the upgrade it can
  * only count. After the rollback, the state has its original format again, and every value is compared.
  */
-import { readFileSync, statSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
 import { keyOf } from '../../src/spec/deep-equality.ts'
 import { decodeStored } from '../encoding/value-codec.ts'
 import { sha256OfFile } from '../files/file-contents.ts'
+import { statusOf } from '../library/program/installation-record.ts'
 import { STATE_FILE } from '../sqlite/object-state.ts'
 import { sqliteCodeOf } from '../sqlite/sqlite.ts'
+import {
+  comparePlace,
+  explainError,
+  joinOutcomes,
+  nameOf,
+  type Outcome,
+  placeOf,
+  placesOf,
+  type Why
+} from './coverage.ts'
 import { changedPaths, namedPaths, parseJson, prefixOf, scalarKey, shortened } from './fields.ts'
 import { excused, type Finding, MAX_EXAMPLES, mergeFindings, type Unit } from './findings.ts'
 import {
   type Collection,
+  type CountedTable,
+  DAMAGED,
   groupOf,
   type Inventory,
-  isFile,
-  listTables,
   objectFiles,
   openCopy,
   ownEntries,
   queryCounts,
   quoted,
+  readStart,
   type Table
 } from './inventory.ts'
-import type { CollectionCounts } from './report.ts'
+import { compareJsonFiles } from './json-files.ts'
+import type { CollectionCounts, Gap } from './report.ts'
 
 /** The tables in which migration tools record their own work. */
 const BOOKKEEPING = /migrations?(_lock)?$|^(schema|alembic|goose_db|db)_version$|^flyway_|^databasechangelog/i
 /** A replicated class rewrites its rows without changing the values. The round trip of its form tests the values. */
 const REPLICATED = 'replicated/'
-const MAX_JSON_BYTES = 16 * 1024 * 1024
+/** Release 0.3.0 did not compare larger JSON files. */
+const LEGACY_JSON_BYTES = 16 * 1024 * 1024
+const LEGACY = 'the release that packed this version did not compare such data'
+const REWRITTEN: Why = { cause: 'scope', reason: 'a replicated class rewrites its entries, so they are only counted' }
+const VARIES: Why = { cause: 'varies', reason: 'the old version changes this data by merely running' }
 
 type Found = Pick<Finding, 'kind' | 'subject' | 'unit' | 'count' | 'of'> & Partial<Finding>
 
@@ -76,11 +93,30 @@ function findDroppedConstraints(before: Inventory, after: Inventory): Finding[] 
   })
 }
 
-/** Compares the states before and after the upgrade, without comparing any values. */
-export const compareCounts = (before: Inventory, after: Inventory): Finding[] => [
-  ...findShrunk(before, after),
-  ...findDroppedConstraints(before, after)
-]
+/** Returns the gap of a table that exists but could not be read. A table that the migration has damaged counts as lost instead. */
+const findUnread = ({ gaps }: Inventory, table: string): Gap | undefined =>
+  gaps.find(({ kind, name, reason }) => kind === 'table' && name === table && reason !== DAMAGED.reason)
+
+const excuseVirtual = (finding: Finding, { collections }: Inventory): Finding =>
+  finding.unit === 'row' && collections.some(({ name, isVirtual }) => isVirtual === true && name === finding.subject)
+    ? excused(finding, LEGACY)
+    : finding
+
+/**
+ * Compares the states before and after the upgrade, without comparing any values.
+ * @param isLegacy whether the version was packed by release 0.3.0 or earlier
+ */
+export function compareCounts(
+  before: Inventory,
+  after: Inventory,
+  isLegacy = false
+): Pick<Outcome, 'findings' | 'gaps'> {
+  const unread = before.collections.flatMap(({ name, unit }) => (unit === 'row' && findUnread(after, name)) || [])
+  const findings = [...findShrunk(before, after), ...findDroppedConstraints(before, after)]
+    .filter(({ unit, subject }) => unit !== 'row' || findUnread(after, subject) === undefined)
+    .map((one) => (isLegacy ? excuseVirtual(one, before) : one))
+  return { findings, gaps: [...before.gaps, ...unread] }
+}
 
 /** Finds the collections that have shrunk in the upgrade, and the columns that have fewer values. */
 function findShrunk(before: Inventory, after: Inventory): Finding[] {
@@ -117,6 +153,8 @@ function isEquivalent(before: unknown, after: unknown): boolean {
     return typeof was === 'object' && now !== undefined && changedPaths(was, now, false).length === 0
   }
   if (typeof before !== 'number' && typeof after !== 'number') return false
+  // SQLite has compared the two numbers exactly, so a large integer has lost digits.
+  if ([before, after].some((one) => typeof one === 'bigint' && !Number.isSafeInteger(Number(one)))) return false
   const keyFor = (value: unknown) => scalarKey(typeof value === 'bigint' ? Number(value) : value)
   return keyFor(before) === keyFor(after)
 }
@@ -161,19 +199,22 @@ function compareByKey(database: DatabaseSync, { name, columns, key }: Table, bac
 }
 
 /** Compares the rows of a table without a usable key as two multisets. */
-function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: Table, of: number): Finding[] {
+function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: CountedTable, of: number): Finding[] {
   const rounded = (column: string) =>
     `CASE typeof(${column}) WHEN 'real' THEN CAST(printf('%.12g', ${column}) AS REAL) ELSE ${column} END`
   const countMissing = (some: readonly string[]): number => {
     const values = (has: (column: string) => boolean) =>
       some.map((column, at) => `${has(column) ? rounded(quoted(column)) : 'NULL'} AS c${at}`).join()
-    const both = `SELECT ${values(() => true)}, 1 AS side FROM main.${quoted(name)} UNION ALL SELECT ${values((one) => back.columns.includes(one))}, -1 FROM back.${quoted(name)}`
+    const both = `SELECT ${values(() => true)}, 1 AS side FROM main.${quoted(name)} NOT INDEXED UNION ALL SELECT ${values((one) => back.columns.includes(one))}, -1 FROM back.${quoted(name)} NOT INDEXED`
     const groups = `SELECT sum(side) AS surplus FROM (${both}) GROUP BY ${some.map((_, at) => `c${at}`).join()}`
     return queryCounts(database, ['total(max(surplus, 0))'], `FROM (${groups})`)[0]!
   }
-  const lost = Math.max(0, of - queryCounts(database, ['count(*)'], `FROM back.${quoted(name)}`)[0]!)
+  const lost = Math.max(0, of - back.count)
   const changed = countMissing(columns) - lost
   const fields = changed === 0 ? [] : columns.filter((column) => countMissing([column]) > lost)
+  // Values that have moved between rows show in no single column. They must not hide behind a column that varies or is declared.
+  const others = columns.filter((column) => !fields.includes(column))
+  if (fields.length > 0 && others.length > 1 && countMissing(others) > lost) fields.push(...others)
   const common = { subject: name, unit: 'row', of } as const
   return [
     findingOf({ kind: 'lost', ...common, count: lost }),
@@ -181,27 +222,54 @@ function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: T
   ].filter(({ count }) => count > 0)
 }
 
-/** @param back the path of the database after the rollback, or undefined if it is missing or damaged */
-function compareDatabase(path: string, back: string | undefined): Finding[] {
-  using database = openCopy(path)
-  database.function('equivalent', { useBigIntArguments: true }, (a, b) => Number(isEquivalent(a, b)))
-  if (back !== undefined) database.prepare('ATTACH ? AS back').run(back)
-  const restored = back === undefined ? [] : listTables(database, 'back')
-  return listTables(database).flatMap((table) => {
-    const { name, key } = table
-    const counts = ['count(*)', ...key.map((column) => `count(${quoted(column)})`)]
-    const [of = 0, ...keys] = queryCounts(database, counts, `FROM main.${quoted(name)}`)
-    const other = restored.find((one) => one.name.toLowerCase() === name.toLowerCase())
-    if (of === 0) return []
-    if (other === undefined) return [findingOf({ kind: 'lost', subject: name, unit: 'row', count: of, of })]
-    const hasKey = key.length > 0 && keys.every((one) => one === of) && key.every((one) => other.columns.includes(one))
-    return (hasKey ? compareByKey : compareAsSets)(database, table, other, of)
-  })
+function compareRows(database: DatabaseSync, table: CountedTable, back: CountedTable): Finding[] {
+  const { key, count, filled } = table
+  if (key.length > 0 && key.every((column) => filled.get(column) === count && back.columns.includes(column)))
+    try {
+      return compareByKey(database, table, back, count)
+    } catch (error) {
+      // The key may need a collation that only the service has. The comparison below needs none, and reports any other error.
+      if (sqliteCodeOf(error) === undefined) throw error
+    }
+  return compareAsSets(database, table, back, count)
+}
+
+function compareDatabase(file: string, before: Inventory, after: Inventory): Outcome {
+  using stack = new DisposableStack()
+  let both: DatabaseSync | undefined
+  const open = (): DatabaseSync => {
+    const database = stack.use(openCopy(join(objectFiles(before.directory), file)))
+    database.function('equivalent', { useBigIntArguments: true }, (a, b) => Number(isEquivalent(a, b)))
+    database.prepare('ATTACH ? AS back').run(join(objectFiles(after.directory), file))
+    return database
+  }
+  const compareTable = (table: CountedTable): Partial<Outcome> => {
+    const { name, count: of } = table
+    const back = after.databases.get(file)?.find((one) => one.name.toLowerCase() === name.toLowerCase())
+    const unread = back === undefined && after.databases.has(file) ? findUnread(after, name) : undefined
+    if (unread !== undefined) return { gaps: [unread] }
+    const count = of - (back?.count ?? 0)
+    const missing = count > 0 ? [findingOf({ kind: 'lost', subject: name, unit: 'row', count, of })] : []
+    const outcome = comparePlace(placeOf('row', name), () => {
+      if (of === 0 || back === undefined) return missing
+      both ??= open()
+      return compareRows(both, table, back)
+    })
+    return outcome.gaps.length === 0 ? outcome : { ...outcome, findings: missing }
+  }
+  return joinOutcomes(before.databases.get(file)!.map(compareTable))
+}
+
+function compareTables(before: Inventory, after: Inventory, isLegacy: boolean): Outcome {
+  const outcome = joinOutcomes([...before.databases.keys()].map((file) => compareDatabase(file, before, after)))
+  const findings = outcome.findings.map((one) => (isLegacy ? excuseVirtual(one, before) : one))
+  return { ...outcome, findings: mergeFindings(findings) }
 }
 
 /** Collects the entries or files that differ, without keeping more than a few examples. */
 class Tally {
   readonly #findings = new Map<string, Finding>()
+  readonly #gaps = new Map<string, Gap>()
   readonly #sizes: ReadonlyMap<string, number>
   readonly #unit: Unit
 
@@ -210,8 +278,24 @@ class Tally {
     this.#unit = unit
   }
 
-  get findings(): Finding[] {
-    return [...this.#findings.values()].map((one) => ({ ...one, fields: namedPaths(one.fields) }))
+  /** The outcome, once every entry or file has been visited. */
+  get outcome(): Outcome {
+    const compared = [...this.#sizes.keys()].map((name) => placeOf(this.#unit, name))
+    return { findings: [...this.#findings.values()], compared, gaps: [...this.#gaps.values()] }
+  }
+
+  skip(group: string, why: Why): void {
+    const name = this.#sizes.has(group) ? group : ''
+    this.#gaps.set(`${why.reason} ${name}`, { ...placeOf(this.#unit, name), ...why })
+  }
+
+  /** Compares one entry or file, so that an error does not affect the others. */
+  attempt(group: string, compare: () => void): void {
+    try {
+      compare()
+    } catch (error) {
+      this.skip(group, explainError(error))
+    }
   }
 
   add(
@@ -232,90 +316,102 @@ class Tally {
   }
 }
 
-function compareEntries(before: Inventory, after: Inventory): Finding[] {
-  if (!before.collections.some(({ unit }) => unit === 'entry')) return []
-  using database = openCopy(join(before.directory, STATE_FILE))
-  database.prepare('ATTACH ? AS back').run(join(after.directory, STATE_FILE))
-  const tally = new Tally(before, 'entry')
-  const query = `SELECT x.key, x.value AS was, y.value AS now FROM main.entry x LEFT JOIN back.entry y USING (space, key)
-    WHERE ${ownEntries('x')} AND x.value IS NOT y.value`
-  for (const row of database.prepare(query).iterate()) {
-    const { key, was, now } = row as { key: string; was: Uint8Array; now: Uint8Array | null }
-    if (now === null) tally.add('lost', prefixOf(key), () => `the entry ${shortened(key)} is missing`)
-    if (now === null || key.startsWith(REPLICATED)) continue
+type EntryPair = { key: string; was: Uint8Array; now: Uint8Array | null }
+
+function compareEntry(tally: Tally, { key, was, now }: EntryPair): void {
+  if (now === null) tally.add('lost', prefixOf(key), () => `the entry ${shortened(key)} is missing`)
+  else if (key.startsWith(REPLICATED)) tally.skip(prefixOf(key), REWRITTEN)
+  else {
     const values = [decodeStored(was), decodeStored(now)]
     const paths = changedPaths(values[0], values[1], true)
     const example = () => `${shortened(key)}: ${values.map((one) => shortened(keyOf(one))).join(' comes back as ')}`
     if (paths.length > 0) tally.add('changed', prefixOf(key), example, paths)
   }
-  return tally.findings
 }
 
-function compareFiles(before: Inventory, after: Inventory): Finding[] {
+function compareEntries(before: Inventory, after: Inventory): Outcome {
+  const tally = new Tally(before, 'entry')
+  const prefixes = before.collections.filter(({ unit }) => unit === 'entry')
+  if (prefixes.length === 0) return tally.outcome
+  const query = `SELECT x.key, x.value AS was, y.value AS now FROM main.entry x LEFT JOIN back.entry y USING (space, key)
+    WHERE ${ownEntries('x')} AND x.value IS NOT y.value`
+  try {
+    using database = openCopy(join(before.directory, STATE_FILE))
+    database.prepare('ATTACH ? AS back').run(join(after.directory, STATE_FILE))
+    for (const pair of database.prepare(query).iterate() as Iterable<EntryPair>)
+      tally.attempt(prefixOf(pair.key), () => compareEntry(tally, pair))
+  } catch (error) {
+    for (const { name } of prefixes) tally.skip(name, explainError(error))
+  }
+  return tally.outcome
+}
+
+/** Whether release 0.3.0 could read a JSON file. Only a byte order mark can make its first byte a non-ASCII one. */
+const isLegacyJson = (path: string): boolean =>
+  statSync(path).size <= LEGACY_JSON_BYTES && readStart(path, 1)[0]! < 0x80
+
+function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): Outcome {
   const tally = new Tally(before, 'file')
-  const jsonIn = (path: string) =>
-    statSync(path).size > MAX_JSON_BYTES ? undefined : parseJson(readFileSync(path, 'utf8'))
-  for (const file of before.files) {
+  const compareFile = (file: string): void => {
     const [was, now] = [before, after].map(({ directory }) => join(objectFiles(directory), file)) as [string, string]
-    if (!isFile(now)) tally.add('lost', groupOf(file), () => `the file ${file} is missing`)
-    if (!isFile(now) || sha256OfFile(was) === sha256OfFile(now)) continue
-    const json = jsonIn(was)
+    const exists = statusOf(now)?.isFile() === true
+    if (!exists) tally.add('lost', groupOf(file), () => `the file ${file} is missing`)
+    if (!exists || sha256OfFile(was) === sha256OfFile(now)) return
+    const paths = compareJsonFiles(was, now)
     const example = () => `the file ${file} has changed`
-    if (json === undefined) tally.add('changed', groupOf(file), example, [], 'the rehearsal cannot read this format')
-    else {
-      const paths = changedPaths(json, jsonIn(now), true)
-      if (paths.length > 0) tally.add('changed', groupOf(file), example, paths)
-    }
+    if (paths === undefined) tally.add('changed', groupOf(file), example, [], 'the rehearsal cannot read this format')
+    else if (paths.length > 0)
+      tally.add('changed', groupOf(file), example, paths, isLegacy && !isLegacyJson(was) ? LEGACY : undefined)
   }
-  return tally.findings
+  for (const file of before.files) tally.attempt(groupOf(file), () => compareFile(file))
+  return tally.outcome
 }
 
-/**
- * Compares two states of the same version. Additional tables, rows, fields and files are not findings.
- * @returns the findings, and the number of databases that SQLite could not compare
- */
-export function compareStates(before: Inventory, after: Inventory): { findings: Finding[]; unreadable: number } {
-  const findings = [...compareEntries(before, after), ...compareFiles(before, after)]
-  let unreadable = 0
-  for (const file of before.databases) {
-    const back = after.databases.includes(file) ? join(objectFiles(after.directory), file) : undefined
-    try {
-      findings.push(...compareDatabase(join(objectFiles(before.directory), file), back))
-    } catch (error) {
-      if (sqliteCodeOf(error) === undefined) throw error
-      unreadable += 1
-    }
-  }
-  return { findings: mergeFindings(findings), unreadable }
-}
+const COMPARISONS = { row: compareTables, entry: compareEntries, file: compareFiles }
+
+export type StoredUnit = keyof typeof COMPARISONS
+export const STORED_UNITS = Object.keys(COMPARISONS) as StoredUnit[]
+
+/** Compares one kind of data in two states of the same version. Additional tables, rows, fields and files are not findings. */
+export const compareStates = (before: Inventory, after: Inventory, unit: StoredUnit, isLegacy = false): Outcome =>
+  COMPARISONS[unit](before, after, isLegacy)
 
 const isSameSubject = (a: Finding, b: Finding): boolean => a.unit === b.unit && a.subject === b.subject
 
 /**
- * Combines the findings after the upgrade with those after the rollback. Data that the rollback restores was not lost.
- * @param restored the findings after the rollback, or undefined if the rollback was not compared
+ * Combines the findings after the upgrade with those after the rollback. Data that the rollback restores was not lost, but only a
+ * complete comparison of a place shows that it was restored.
  */
-export function combineLosses(counted: readonly Finding[], restored: readonly Finding[] | undefined): Finding[] {
-  if (restored === undefined) return [...counted]
-  // A rollback that restores a constraint does not make up for its absence in the new version.
+export function combineLosses(counted: readonly Finding[], { findings: restored, compared, gaps }: Outcome): Finding[] {
+  const complete = new Set(compared.map(nameOf))
+  for (const gap of gaps) if (gap.cause !== 'scope') complete.delete(nameOf(gap))
   const confirmed = counted.filter(
-    (one) => one.kind === 'constraint' || (one.halts && restored.some((other) => isSameSubject(one, other)))
+    (one) =>
+      // A rollback that restores a constraint does not make up for its absence in the new version.
+      one.kind === 'constraint' ||
+      !complete.has(nameOf(placeOf(one.unit, one.subject))) ||
+      (one.halts && restored.some((other) => isSameSubject(one, other)))
   )
   const isRepeated = (one: Finding, other: Finding) =>
     isSameSubject(one, other) && one.kind === 'lost' && other.kind === 'lost' && one.count === other.count
   return [
     ...confirmed.map((one) => ({ ...one, examples: restored.find((other) => isRepeated(one, other))?.examples ?? [] })),
-    ...restored.filter((one) => !confirmed.some((other) => isRepeated(one, other)))
+    ...restored.filter((one) => !confirmed.some((other) => other.halts && isRepeated(one, other)))
   ]
 }
 
-/** Removes from a finding what the old version also does to its data by merely running, such as expiring sessions. */
-export function withoutOwnChanges(finding: Finding, own: readonly Finding[]): Finding[] {
+/** Turns into gaps those parts of a finding that the old version also causes by merely running, such as expired sessions. */
+export function withoutOwnChanges(finding: Finding, own: readonly Finding[], isLegacy = false): Partial<Outcome> {
   const alike = own.filter((one) => isSameSubject(one, finding))
-  if (finding.unit === 'file' && alike.some(({ fields }) => fields.length === 0)) return []
-  const same = alike.filter(({ kind }) => kind === finding.kind)
-  // The old version ran later and for longer, so it has lost at least as much by itself.
-  if (same.length === 0 || (finding.kind === 'lost' && finding.count > 2 * same[0]!.count)) return [finding]
-  const fields = finding.fields.filter((field) => !same.some((one) => one.fields.includes(field)))
-  return fields.length === 0 ? [] : [{ ...finding, fields }]
+  const isOpaque = finding.unit === 'file' && alike.some(({ fields }) => fields.length === 0)
+  const same = isOpaque ? alike : alike.filter(({ kind }) => kind === finding.kind)
+  const ownCount = same.reduce((sum, { count }) => sum + count, 0)
+  const varying = finding.fields.filter((field) => isOpaque || same.some((one) => one.fields.includes(field)))
+  const fields = finding.fields.filter((field) => !varying.includes(field))
+  const gapsIn = (some: string[]) => placesOf({ ...finding, fields: some }).map((place) => ({ ...place, ...VARIES }))
+  if (fields.length > 0) return { findings: [{ ...finding, fields }], gaps: varying.length > 0 ? gapsIn(varying) : [] }
+  // The old version ran later and for longer, so it has changed about as much by itself.
+  const isLarger = finding.count > 2 * ownCount && (!isLegacy || (finding.kind === 'lost' && !isOpaque))
+  if (same.length === 0 || isLarger) return { findings: [finding] }
+  return { gaps: gapsIn(finding.count > ownCount ? [] : varying) }
 }

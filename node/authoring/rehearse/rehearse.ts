@@ -307,10 +307,13 @@ class ObjectRehearsal {
       declared: { hasForm: !isProgram(upgrade), ...settings, loses: [...settings.loses, ...(init.accepted ?? [])] },
       ...{ scope: 'all', isIsolated: false, step: this.#progress }
     })
-    const { compared, skipped, ignored, collections, oldFailure, converted } = report
+    const { coverage, obstacle, compared, skipped, ignored, collections, oldFailure, converted } = report
     const given = { hasRequests: init.requests !== undefined, hasObservers: observers.has(className) }
     fillIn(result, report, 'upgrade', given)
-    Object.assign(result, { converted, evidence: { compared, skipped, ignored, collections, oldFailure } })
+    Object.assign(result, {
+      converted,
+      evidence: { coverage, obstacle, compared, skipped, ignored, collections, oldFailure }
+    })
     if (back === undefined || report.rollback === null) return
     const { stateBytes, neededBytes } = emptyResult(object, to, back.result.to, result.newStateBytes)
     result.rollback = { ...back.result, stateBytes, neededBytes }

@@ -47,7 +47,10 @@ export interface Rehearsal {
   /** The differences in responses and data. Those that halt come first. */
   findings: Finding[]
   /** What was compared and what was not, for the upgrade and its rollback together. Only the upgrade's result has this field. */
-  evidence?: Pick<RehearsalReport, 'compared' | 'skipped' | 'ignored' | 'collections' | 'oldFailure'>
+  evidence?: Pick<
+    RehearsalReport,
+    'coverage' | 'obstacle' | 'compared' | 'skipped' | 'ignored' | 'collections' | 'oldFailure'
+  >
   /** The rehearsal of the rollback on the upgraded state. If it is null, `noRollback` gives the reason. */
   rollback: Rehearsal | null
   noRollback: string | null

@@ -2,6 +2,7 @@
 import { formatSome } from '../../../src/format.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
 import type { RehearsedServer } from '../../authoring/rehearse/server-rehearsal.ts'
+import { describeGaps, isStored } from '../../rehearsal/coverage.ts'
 import {
   declarationFor,
   describeSubject,
@@ -64,20 +65,21 @@ const labelled = (label: string, lines: readonly string[]): string[] =>
 const SHOWN_COLLECTIONS = 40
 const SHOWN_NAMES = 10
 
-function evidenceLines({ collections, compared, ignored, skipped, oldFailure }: Evidence): string[] {
+function evidenceLines({ collections, compared, ignored, coverage, oldFailure }: Evidence): string[] {
   const counts = collections.slice(0, SHOWN_COLLECTIONS).map(({ name, unit, before, after }) => {
     const [was, now] = [before, after].map((count) => (count === null ? 'absent' : formatUnits(count, unit)))
     return `${describeSubject(name, unit)}: ${was} before the upgrade, ${now} after`
   })
   if (collections.length > counts.length) counts.push(`and ${collections.length - counts.length} more (see --json)`)
   const varying = `${formatSome(ignored, SHOWN_NAMES)}, where a version differs from itself`
+  const gaps = coverage.notCompared.filter((one) => isStored(one) || one.cause !== 'varies')
   const cause =
     oldFailure === null ? [] : [`the old version failed in the step "${oldFailure.step}": ${oldFailure.reason}`]
   return [
     ...labelled('data', counts),
     ...labelled('compared', [describeCompared({ compared })]),
     ...labelled('ignored', ignored.length === 0 ? [] : [varying]),
-    ...labelled('skipped', [...skipped, ...cause])
+    ...labelled('skipped', [...describeGaps(gaps, SHOWN_NAMES), ...cause])
   ]
 }
 
@@ -132,6 +134,7 @@ function describeVerdict(
 ): string {
   if (server !== undefined)
     return 'no step failed; the server was not started, so this does not show that it can open the data or join its cluster'
+  if (evidence?.obstacle != null) return 'no step failed, but some of the stored data could not be compared'
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no matching entry to test`
@@ -147,8 +150,10 @@ function describeVerdict(
     rollback
   } = evidence?.compared ?? {}
   const hasResponses = (observed ?? 0) + (requests?.played ?? 0) > 0 && reads + writes > refusedReads + refusedWrites
-  if (hasResponses || (converted?.entries ?? 0) > 0) return 'it went well'
+  const gaps = evidence?.coverage.notCompared ?? []
+  if (hasResponses || (converted?.entries ?? 0) > 0)
+    return gaps.length === 0 ? 'it went well' : 'it went well, apart from what was ignored or skipped'
   if (rollback === true && rows + entries + files > 0)
-    return 'no step failed and no data was lost, but no responses were compared'
+    return `no step failed and no ${gaps.some(isStored) ? 'compared ' : ''}data was lost, but no responses were compared`
   return 'no step failed, but no values or responses were compared'
 }

@@ -1,16 +1,20 @@
 /** What halts a peer's rehearsal, and what it reports as not compared. The host is a fake that fails as each test says. */
 import assert from 'node:assert/strict'
-import { mkdirSync, mkdtempSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { Interrupted } from '../../../node/host/hosted-process.ts'
 import type { ObjectPlan, Outward, TransformPlan } from '../../../node/host-protocol/host.ts'
 import inspect from '../../../node/rehearsal/inspection.ts'
 import type { RehearsalPlan } from '../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../node/rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../../node/rehearsal/report.ts'
+import { CURRENT_RULES } from '../../../node/rehearsal/settings.ts'
 import { removeDirectory } from '../../harness/removal.ts'
+
+const LEGACY = { hasForm: false, changes: [], loses: [] }
 
 const nothing = async (): Promise<void> => undefined
 const fail = () => Promise.reject(new Error('a bug'))
@@ -25,12 +29,15 @@ interface Faults {
   /** How many of the two rows are left after the migration. */
   kept?: number
   isUnreadable?: boolean
+  inspect?: typeof inspect
+  /** Returns the result of a call to a version. */
+  respond?(version: number): number
 }
 
 function writeState(directory: string, rows: number): void {
   mkdirSync(join(directory, 'files/object'), { recursive: true })
   using database = new DatabaseSync(join(directory, 'files/object/shop.db'))
-  database.exec('CREATE TABLE orders (id INTEGER PRIMARY KEY)')
+  database.exec('PRAGMA synchronous = OFF; CREATE TABLE orders (id INTEGER PRIMARY KEY)')
   for (let id = 1; id <= rows; id++) database.exec(`INSERT INTO orders VALUES (${id})`)
 }
 
@@ -38,9 +45,14 @@ async function rehearse(faults: Faults, more: Record<string, unknown> = {}): Pro
   const { imports = {}, starts = {}, migration = nothing, kept = 2, isUnreadable } = faults
   const work = mkdtempSync(join(tmpdir(), 'upstart-steps-'))
   const snapshot = join(work, 'snapshot')
+  mkdirSync(join(work, 'code'))
+  writeFileSync(join(work, 'code/shop.js'), 'orders get list')
   writeState(snapshot, 2)
   const version = (number: number) => ({
-    links: [{ version: number, className: 'Shop', role: 'current', module: join(work, 'shop.js') }],
+    links: [
+      { version: number, className: 'Shop', role: 'current', module: join(work, 'code/shop.js') },
+      { version: 1, className: 'Shop' }
+    ].slice(0, number),
     migration: {}
   })
   const host = {
@@ -48,7 +60,7 @@ async function rehearse(faults: Faults, more: Record<string, unknown> = {}): Pro
       await imports[links[0]!.version]?.()
       return {
         start: () => (starts[links[0]!.version] ?? nothing)(outward),
-        call: async () => ({ bytes: new Uint8Array([0xf6]) }),
+        call: async () => Encoded.of(faults.respond?.(links[0]!.version) ?? null),
         ...{ health: nothing, serve: nothing, stop: nothing, kill: nothing, ended: new Promise(() => undefined) }
       }
     },
@@ -56,9 +68,9 @@ async function rehearse(faults: Faults, more: Record<string, unknown> = {}): Pro
       run: () => migration().then(() => writeState(newDirectory, kept)),
       kill: nothing
     }),
-    warmInspection: async () => (isUnreadable ? fail() : { run: inspect, kill: nothing })
+    warmInspection: async () => (isUnreadable ? fail() : { run: faults.inspect ?? inspect, kill: nothing })
   }
-  const declared = { hasForm: false, changes: [], loses: [] }
+  const declared = { ...LEGACY, rules: CURRENT_RULES }
   const versions = { old: version(1), next: version(2), rollback: version(3), declared }
   const plan = { host, object: 'Shop', snapshot, work, ...versions, reads: [], writes: [], scope: 'all', ...more }
   return await rehearseObject({ ...(plan as unknown as RehearsalPlan), isIsolated: true }).finally(() =>
@@ -77,7 +89,8 @@ describe("a failed step in a peer's rehearsal", () => {
   it('is only reported if the version has called another object', async () => {
     const report = await rehearse({ starts: { 2: callOutward } })
     assert.deepEqual([halts(report), report.compared.rows], [[false], 2])
-    assert.match(report.skipped[0]!, /^the responses and the stored values, because the upgrade failed/)
+    assert.match(report.skipped[0]!, /^responses, because the upgrade failed/)
+    assert.deepEqual([report.coverage.equal, report.obstacle], [[{ kind: 'table', name: 'orders' }], null])
   })
 
   it('does not hide lost data if the new version cannot start in isolation', async () => {
@@ -96,11 +109,12 @@ describe("a failed step in a peer's rehearsal", () => {
     let runs = 0
     const report = await rehearse({ migration: () => Promise.reject(new Error(`run ${++runs}`)) })
     assert.deepEqual([halts(report), runs], [[true], 1])
-    assert.match(report.skipped[0]!, /^the responses and the stored data/)
+    assert.match(report.skipped[0]!, /^the stored data, responses, because/)
   })
 
-  it('says that no values were compared if the rollback cannot start in isolation', async () => {
-    const report = await rehearse({ starts: { 3: callOutward } })
+  it('compares the values if the rollback cannot start in isolation, unless release 0.3.0 packed it', async () => {
+    assert.equal((await rehearse({ starts: { 3: callOutward } })).compared.rollback, true)
+    const report = await rehearse({ starts: { 3: callOutward } }, { declared: LEGACY })
     assert.deepEqual(halts(report), [false])
     assert.match(report.skipped[0]!, /^the stored values, because the rollback failed/)
   })
@@ -108,13 +122,22 @@ describe("a failed step in a peer's rehearsal", () => {
   it('counts as skipped if the process was killed from outside', async () => {
     const report = await rehearse({ starts: { 2: () => Promise.reject(new Interrupted('it was killed')) } })
     assert.deepEqual(halts(report), [])
-    assert.match(report.skipped[0]!, /^the upgrade from the step "start of versions 2" on/)
+    assert.match(report.skipped[0]!, /^the stored data, .* in the step "start of versions 2/)
+    assert.equal(report.obstacle, 'space')
   })
 
   it('counts as skipped if the data cannot be compared', async () => {
     const report = await rehearse({ isUnreadable: true })
     assert.deepEqual(halts(report), [])
     assert.match(report.skipped[0]!, /stored data/)
+    assert.equal(report.obstacle, 'error')
+  })
+
+  it('does not drop a loss that was already counted, even from an interim report', async () => {
+    const reports: RehearsalReport[] = []
+    const faults: Faults = { kept: 1, inspect: (name, ...args) => (name === 'count' ? inspect(name, ...args) : fail()) }
+    const last = await rehearse(faults, { interim: (one: RehearsalReport) => reports.push(one) })
+    for (const report of [reports[0]!, last]) assert.deepEqual([halting(report), report.obstacle], [['lost'], 'error'])
   })
 })
 
@@ -135,12 +158,65 @@ describe("what a peer's rehearsal leaves out", () => {
     const starts = { 1: fail }
     const report = await rehearse({ starts, migration: async () => stopped.abort() }, { signal: stopped.signal })
     assert.deepEqual(halts(report), [])
-    assert.match(report.skipped[0]!, /^everything from the step "transform" on, .* reached its time limit$/)
-    assert.match(report.skipped[1]!, /the old version failed/)
+    assert.match(report.skipped[0]!, /^the stored data, responses, .* its time limit in the step "transform"$/)
+    assert.equal(report.obstacle, 'time')
   })
 
   it('includes all requests, but not the data, for a version that replaces a faulty version', async () => {
     const report = await rehearse({ kept: 1 }, { scope: 'data', reads: calls })
-    assert.deepEqual([halting(report), report.compared.reads, report.skipped], [['lost'], 0, []])
+    assert.deepEqual([halting(report), report.compared.reads, report.obstacle], [['lost'], 0, null])
+    assert.deepEqual(report.skipped, ['responses, because this rehearsal tests only the stored data'])
+  })
+})
+
+describe('a rehearsal on a slow host', () => {
+  const LIMIT_MS = 300_000
+  const callOf = (method: string) => ({ class: 'Shop', version: 1, method, args: Encoded.of([]).bytes })
+  afterEach(() => Reflect.deleteProperty(performance, 'now'))
+
+  /** Rehearses 256 reads in virtual time. Each call takes two seconds. */
+  function rehearseSlowly(startMs: number, result: (version: number) => number, more = {}): Promise<RehearsalReport> {
+    const stopped = new AbortController()
+    let now = 0
+    performance.now = () => now
+    const spend = async (ms: number): Promise<void> => {
+      now += ms
+      if (now > LIMIT_MS) stopped.abort()
+    }
+    const start = () => spend(startMs)
+    const respond = (version: number): number => {
+      void spend(2_000)
+      return result(version)
+    }
+    const reads = [...Array.from({ length: 254 }, () => callOf('get')), callOf('list'), callOf('zoe')]
+    const plan = { reads, limitMs: LIMIT_MS, signal: stopped.signal, ...more }
+    return rehearse({ starts: { 1: start, 2: start, 3: start }, respond }, plan)
+  }
+  const wrong = (version: number): number => (version === 2 ? 1999 : 19.99)
+
+  it('compares the data before it sends a request', async () => {
+    const { compared, obstacle, coverage } = await rehearseSlowly(90_000, () => 1)
+    assert.deepEqual([compared.rows, compared.rollback, compared.reads, obstacle], [2, true, 0, null])
+    const routes = coverage.notCompared.flatMap(({ kind, name, cause }) => (kind === 'route' ? `${name} ${cause}` : []))
+    assert.deepEqual(routes, ['get time', 'list time', '* time'])
+  })
+
+  it('cuts the sample, but keeps each route', async () => {
+    const { skipped, coverage } = await rehearseSlowly(5_000, () => 1)
+    assert.equal(skipped[0], 'get, because the sample was cut to fit the time limit')
+    assert.deepEqual(
+      coverage.equal.map(({ name }) => name),
+      ['orders', 'list', '*']
+    )
+  })
+
+  it('has time to tell a wrong value from a clock', async () => {
+    assert.ok(halting(await rehearseSlowly(30_000, wrong, { declared: LEGACY })).includes('response'))
+    assert.deepEqual(halting(await rehearseSlowly(30_000, () => performance.now())), [])
+  })
+
+  it('halts for a difference that it could not confirm, unless release 0.3.0 packed the version', async () => {
+    assert.deepEqual(halts(await rehearseSlowly(52_000, wrong)), [true, true, true])
+    assert.deepEqual(halts(await rehearseSlowly(52_000, wrong, { declared: LEGACY })), [false, false, false])
   })
 })

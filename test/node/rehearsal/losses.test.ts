@@ -4,9 +4,16 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { joinOutcomes, placeOf } from '../../../node/rehearsal/coverage.ts'
 import { applyDeclarations, declarationFor, type Finding, summarize } from '../../../node/rehearsal/findings.ts'
 import { type Inventory, objectFiles, takeInventory } from '../../../node/rehearsal/inventory.ts'
-import { combineLosses, compareCounts, compareStates, withoutOwnChanges } from '../../../node/rehearsal/losses.ts'
+import {
+  combineLosses,
+  compareCounts,
+  compareStates,
+  STORED_UNITS,
+  withoutOwnChanges
+} from '../../../node/rehearsal/losses.ts'
 import { withPublicNames } from '../../../node/rehearsal/public-names.ts'
 import { ObjectState } from '../../../node/sqlite/object-state.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
@@ -51,9 +58,11 @@ describe('the comparison of stored data', () => {
     findings
       .filter(({ halts }) => halts)
       .map(({ kind, subject, count, fields }) => [kind, subject, count, ...fields].join(' '))
+  const compare = (before: Inventory, after: Inventory, isLegacy = false) =>
+    joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, after, unit, isLegacy)))
   const restored = (before: Inventory, after: Inventory) => {
-    const { findings, unreadable } = compareStates(before, after)
-    assert.equal(unreadable, 0)
+    const { findings, gaps } = compare(before, after)
+    assert.deepEqual(gaps, [])
     return findings
   }
 
@@ -84,7 +93,7 @@ describe('the comparison of stored data', () => {
       assert.deepEqual(brief(restored(state({ sql: ROWS }), state({ sql: ROWS + sql }))), found))
 
   it('without a rollback, finds missing rows and values, but accepts rows that have moved', () => {
-    const counted = (sql: string) => brief(compareCounts(state({ sql: ROWS }), state({ sql: ROWS + sql })))
+    const counted = (sql: string) => brief(compareCounts(state({ sql: ROWS }), state({ sql: ROWS + sql })).findings)
     assert.deepEqual(counted('DELETE FROM bills'), ['lost bills 3'])
     assert.deepEqual(counted('UPDATE bills SET zip = NULL'), ['changed bills 2 zip'])
     assert.deepEqual(counted('ALTER TABLE bills RENAME TO invoices'), [])
@@ -97,7 +106,8 @@ describe('the comparison of stored data', () => {
   it('finds a dropped UNIQUE constraint, even if the rollback restores it, unless it is replaced or declared', () => {
     const users = (columns: string, more = '') => state({ sql: `CREATE TABLE users (${columns}); ${more}` })
     const before = users('id INTEGER PRIMARY KEY, email UNIQUE')
-    const found = (columns: string, more?: string) => combineLosses(compareCounts(before, users(columns, more)), [])
+    const found = (columns: string, more?: string) =>
+      combineLosses(compareCounts(before, users(columns, more)).findings, compare(before, before))
     const [finding] = found('id INTEGER PRIMARY KEY, email')
     assert.deepEqual([finding!.halts, summarize(finding!)], [true, 'table users: the upgrade drops UNIQUE(email)'])
     assert.equal(declarationFor(finding!), "loses: ['users UNIQUE(email)']")
@@ -120,9 +130,12 @@ describe('the comparison of stored data', () => {
 
   it('accepts fewer rows if the rollback restores them, and reports a real loss once', () => {
     const [before, fewer] = [state({ sql: ROWS }), state({ sql: `${ROWS} DELETE FROM bills WHERE id = 1` })]
-    const counted = compareCounts(before, fewer)
-    assert.deepEqual(combineLosses(counted, []), [])
-    const losses = combineLosses(counted, restored(before, fewer))
+    const counted = compareCounts(before, fewer).findings
+    assert.deepEqual(combineLosses(counted, compare(before, before)), [])
+    const gaps = [{ ...placeOf('row', 'bills'), cause: 'error' as const, reason: 'reading failed' }]
+    assert.deepEqual(combineLosses(counted, { ...compare(before, before), gaps }), counted)
+    assert.deepEqual(combineLosses(counted, joinOutcomes([])), counted)
+    const losses = combineLosses(counted, compare(before, fewer))
     assert.deepEqual(losses.map(summarize), ['table bills: 1 of 3 rows went missing after the upgrade'])
     assert.deepEqual(losses[0]!.examples, ['the row 1 is missing'])
   })
@@ -130,11 +143,47 @@ describe('the comparison of stored data', () => {
   it('ignores what the old version changes by itself', () => {
     const changed = (sql: string) => restored(state({ sql: ROWS }), state({ sql: ROWS + sql }))
     const own = changed("UPDATE bills SET extra = 'seen'; DELETE FROM tags WHERE rowid = 1")
-    const open = (sql: string) => brief(changed(sql).flatMap((one) => withoutOwnChanges(one, own)))
+    const open = (sql: string) => brief(changed(sql).flatMap((one) => withoutOwnChanges(one, own).findings ?? []))
     assert.deepEqual(open("UPDATE bills SET extra = 'later'; DELETE FROM tags WHERE rowid = 1"), [])
     assert.deepEqual(open("UPDATE bills SET extra = 'later', amount = 0; DELETE FROM tags"), [
       'changed bills 3 amount',
       'lost tags 3'
+    ])
+  })
+
+  it('lists a column that varies, but does not let one varying row hide the others', () => {
+    const changed = (sql: string) => restored(state({ sql: ROWS }), state({ sql: ROWS + sql }))
+    const [own, all] = [changed('UPDATE bills SET amount = 1 WHERE id = 1'), changed('UPDATE bills SET amount = 0')]
+    assert.partialDeepStrictEqual(withoutOwnChanges(own[0]!, own).gaps, [{ element: 'amount', cause: 'varies' }])
+    assert.deepEqual(withoutOwnChanges(all[0]!, own).findings, all)
+    assert.equal(withoutOwnChanges(all[0]!, own, true).findings, undefined)
+  })
+
+  it('compares full-text tables and large or marked JSON files, which halt no version of release 0.3.0', () => {
+    const sql = "CREATE VIRTUAL TABLE texts USING fts5(body); INSERT INTO texts VALUES ('a'), ('b');"
+    const large = JSON.stringify([{ n: 1 }, { text: 'x'.repeat(17 * 1024 * 1024) }])
+    const before = state({ sql, files: { 'large.json': large, 'marked.json': '\ufeff[1]' } })
+    const after = state({
+      sql: `${sql} DELETE FROM texts`,
+      files: { 'large.json': '[{"n":1}]', 'marked.json': '\ufeff[]' }
+    })
+    assert.deepEqual(brief(restored(before, after)), [
+      'lost texts 2',
+      'changed large.json 1 [].text',
+      'changed marked.json 1'
+    ])
+    assert.deepEqual(brief(compareCounts(before, after).findings), ['lost texts 2'])
+    const legacy = [...compare(before, after, true).findings, ...compareCounts(before, after, true).findings]
+    assert.deepEqual([legacy.length, brief(legacy)], [4, []])
+  })
+
+  it('lists the files and tables that it leaves out', () => {
+    const sql = "CREATE VIRTUAL TABLE words USING fts5(body, content='')"
+    const { gaps } = state({ sql, files: { 'cache/a': '1', 'bad.db': 'SQLite format 3\0'.padEnd(200) } })
+    assert.deepEqual(gaps.map(({ name, cause }) => `${name} ${cause}`).sort(), [
+      'bad.db error',
+      'cache/ scope',
+      'words format'
     ])
   })
 

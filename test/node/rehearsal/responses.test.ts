@@ -189,8 +189,8 @@ describe('the comparison of responses', () => {
       evidence.old.rereads.push(new Map([[GET, response({ n: 1 })]]))
       evidence.add('upgrade', 'writes', new Map([[POST, response({}, 201)]]))
       evidence.add('upgrade', 'rereads', new Map([[GET, response({ n: 2 })]]))
-      const { responses, skipped } = evidence.judge()
-      return [responses.map(({ finding }) => finding.kind), skipped.length]
+      const { responses, gaps } = evidence.judge()
+      return [responses.map(({ finding }) => finding.kind), gaps.length]
     }
     assert.deepEqual(judged(201), [['response'], 0])
     assert.deepEqual(judged(409), [['succeeds'], 1])

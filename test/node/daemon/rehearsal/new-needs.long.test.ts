@@ -40,7 +40,7 @@ describe('upstart deploy, with a version that needs the network to start', funct
 
   it('goes on otherwise, and says what was not compared', async () => {
     const said = await site!.upstart('deploy journal')
-    assert.match(said, /compared 2 rows, without the rollback/)
-    assert.match(said, /not compared: the responses and the stored values/)
+    assert.match(said, /compared 2 rows, with the rollback/)
+    assert.match(said, /not compared: responses, because the upgrade failed/)
   })
 })

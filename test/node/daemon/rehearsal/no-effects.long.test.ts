@@ -120,7 +120,7 @@ describe('a rehearsal of a service with side effects', function () {
     // The examples and the gaps show that both versions have tried all three.
     const details = await site.upstart('findings --data a')
     for (const version of ['v1', 'v2']) assert.ok(details.includes(`${version} ECONNREFUSED ENOENT`), details)
-    assert.match(skipped.join('\n'), /requests, .* a call to another object/)
+    assert.match(skipped.join('\n'), /because requests .* a call to another object/)
     const live = [await call('sender')]
     assert.deepEqual([level, [...mailed], [...queued], await call('senders', 'Audit')], ['responses', live, live, live])
   })

@@ -1,0 +1,45 @@
+/** Removes users' data from all names in an outcome, by the rules of `public-names.ts`. */
+import { type Outcome, unitOf } from './coverage.ts'
+import type { Finding } from './findings.ts'
+import { withPublicNames } from './public-names.ts'
+import type { Place } from './report.ts'
+
+const keyOf = ({ kind, unit, subject, fields }: Finding): string => JSON.stringify([kind, unit, subject, fields])
+
+/** Returns a finding that has the names of a place, or undefined if the place has only fixed names. */
+function asFinding(place: Place): Finding | undefined {
+  const [unit, { name: subject, element }] = [unitOf(place), place]
+  const fields = element === undefined ? [] : [element]
+  return (
+    unit && { kind: 'changed', after: 'upgrade', unit, subject, fields, count: 0, of: 0, halts: false, examples: [] }
+  )
+}
+
+/** Remembers its results, because a rehearsal reports after every step, and a new name requires a search of the code. */
+export class OutcomeMask {
+  readonly #directories: readonly string[]
+  readonly #known = new Map<string, Pick<Finding, 'subject' | 'fields'>>()
+
+  /** @param directories the directories with the code of the versions */
+  constructor(directories: readonly string[]) {
+    this.#directories = directories
+  }
+
+  async apply({ findings, compared, gaps }: Outcome): Promise<Outcome> {
+    const named = [...findings, ...[...compared, ...gaps].flatMap((place) => asFinding(place) ?? [])]
+    const unknown = named.filter((one) => !this.#known.has(keyOf(one)))
+    for (const [at, { subject, fields }] of (await withPublicNames(unknown, this.#directories)).entries())
+      this.#known.set(keyOf(unknown[at]!), { subject, fields })
+    const mask = <T extends Place>(place: T): T => {
+      const finding = asFinding(place)
+      if (finding === undefined) return place
+      const { subject: name, fields } = this.#known.get(keyOf(finding))!
+      return { ...place, name, ...(place.element !== undefined && { element: fields[0] ?? '*' }) }
+    }
+    return {
+      findings: findings.map((one) => ({ ...one, ...this.#known.get(keyOf(one))! })),
+      compared: compared.map(mask),
+      gaps: gaps.map(mask)
+    }
+  }
+}
