@@ -44,7 +44,7 @@ function buildReport({ objects, log }: Peer): ServerReport {
       reason,
       ...(why && { why }),
       ports,
-      pid: object.server.readiness?.pid
+      pid: object.server.readiness?.last?.pid
     }
   }
   return { servers }

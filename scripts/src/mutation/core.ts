@@ -89,7 +89,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
 
 /** These defects appear only in scenarios with servers. */
 const SERVER_DEFECTS: typeof DEFECTS = [
-  ['a server counts as ready once it runs', '(this.readiness?.isReady ?? true)', 'true'],
+  ['a server counts as ready once it runs', 'this.server.readiness.last?.ready === true', 'true'],
   [
     'a running server is upgraded without a permit',
     "if (this.#isStopped(claim, now)) return 'down'",
@@ -107,8 +107,12 @@ const SERVER_DEFECTS: typeof DEFECTS = [
   ],
   ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
   ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],
-  ['the leader of the servers does not wait', 'if (server.leader !== true || blocksOthers()) return []', 'return []'],
-  ['a server releases its permit at the first successful probe', 'readiness.readyMs >= this.#trialMs', 'true']
+  ['the leader of the servers does not wait', '|| this.#blocksOthers) return []', '|| true) return []'],
+  [
+    'a server releases its permit at the first successful probe',
+    '(readiness.last.readyMs ?? 0) >= this.#trialMs',
+    'true'
+  ]
 ]
 
 export interface CoreMutant extends Mutant {

@@ -110,7 +110,12 @@ export class HostedObjects {
     if ((conditions ?? annex.conditions ?? this.turns) === undefined) return
     const { results } = outage.stored
     const fields = { conditions, turn: this.turns?.published, restarts: results.length === 0 ? undefined : results }
-    if (JSON.stringify(Object.values(fields)) !== JSON.stringify([annex.conditions, annex.turn, annex.restarts]))
+    const differs = (a: unknown, b: unknown): boolean => a !== b && JSON.stringify(a) !== JSON.stringify(b)
+    if (
+      differs(conditions, annex.conditions) ||
+      differs(fields.turn, annex.turn) ||
+      differs(fields.restarts, annex.restarts)
+    )
       this.#context.annex = changedFields(annex, fields)
   }
 

@@ -32,6 +32,7 @@ import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import { recordOf } from './object-record.ts'
 import { type Claim, LASTING_MS, type Work } from './outage-work.ts'
+import { UNCONFIRMED } from './own-permit.ts'
 import { type ObjectTraffic, storedBaseline } from './own-traffic.ts'
 import type { Preparation, StateCopy } from './preparation.ts'
 import type { ObjectHost } from './rollout-components.ts'
@@ -220,6 +221,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   onDone(event: Done, now: number): void {
     // The next transition makes a kill durable.
     if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
+    this.host.outage.onDone(this, event, now)
     switch (event.command) {
       case 'start':
         return this.#onStarted(event, now)
@@ -228,17 +230,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'warm':
         return this.#onWarm(event, now)
       case 'leader':
-        this.server?.order?.onLeaderHook(event, now)
-        return this.host.outage.onDone(this, event, now)
-      case 'hand-over':
-      case 'after-abort':
-      case 'reload':
-      case 'probe':
-        return this.host.outage.onDone(this, event, now)
+        return this.server?.order?.onLeaderHook(event, now)
       case 'finish':
         return this.server?.finish?.onDone(event, now)
       case 'drain':
-        this.host.outage.onDone(this, event, now)
         return this.#onStep(event, 'draining', now, () => this.#beginTransform())
       case 'transform':
         return this.#onStep(event, 'transforming', now, () => this.#prove())
@@ -347,7 +342,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // A repair does not wait for a copy or for other members.
     const isDue =
       verdict.wish === undefined
-        ? verdict.go && this.server?.isReady === true && this.host.forced === undefined
+        ? verdict.go && this.server !== undefined && this.isUp && this.host.forced === undefined
         : !verdict.wish.isRepair
     const unprepared = isDue ? this.#prepare(target, now) : undefined
     this.wish = unprepared === undefined ? verdict.wish : undefined
@@ -459,7 +454,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const stale = this.#futures.stale(target)
     if (stale > 0)
       return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
-    return this.host.isOtherBusy(this.state.object) ? 'another object on this node is upgrading' : undefined
+    const isOtherBusy = this.host.context.hosted.some((one) => one !== this && one.busy)
+    return isOtherBusy ? 'another object on this node is upgrading' : undefined
   }
 
   // ---- steps of an upgrade
@@ -553,7 +549,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const lacksPermit = this.server?.isUnit && turnLimit && outage.record?.basis === 'down' && !outage.keepsPermit
     const isAllowed = this.state.current === null || (!lacksPermit && this.host.permit.mayResume(now))
     if (typeof isAllowed === 'number') {
-      this.reason = 'waits until members of its group confirm the permit that it held before it restarted'
+      this.reason = UNCONFIRMED
       return isAllowed
     }
     this.#preparation = UNPREPARED
@@ -747,7 +743,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   // ---- callbacks for `Decision`, `FutureSos` and `Outage`
 
   get isUp(): boolean {
-    return this.server?.isReady ?? this.isServing
+    return this.isServing && (this.server?.readiness === undefined || this.server.readiness.last?.ready === true)
   }
   get isServing(): boolean {
     return this.service === 'serving'

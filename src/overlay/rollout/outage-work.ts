@@ -48,7 +48,7 @@ export function conditionOf(object: OutageObject, now: number): 'stopped' | 'unr
   const { isUp, server, service } = object
   if (isUp) return 'ready'
   if (server?.readiness === undefined) return hasLasted(object, now) ? 'stopped' : 'unready'
-  return (server.isUnit ? server.readiness.hasNoProcess : service === 'failing') ? 'stopped' : 'unready'
+  return (server.isUnit ? server.readiness.last?.hasNoProcess : service === 'failing') ? 'stopped' : 'unready'
 }
 
 export const needsRepair = (object: OutageObject, now: number): boolean =>

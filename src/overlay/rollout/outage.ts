@@ -41,7 +41,7 @@ import { type Claim, conditionOf, hookOf, type OutageObject, type Work } from '.
 import type { OwnPermit } from './own-permit.ts'
 
 /** The delays before a hook runs again after it has responded with "not yet", and after it has failed. */
-const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
+export const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
 /** How long a hook may respond with "not yet", unless its recipe says otherwise. */
 const DRAIN_MS = 600_000
 /** The minimum ready time of a class, a program, or a server whose bundle names none. */
@@ -490,7 +490,7 @@ export class Outage {
     const { purpose } = this.record!
     if (purpose === 'backup' || this.#host.context.log.schema.replaced.has(state.current!.entry)) return 0
     return Math.max(
-      server?.readiness?.minReady?.othersMs ?? shortened(DEFAULT_STAY_MS),
+      server?.readiness?.last?.minReady?.othersMs ?? shortened(DEFAULT_STAY_MS),
       purpose === 'reload' ? SETTLE_MS : 0
     )
   }

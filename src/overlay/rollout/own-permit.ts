@@ -34,14 +34,16 @@ import {
 
 /** How long a peer that restarts during an upgrade waits for the members to confirm its permit. */
 const PROOF_MS = 10_000
+export const UNCONFIRMED = 'waits until members of its group confirm the permit that it held before it restarted'
 
+type GroupView = { down(peer: string, isRepair?: boolean): string | undefined } & PermitView
 /** For a repair, members that are merely unready do not count as down (X5). */
 type Wish = PermitWish & { readonly isRepair: boolean }
 
 export class OwnPermit {
   state: PermitState
   /** This is undefined if the peer has no group. */
-  readonly #permitView: PermitView | undefined
+  readonly #permitView: GroupView | undefined
   readonly #reports: GrantReports
   readonly #context: PeerContext
   readonly #view: View
@@ -147,32 +149,12 @@ export class OwnPermit {
       const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
       return { kind: 'permit', sentence: `holds its permit, but waits since ${causes}`, peers }
     }
-    if (this.mayResume(now) === true) return undefined
-    return {
-      kind: 'permit',
-      sentence: 'waits until members of its group confirm the permit that it held before it restarted'
-    }
+    return this.mayResume(now) === true ? undefined : { kind: 'permit', sentence: UNCONFIRMED }
   }
 
   #viewFor(isRepair: boolean): PermitView {
     const view = this.#permitView!
-    return isRepair ? { ...view, down: (peer) => (this.#isMerelyUnready(peer) ? undefined : view.down(peer)) } : view
-  }
-
-  /** Whether a member is connected, in no outage, and has said that each object that does not serve is running. Release 0.3.0 never says so. */
-  #isMerelyUnready(peer: string): boolean {
-    const [record, conditions] = [this.#view.get(peer), this.#view.annexes.get(peer)?.annex.conditions]
-    if (
-      record === undefined ||
-      conditions === undefined ||
-      hasLeft(record) ||
-      !this.#context.isConnected(peer) ||
-      this.#reports.isOutdated(peer)
-    )
-      return false
-    return Object.entries(record.objects).every(([name, { serving, phase, why }]) =>
-      serving ? propertiesOf(why).member !== 'down' : conditions[name] === 'unready' && !BEGUN.has(phase)
-    )
+    return isRepair ? { ...view, down: (peer) => view.down(peer, true) } : view
   }
 
   /** Returns the other members of the newest roster that are not excluded, or undefined if there is no roster. */
@@ -275,7 +257,7 @@ function permitView(
   group: string,
   reports: GrantReports,
   startedUnder: number
-): PermitView {
+): GroupView {
   const { self, statements } = context
   /** A peer that was told to leave also counts as gone if it is not connected, because its last record may have been lost. */
   const isGone = (peer: string): boolean =>
@@ -307,15 +289,21 @@ function permitView(
       return context.duplicates === undefined ? undefined : describeDuplicates(context.duplicates)
     },
     excluded: (peer, roster) => statements.excluded(group, peer, roster),
-    down: (peer) => {
+    down: (peer: string, isRepair = false) => {
       const record = view.get(peer)
       if (record === undefined) return PHRASES.noRecord
       if (hasLeft(record)) return 'has left'
       if (!context.isConnected(peer) || reports.isOutdated(peer)) return PHRASES.unreachable
-      const stopped = Object.values(record.objects).find((object) => !object.serving)
+      // A member is merely unready if it says that it runs and is in no outage. Release 0.3.0 never says so.
+      const conditions = isRepair ? view.annexes.get(peer)?.annex.conditions : undefined
+      const stopped = Object.entries(record.objects).find(
+        ([name, { serving, phase }]) => !serving && (conditions?.[name] !== 'unready' || BEGUN.has(phase))
+      )?.[1]
       if (stopped !== undefined) return `does not serve (${stopped.phase})`
       // A stopped member upgrades without a permit, so a permit alone would not protect its minimum ready time.
-      const isUnproven = Object.values(record.objects).some(({ why }) => propertiesOf(why).member === 'down')
+      const isUnproven = Object.values(record.objects).some(
+        (one) => one.serving && propertiesOf(one.why).member === 'down'
+      )
       return isUnproven ? 'is within its minimum ready time' : undefined
     }
   }

@@ -132,11 +132,6 @@ export class ObjectHost {
   fleetTime(now: number): number {
     return this.#clock.fleetTime(now)
   }
-  /** Whether another object of this peer is in the middle of an upgrade. */
-  isOtherBusy(name: string): boolean {
-    for (const object of this.context.hosted) if (object.state.object !== name && object.busy) return true
-    return false
-  }
 
   /** If the clocks disagree, the result depends on the neighbours, so a schedule that reads the clock observes other peers. */
   get #clock(): ClockSkew {

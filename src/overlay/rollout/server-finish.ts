@@ -14,10 +14,8 @@ import { shortened } from '../../waiting-times.ts'
 import type { FinishStep } from '../protocol/annex.ts'
 import type { Done } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
+import { BROKEN_MS, NOT_YET_MS } from './outage.ts'
 import type { FellowMember } from './rollout-components.ts'
-
-/** The delays before `finish` runs again after it has responded with "not yet", and after it has failed. */
-const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
 
 /** One version of a server on this member. A new instance is made for each version that the member commits. */
 export class ServerFinish {
@@ -27,18 +25,14 @@ export class ServerFinish {
   readonly #statementTarget: string
   #isRunning = false
   #retryAt = 0
-  #reason: Reason | undefined
+  /** Why the hook has not succeeded yet, although an operator has asked for it. */
+  reason: Reason | undefined
 
   constructor(owner: FutureSosOwner, current: LineageVersion, server: ServerConstraint) {
     this.#owner = owner
     this.#current = current
     this.#server = server
     this.#statementTarget = finishTarget(current.entry.hash)
-  }
-
-  /** Why the hook has not succeeded yet, although an operator has asked for it. */
-  get reason(): Reason | undefined {
-    return this.#reason
   }
 
   get #isRequested(): boolean {
@@ -54,7 +48,7 @@ export class ServerFinish {
     const isPending = this.#server.finish === true && upgrade.from !== null && !this.#isFinished
     if (!isPending || this.#owner.host.log.schema.replaced.has(entry.hash)) return undefined
     const sentence = `waits until version ${version} is finished: upstart finish ${version}`
-    return this.#reason ?? { kind: 'unfinished', sentence }
+    return this.reason ?? { kind: 'unfinished', sentence }
   }
 
   /**
@@ -73,13 +67,13 @@ export class ServerFinish {
     const isReplaced = host.log.schema.replaced.has(entry.hash)
     const peers = host.fellowMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
     if (host.lacksRoster) {
-      this.#reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
+      this.reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
     } else if (peers.length > 0) {
       const sentence = `waits for ${peersInReason(...peers)} to be ready at version ${version} and to give up the rollback before it runs "finish"`
-      this.#reason = { kind: 'finish', sentence, peers }
+      this.reason = { kind: 'finish', sentence, peers }
     } else if (isReady) {
       this.#isRunning = true
-      this.#reason ??= { kind: 'finish', sentence: 'runs the "finish" hook' }
+      this.reason ??= { kind: 'finish', sentence: 'runs the "finish" hook' }
       this.#owner.run({ command: 'finish', object: state.object, attempt: state.current!.attempt, version })
     }
     return never
@@ -104,7 +98,7 @@ export class ServerFinish {
     if (version !== this.#current.version) return
     this.#isRunning = false
     this.#retryAt = now + (declined === true ? NOT_YET_MS : shortened(BROKEN_MS))
-    this.#reason = ok ? undefined : { kind: declined === true ? 'finish' : 'hook', sentence: reason }
+    this.reason = ok ? undefined : { kind: declined === true ? 'finish' : 'hook', sentence: reason }
     if (ok) this.#owner.persistState({ ...this.#owner.state, finished: this.#current.entry.hash })
   }
 }

@@ -71,7 +71,7 @@ export class ServerMember {
   /** Why a ready member holds up the roll-out of its version, or undefined if it does not. */
   get hold(): Reason | undefined {
     const owner = this.#owner
-    if (!this.isReady || owner.isReplaced) return undefined
+    if (!owner.isUp || owner.isReplaced) return undefined
     const kill = describeOwnKill(owner)
     if (kill !== undefined || this.trial === undefined || this.readiness === undefined) return kill
     const ms = this.#trialMs
@@ -85,7 +85,7 @@ export class ServerMember {
    * until a member reports that the version has stayed ready. A member that merely runs the version may have just joined.
    */
   get #trialMs(): number {
-    const [{ host, state }, { firstMs = 0, othersMs = 0 } = {}] = [this.#owner, this.readiness?.minReady]
+    const [{ host, state }, { firstMs = 0, othersMs = 0 } = {}] = [this.#owner, this.readiness?.last?.minReady]
     const fellows = host.context.group === null ? [] : host.fellowMembers(state.object)
     const { version } = state.current!
     if (fellows.length === 0) return 0
@@ -96,16 +96,6 @@ export class ServerMember {
 
   get trial(): Trial | undefined {
     return this.#owner.host.outage.record?.trials[this.#owner.state.object]
-  }
-
-  /** Whether the server and its clients are unaffected by a stop of the peer, because systemd runs it and the peer holds no port for it. */
-  get outlivesPeer(): boolean {
-    return this.isUnit && this.recipe?.ports === undefined
-  }
-
-  /** Whether the object counts as up for the other members. */
-  get isReady(): boolean {
-    return this.#owner.isServing && (this.readiness?.isReady ?? true)
   }
 
   /** A server without a migration keeps its existing state directory (X3). */
@@ -121,7 +111,7 @@ export class ServerMember {
   /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
   overrule(reason: string | Reason): string | Reason | undefined {
     if (this.#owner.busy || this.#owner.service === 'stopped') return undefined
-    if (this.isReady) return this.hold ?? (reason === '' ? this.finish?.reason : undefined)
+    if (this.#owner.isUp) return this.hold ?? (reason === '' ? this.finish?.reason : undefined)
     const isHeld = typeof reason !== 'string' && (reason.kind === 'downgrade' || reason.kind === 'pause')
     return isHeld ? undefined : this.readiness?.reason
   }
@@ -134,7 +124,7 @@ export class ServerMember {
     // A fault from before a reload is no news.
     const isOld = outage.record?.work === 'reload' && typeof readiness.reason === 'string'
     // A stopped unit postpones its upgrade, and a faulty version may not keep running until the next try.
-    if (readiness.hasNoProcess && event.hasNoProcess !== true) owner.decision.endPostponement()
+    if (readiness.last?.hasNoProcess && event.hasNoProcess !== true) owner.decision.endPostponement()
     readiness.onProbed(event, now)
     if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
     if (event.hasNoProcess === true) outage.onProcessEnded(owner)
@@ -151,7 +141,7 @@ export class ServerMember {
   advance(now: number): number {
     const state = withoutRetriedKill(this.#owner)
     if (state !== this.#owner.state) this.#owner.persistState(state)
-    return this.finish?.advance(this.isReady, !BEGUN.has(state.phase.name), now) ?? Number.POSITIVE_INFINITY
+    return this.finish?.advance(this.#owner.isUp, !BEGUN.has(state.phase.name), now) ?? Number.POSITIVE_INFINITY
   }
 
   /** Ends the trial of a ready server once that is due. Returns whether the other members may follow. */
@@ -162,8 +152,8 @@ export class ServerMember {
       host.outage.setTrial(state.object, { ...trial, hasBeenReady: true })
       owner.onFirstReady(now)
     }
-    if (trial !== undefined && readiness?.minReady !== undefined) {
-      const hasStayed = readiness.readyMs >= this.#trialMs
+    if (trial !== undefined && readiness?.last?.minReady !== undefined) {
+      const hasStayed = (readiness.last.readyMs ?? 0) >= this.#trialMs
       // A replaced version may never stay ready, so the member keeps waiting only if it can install the replacement under its permit.
       const hasPermit = host.outage.keepsPermit && host.permit.mayResume(now) !== false
       const givesWay = owner.isReplaced && (!hasPermit || owner.awaitsOthers || host.departure.isRequested)
@@ -219,19 +209,8 @@ export class ServerMember {
 
   /** Returns undefined if no hook applies. A server that is not running has nothing to hand over. */
   orderFor(target: LineageVersion): ServerOrder | undefined {
-    const server = findServer(target.upgrade)
-    const owner = this.#owner
-    if (server === undefined || !owner.isServing) return undefined
-    if (this.order?.entry !== target.entry.hash)
-      this.order = new ServerOrder({
-        host: owner.host,
-        object: owner.state.object,
-        version: target.version,
-        entry: target.entry.hash,
-        server,
-        blocksOthers: () => !this.isReady || owner.host.outage.record !== undefined,
-        run: (command) => owner.run(command)
-      })
+    if (findServer(target.upgrade) === undefined || !this.#owner.isServing) return undefined
+    if (this.order?.target.entry.hash !== target.entry.hash) this.order = new ServerOrder(this.#owner, target)
     return this.order
   }
 }

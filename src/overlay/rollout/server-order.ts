@@ -7,33 +7,27 @@
  */
 
 import { peersInReason } from '../../format.ts'
-import type { ServerConstraint } from '../../schedule/schedule.ts'
 import { earlier, type Wait, wait } from '../../schedule/verdict.ts'
+import { findServer } from '../../upgrade/server.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
 import { shortened } from '../../waiting-times.ts'
 import type { Done, HookCommand } from '../protocol/events.ts'
-import type { FellowMember, ObjectHost } from './rollout-components.ts'
+import type { FutureSosOwner } from './future-sos.ts'
+import type { OutageObject } from './outage-work.ts'
+import type { FellowMember } from './rollout-components.ts'
 
 /** How often a waiting leader checks whether it is still the leader. */
 const LEADER_POLL_MS = 1_000
 /** How long a member waits for other members that may in turn be waiting for it, or may wait forever. */
 const PATIENCE_MS = 60_000
 
-export interface ServerOrderInit {
-  host: ObjectHost
-  object: string
-  /** The version that the member is about to install, and its entry's hash. */
-  version: number
-  entry: string
-  server: ServerConstraint
-  /** Whether the other members cannot get a permit because of this member, which is down or still holds its last permit. */
-  blocksOthers(): boolean
-  run(command: HookCommand): void
-}
+type Owner = FutureSosOwner & Pick<OutageObject, 'isUp'>
 
 export class ServerOrder {
-  readonly entry: string
-  readonly #init: ServerOrderInit
+  /** The version that the member is about to install. */
+  readonly target: LineageVersion
+  readonly #owner: Owner
   /**
    * The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which at worst delays its
    * own upgrade.
@@ -44,9 +38,14 @@ export class ServerOrder {
   #deferringSince: number | undefined
   #preparedSince: number | undefined
 
-  constructor(init: ServerOrderInit) {
-    this.entry = init.entry
-    this.#init = init
+  constructor(owner: Owner, target: LineageVersion) {
+    this.target = target
+    this.#owner = owner
+  }
+
+  /** Whether the other members cannot get a permit because of this member, which is down or still holds its last permit. */
+  get #blocksOthers(): boolean {
+    return !this.#owner.isUp || this.#owner.host.outage.record !== undefined
   }
 
   /** Returns why a prepared member must not request a permit yet, or undefined if it may. Runs the `leader` hook when that is due. */
@@ -71,10 +70,10 @@ export class ServerOrder {
    * versions, and a check that fails on any host halts the rollout before a member has stopped.
    */
   #awaitPreparations(now: number): Wait | undefined {
-    const { host, object, version, blocksOthers } = this.#init
+    const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
     this.#preparedSince ??= now
     const leftMs = this.#preparedSince + shortened(PATIENCE_MS) - now
-    if (leftMs <= 0 || blocksOthers()) return undefined
+    if (leftMs <= 0 || this.#blocksOthers) return undefined
     const members = host.fellowMembers(object)
     if (members.some(({ record }) => (record?.objects[object]?.version ?? 0) >= version)) return undefined
     const isPreparing = ({ record, isConnected }: FellowMember): boolean => {
@@ -91,11 +90,11 @@ export class ServerOrder {
 
   /** Returns the hooks that have to agree to the stop once the member holds its permit. */
   listHooks(attempt: number, now: number): HookCommand[] {
-    const { object, version, server } = this.#init
+    const [{ object }, { version, upgrade }] = [this.#owner.state, this.target]
     const hooks: HookCommand[] = []
     // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) hooks.push({ command: 'leader', object, attempt, version })
-    if (server.beforeStop === true) hooks.push({ command: 'hand-over', object, attempt, version })
+    if (findServer(upgrade)!.beforeStop === true) hooks.push({ command: 'hand-over', object, attempt, version })
     return hooks
   }
 
@@ -108,21 +107,20 @@ export class ServerOrder {
   askLeader(attempt: number): void {
     if (this.#asking === attempt) return
     this.#asking = attempt
-    const { object, version, run } = this.#init
-    run({ command: 'leader', object, attempt, version })
+    this.#owner.run({ command: 'leader', object: this.#owner.state.object, attempt, version: this.target.version })
   }
 
   /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
-    const { host, object, server, blocksOthers } = this.#init
+    const [{ host }, { object }] = [this.#owner, this.#owner.state]
     // A member must not wait for the members that it blocks.
-    if (server.leader !== true || blocksOthers()) return []
+    if (findServer(this.target.upgrade)!.leader !== true || this.#blocksOthers) return []
     const isPatient = now < (this.#deferringSince ?? now) + shortened(PATIENCE_MS)
     return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
   }
 
   #goesEarlier({ peer, record, isConnected }: FellowMember, isPatient: boolean): boolean {
-    const { host, object, version } = this.#init
+    const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
     const state = record?.objects[object]
     // Unreachable members are not waited for here, because the permit protocol already counts them as down.
     if (record === undefined || state === undefined || !isConnected) return false

@@ -9,7 +9,6 @@ import { findUnit } from '../../upgrade/server.ts'
 import { shortened } from '../../waiting-times.ts'
 import type { Done, EventOf } from '../protocol/events.ts'
 import {
-  type BegunStage,
   type LocalRequest,
   type LocalTurnState,
   MAX_TURN_TEXT,
@@ -216,9 +215,9 @@ export class TurnRequests {
       request,
       this.#objectsOf(request)
     ]
-    const running = objects.filter(
-      (one) => one.isServing && conditionOf(one, now) !== 'stopped' && !(isPeerOnly && one.server?.outlivesPeer)
-    )
+    // A stop of the peer does not affect a server that systemd runs, unless the peer holds a port for it.
+    const isSpared = ({ server }: HostedObject) => isPeerOnly && server?.isUnit && server.recipe?.ports === undefined
+    const running = objects.filter((one) => one.isServing && conditionOf(one, now) !== 'stopped' && !isSpared(one))
     const hooks = (name: 'leader' | 'beforeStop', command: 'leader' | 'hand-over') =>
       running.flatMap((one) =>
         one.server?.recipe?.[name] ? { hook: hookOf(command, one), entry: one.state.current!.entry } : []
@@ -278,7 +277,7 @@ export class TurnRequests {
   get #held(): (Turn & NonNullable<LocalTurnState['held']>) | undefined {
     const { record, reason, isHostAtWork } = this.#host.outage
     if (record === undefined || record.purpose === 'upgrade') return undefined
-    const stage: BegunStage = isHostAtWork ? 'working' : record.stage === 'working' ? 'stopping' : 'recovering'
+    const stage = isHostAtWork ? 'working' : record.stage === 'working' ? 'stopping' : 'recovering'
     return { ...record, purpose: record.purpose, stage, reason: reason?.sentence ?? '' }
   }
 
